@@ -1,4 +1,4 @@
-/** The rows of documents: what changed of a document is written, and nothing else. */
+/** Stores the index rows of a document, writing only the rows that changed. */
 import { hash } from "node:crypto";
 import type Database from "better-sqlite3";
 import type { DocumentTerms } from "./document-terms.ts";
@@ -24,7 +24,7 @@ const noText: TextEntry = { id: 0, digest: "" };
 
 export class DocumentRows {
   readonly #statements: ReturnType<typeof prepare>;
-  /** Entries of the trigram index ever made; the next one is one more. */
+  /** Count of trigram entries ever created, which is also the last id assigned. */
   texts: number;
 
   constructor(db: Database.Database, texts: number) {
@@ -85,12 +85,12 @@ export class DocumentRows {
 }
 
 interface TermChanges {
-  /** To be taken away first: a term may be in both. */
+  /** Delete these first: a term may be in both lists. */
   readonly gone: readonly Term[];
   readonly fresh: readonly Term[];
 }
 
-/** A document usually keeps its shape; then its terms are compared one by one, without names. */
+/** A document usually keeps its shape, and then its terms can be compared by position. */
 function termChanges(before: readonly Term[], after: readonly Term[]): TermChanges {
   if (before.length === 0) return { gone: [], fresh: after };
   if (after.length === 0) return { gone: before, fresh: [] };

@@ -1,4 +1,4 @@
-/** The terms of a document: one pass over what JSON.parse makes of it. */
+/** Extracts the terms of a document in one pass over its parsed JSON. */
 import type { ObjectStream } from "../engine/ports/store.ts";
 import type { StoredState } from "../engine/record/key-record.ts";
 import { parseTemporal } from "../lql/temporal.ts";
@@ -14,27 +14,27 @@ import {
   termText,
 } from "./term.ts";
 
-/** Bytes. Larger documents are not taken apart: they are candidates of every query. */
+/** Larger documents are not indexed; they are candidates for every query. */
 export const documentBytesIndexedMax = 4 * 1024 * 1024;
 
-/** Terms of one document; one with more is a candidate of every query. */
+/** A document with more terms is a candidate for every query. */
 export const termsPerDocumentMax = 4_096;
 
-/** Levels below the root that are taken apart; deeper documents are always candidates. */
+/** Levels below the root. A deeper document is a candidate for every query. */
 export const depthIndexedMax = 64;
 
-/** UTF-16 units of a member's name; longer ones make a document always a candidate. */
+/** UTF-16 units. A document with a longer member name is a candidate for every query. */
 export const memberNameUnitsMax = 256;
 
-/** UTF-16 units of all texts of a document that are searched by parts; more: a candidate. */
+/** UTF-16 units for substring search. A document with more text is always a candidate. */
 export const partsUnitsMax = 256 * 1024;
 
 export interface DocumentTerms {
   readonly terms: readonly Term[];
   /**
-   * All strings, folded, with line ends between them. The long ones are apart: they seldom change
-   * when the others do, and it is the long ones that cost. Undefined: the document is beyond a
-   * limit, and a candidate of every query.
+   * The case-folded strings for substring search, joined by newlines. Long ones are kept separate:
+   * they are expensive to index and seldom change along with the others. Undefined when the
+   * document exceeds a limit, which makes it a candidate for every query.
    */
   readonly parts: { readonly short: string; readonly long: string } | undefined;
 }
@@ -43,10 +43,10 @@ export const beyondLimits: DocumentTerms = { terms: [], parts: undefined };
 
 class BeyondLimit extends Error {}
 
-/** Opens a state that is an object of its own. */
+/** Opens a state that is stored as a separate object rather than inline. */
 export type OpenState = (name: string) => Promise<ObjectStream | undefined>;
 
-/** The terms of a state as it is now; its paths are stored. Never throws for a document. */
+/** Extracts the terms of a state and stores any new paths. A bad document never throws. */
 export async function stateTerms(
   { place, size }: StoredState,
   open: OpenState,
@@ -58,11 +58,11 @@ export async function stateTerms(
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
   try {
     const value: unknown = JSON.parse(text);
-    // Only match-all lists documents whose root is no object.
+    // Only the match-all selector lists documents whose root is not an object.
     if (!isObject(value)) return { terms: [], parts: { short: "", long: "" } };
     const walk = new DocumentWalk(paths);
     walk.object(value, root, 0);
-    // The matcher sees both values of a member that is there twice; JSON.parse only the last.
+    // The matcher sees both values of a duplicate member, but JSON.parse keeps only the last.
     if (walk.members !== memberCount(text, walk.members)) return beyondLimits;
     return { terms: walk.terms, parts: walk.parts() };
   } catch (error) {
@@ -71,7 +71,7 @@ export async function stateTerms(
   }
 }
 
-/** Undefined when it is gone: then a newer version of its record is on the way to the index. */
+/** Undefined if the object is gone, in which case a newer record is on its way to the index. */
 async function readWhole(name: string, open: OpenState): Promise<Uint8Array | undefined> {
   try {
     const stream = await open(name);
@@ -97,14 +97,14 @@ class DocumentWalk {
   readonly #short = new Set<string>();
   readonly #long = new Set<string>();
   #textUnits = 0;
-  /** Below arrays the same value may come again. */
+  /** Deduplicates terms: array elements share a path and may repeat a value. */
   readonly #known = new Set<string>();
 
   constructor(paths: StoredPaths) {
     this.#paths = paths;
   }
 
-  /** Every string once; undefined when it is too much. */
+  /** The distinct strings; undefined when they exceed `partsUnitsMax`. */
   parts(): DocumentTerms["parts"] {
     if (this.#textUnits > partsUnitsMax) return undefined;
     return { short: [...this.#short].join("\n"), long: [...this.#long].join("\n") };
@@ -166,7 +166,7 @@ class DocumentWalk {
   }
 }
 
-/** Members in a document's text. Only when the quick count differs, each quote is looked at. */
+/** Counts the members in JSON text; scans it fully only if a quick count is not `expected`. */
 function memberCount(text: string, expected: number): number {
   let quick = 0;
   for (let at = text.indexOf('":'); at !== -1; at = text.indexOf('":', at + 2)) quick += 1;

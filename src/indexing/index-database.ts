@@ -1,6 +1,6 @@
 /**
- * The SQLite file of an index. It can always be made again from the records, so it is synced only
- * at checkpoints: after a power failure it stands at an earlier cursor, and goes on from there.
+ * The SQLite file of an index. It can be rebuilt from the records, so it is synced only at
+ * checkpoints: after a power failure it is at an earlier cursor and catches up from there.
  */
 import { statSync } from "node:fs";
 import path from "node:path";
@@ -9,26 +9,26 @@ import { copiesOnWrite } from "../storage/disk/file-systems.ts";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
 import { isDamage } from "./index-files.ts";
 
-/** Layout and meaning of the terms; a file of another number is replaced. */
+/** Version of the schema and term encoding; a file of another version is replaced. */
 const formatVersion = 1;
 
-/** Kibibytes of pages kept by the writer and by a reader. */
+/** Page cache sizes of the writer and of each reader. */
 const writerCacheKib = 24 * 1024;
 const readerCacheKib = 8 * 1024;
 
 /**
- * Pages of the log before it is brought into the file, 64 MiB: neighbouring batches change the same
- * pages, which are then written once.
+ * WAL pages (64 MiB) between checkpoints. Consecutive batches change the same pages, so a long
+ * interval writes each of them only once.
  */
 const checkpointPages = 16_384;
 
-/** Bytes of trigrams collected before they are written: the fewer pieces, the less to merge. */
+/** Trigram bytes that FTS5 buffers before a flush; fewer segments mean less merging. */
 const gramBytesCollected = 16 * 1024 * 1024;
 
 /**
- * `terms` has the postings; `doc_state` what a document's postings are, to take them away again.
- * Texts are only ever added to the trigram index (taking one away costs ten times as much): `texts`
- * says which document an entry belongs to, and entries of nobody are left until the next file.
+ * `terms` holds the postings; `doc_state` lists each document's postings so they can be deleted.
+ * The trigram index is append-only (a delete costs ten times an insert): `texts` maps its entries
+ * to documents, and orphaned entries stay until the file is replaced.
  */
 const schema = `
   CREATE TABLE meta(key TEXT PRIMARY KEY, value) WITHOUT ROWID;
@@ -62,28 +62,28 @@ const schema = `
 
 type MetaKey =
   | "format"
-  /** The store's file the index was made from. */
+  /** Identity of the store file that the index was built from. */
   | "place"
   | "cursor"
   /** 1 when the index has seen all records once. */
   | "ready"
-  /** 1 while a writer may be in the middle of something. */
+  /** 1 from a writer's first batch until it closes cleanly. */
   | "dirty"
-  /** Entries of the trigram index. */
+  /** Number of entries in the trigram index. */
   | "texts";
 
-/** A file that cannot be used and is to be replaced; the message says why. */
+/** The file is unusable and must be replaced; the message says why. */
 export class UnusableIndex extends Error {}
 
-/** Says which store file an index belongs to: a copied directory has another one. */
+/** Identifies the store file by device and inode, so a copied directory counts as another store. */
 export function placeOfStore(directory: string): string {
   const { dev, ino } = statSync(path.join(directory, "lockd.db"));
   return `${dev}:${ino}`;
 }
 
 /**
- * Opens for writing, making the tables when the file is new. For `busyMs` it waits, asleep, for
- * another writer. @throws UnusableIndex
+ * Opens for writing and creates the tables if the file is new. Blocks for up to `busyMs` while
+ * another writer holds the lock. @throws UnusableIndex
  */
 export function openForWriting(file: string, place: string, busyMs = 0): Database.Database {
   return opened(file, { timeout: busyMs }, isDamage, (db) => {
@@ -101,15 +101,15 @@ export function openForWriting(file: string, place: string, busyMs = 0): Databas
     }).immediate();
     check(db, place);
     if (metaOf(db, "dirty") !== 1) return;
-    // Its writer did not end well. Every page is looked at, once.
+    // The last writer did not close cleanly, so check every page once.
     const found = db.pragma("quick_check(1)", { simple: true });
     if (found !== "ok") throw new UnusableIndex(`${file}: ${String(found)}`);
   });
 }
 
 /**
- * Opens for reading. Whatever keeps a file from being opened, queries can do without it.
- * @throws UnusableIndex, also when it has not seen all records yet
+ * Opens for reading. Any SQLite error counts as unusable, since queries work without an index.
+ * @throws UnusableIndex, also while the index is still being built
  */
 export function openForReading(file: string, place: string): Database.Database {
   const isUnusable = (error: unknown): boolean => codeOf(error).startsWith("SQLITE_");
@@ -150,9 +150,9 @@ function check(db: Database.Database, place: string): void {
 }
 
 /**
- * With a log, nobody who reads waits for the writer. But that takes a mapped file, by which a full
- * disk that copies on write may end the process; there queries do without the index for the moment
- * in which it is written.
+ * With WAL, readers never wait for the writer. But WAL needs a memory-mapped file, which can kill
+ * the process when a copy-on-write file system is full. There the index uses a rollback journal,
+ * and queries bypass it while it is being written.
  */
 function useJournal(db: Database.Database, mode: "wal" | "truncate"): void {
   const used = db.pragma(`journal_mode = ${mode}`, { simple: true });

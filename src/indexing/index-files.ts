@@ -1,8 +1,7 @@
 /**
- * The files of an index in a store directory: `index/<number>.db`. A file that is damaged, of an
- * older format, or full of what nobody needs is not repaired but followed by one with the next
- * number; when that has seen everything, the older ones go. So nobody ever changes a file under a
- * process that has it open.
+ * Index files in a store directory: `index/<number>.db`. A file that is damaged, has an old format
+ * or holds too much garbage is never repaired. A successor with the next number is built, and older
+ * files are deleted once it is complete. So no file is rewritten under a process that has it open.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
@@ -18,7 +17,7 @@ export function indexFile(directory: string, number: number): string {
   return path.join(indexDirectory(directory), `${number}.db`);
 }
 
-/** Numbers of the files that are there, newest first. */
+/** Numbers of the existing files, newest first. */
 export function indexNumbers(directory: string): number[] {
   if (!existsSync(indexDirectory(directory))) return [];
   return readdirSync(indexDirectory(directory))
@@ -31,7 +30,7 @@ export function makeIndexDirectory(directory: string): void {
   mkdirSync(indexDirectory(directory), { recursive: true, mode: 0o700 });
 }
 
-/** Deletes the files before a number. What cannot be deleted now is deleted by a later writer. */
+/** Deletes the files with lower numbers. A later writer deletes any that remain. */
 export function deleteOlder(directory: string, than: number): void {
   for (const number of indexNumbers(directory).filter((one) => one < than)) {
     const file = indexFile(directory, number);
@@ -39,7 +38,7 @@ export function deleteOlder(directory: string, than: number): void {
   }
 }
 
-/** True for what SQLite says of a file that is torn, damaged, or no database. */
+/** True for SQLite errors that mean the file is torn, corrupt or not a database. */
 export function isDamage(error: unknown): boolean {
   return /^SQLITE_(CORRUPT|NOTADB|FORMAT|ERROR|IOERR_SHORT_READ)/.test(codeOf(error));
 }

@@ -1,6 +1,6 @@
 /**
- * What an index looks up for a selector: for each clause that a match needs, the terms of which a
- * matching document has at least one. Pure, and the same for every kind of index.
+ * Translates a selector into index lookups: for each required clause, the terms of which a matching
+ * document has at least one. Pure, and independent of how the index is stored.
  */
 import { isJsonNumber } from "../lql/decimal.ts";
 import type { Path } from "../lql/path.ts";
@@ -20,7 +20,7 @@ import { foldText, type TermKind, termKinds, termNumber, termSeconds, termText }
 export type Probe =
   | { readonly kind: "text"; readonly text: string }
   | { readonly kind: "prefix"; readonly text: string }
-  /** Both ends belong to it. */
+  /** Both ends are inclusive. */
   | {
       readonly kind: "range";
       readonly of: TermKind;
@@ -31,13 +31,13 @@ export type Probe =
   | { readonly kind: "part"; readonly text: string };
 
 export type IndexPlan =
-  /** Nothing narrows: every document. */
+  /** The index cannot narrow the search: every document is a candidate. */
   | { readonly kind: "all" }
   | { readonly kind: "lookup"; readonly path: Path; readonly probes: readonly Probe[] }
   | { readonly kind: "every"; readonly of: readonly IndexPlan[] }
   | { readonly kind: "some"; readonly of: readonly IndexPlan[] };
 
-/** Milliseconds a query's clock may be ahead of the one its documents are checked with. */
+/** How far the planner's clock may be ahead of the clock that documents are matched with. */
 const clockSlackMs = 60_000;
 
 const all: IndexPlan = { kind: "all" };
@@ -51,7 +51,7 @@ export function indexPlanOf({ root }: CheckedSelector, nowMs: number): IndexPlan
   return planOf(root, nowMs, false);
 }
 
-/** Negated clauses narrow nothing: a document that an index does not know satisfies them too. */
+/** Negated clauses cannot narrow the search: documents that lack the term satisfy them too. */
 function planOf(node: SelectorNode, nowMs: number, negated: boolean): IndexPlan {
   switch (node.kind) {
     case "all":
@@ -106,12 +106,12 @@ const presentAnything: readonly Probe[] = [text, number, container, termKinds.nu
   of,
 }));
 
-/** The document itself is among the values of the path: it is always there. */
+/** True when the path also yields the document itself, which always exists. */
 function reachesRoot(path: Path): boolean {
   return path.every(({ kind }) => kind === "descendants");
 }
 
-/** These assert nothing about an object document when no value is asked for. */
+/** Paths on which a text clause without a value does not restrict an object document. */
 function assertsNothing(path: Path): boolean {
   return path.length === 0 || (path.length === 1 && path[0]?.kind !== "name");
 }
@@ -127,8 +127,8 @@ function only(of: TermKind, value: number): Probe {
 }
 
 /**
- * A day equals the instants of that day on the calendar of their own offset, which is less than a
- * day away from UTC.
+ * A date equals any instant that falls on it in the instant's own UTC offset. Offsets are less than
+ * a day, so a window of two days either way covers them all.
  */
 function sameTime(value: string): Probe[] {
   const time = parseTemporal(value);
@@ -165,12 +165,12 @@ function partProbes(folded: string): Probe[] {
   ];
 }
 
-/** Numbers are compared by their digits, which no term has: all of them are candidates. */
+/** Numbers match by their digits, which terms do not keep, so every number is a candidate. */
 function numbersWith(folded: string): Probe[] {
   return /^[-+.e0-9]*$/.test(folded) ? [{ kind: "present", of: number }] : [];
 }
 
-/** Terms are rounded, so the ends of a range always belong to it. */
+/** Terms are rounded, so both ends of a range are always inclusive. */
 function span(bounds: readonly { readonly operator: OrderOperator; readonly value: number }[]): {
   readonly from: number;
   readonly to: number;
@@ -197,7 +197,7 @@ function timeRange(bounds: readonly Comparator[], nowMs: number): Probe[] {
   return [instant, date].map((of) => ({ kind: "range", of, ...ends }));
 }
 
-/** Macros stand for a moment before the one that documents are checked with. */
+/** Macros resolve to an earlier time than the matcher's, so that clock skew loses no match. */
 function timeOf(literal: string, nowMs: number): Temporal {
   const macro = temporalMacro(literal);
   if (macro !== undefined) return temporalOfMacro(macro, nowMs - clockSlackMs);

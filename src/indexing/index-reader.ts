@@ -1,4 +1,4 @@
-/** Finds candidates in an index file, on the thread of the caller: a lookup takes microseconds. */
+/** Finds candidates in an index file. Runs on the caller's thread: a lookup takes microseconds. */
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import type { IndexStand } from "../engine/query/candidates.ts";
@@ -8,7 +8,7 @@ import type { IndexPlan } from "./index-plan.ts";
 import { PlanLookup } from "./plan-lookup.ts";
 import { StoredPaths } from "./stored-paths.ts";
 
-/** How often a namespace was published, and when last. */
+/** How many times a namespace has been published, and when it last was. */
 export type Publication = Omit<IndexStand, "pending">;
 
 /** Keys in byte order; `incomplete` when the index has not seen all records yet. */
@@ -16,7 +16,7 @@ export type FoundKeys = (
   | { readonly kind: "keys"; readonly keys: readonly string[]; readonly more: boolean }
   | { readonly kind: "incomplete" }
 ) & {
-  /** What was looked in; never a later one. */
+  /** The publication that was searched, never a later one. */
   readonly publication: Publication;
 };
 
@@ -29,17 +29,17 @@ export interface KeyLookup {
 }
 
 /**
- * Documents collected for one page, least and most. Between them as many as make collecting cost
- * what it saves: more documents than the square root below are read faster one after the other
- * until the page is full.
+ * Bounds on the candidates collected for one page. Within them the limit is the break-even point
+ * (the square root in `#collect`): with more candidates, it is faster to read documents in key
+ * order until the page is full.
  */
 const collectedMin = 1_000;
 const collectedMax = 30_000;
 
-/** What reading and checking a document costs, in collected documents. */
+/** Cost of reading and matching one document, relative to collecting one candidate. */
 const checkCost = 8;
 
-/** Ids turned into keys at a time, between which others have their turn. */
+/** Ids resolved to keys before yielding to the event loop. */
 const keySliceMax = 4_000;
 
 interface NamespaceRow {
@@ -48,14 +48,14 @@ interface NamespaceRow {
   readonly seq: number;
   readonly updated_ms: number;
   readonly docs: number;
-  /** 1 when there are documents that every query has to look at. */
+  /** 1 if some documents are not indexed and so are candidates for every query. */
   readonly loose: number;
 }
 
 type Found =
-  /** Keys behind `after` in byte order: of a page and one more, if there are as many. */
+  /** Keys after `after` in byte order: a full page plus one, if there are that many. */
   | { readonly keys: readonly string[] }
-  /** Documents in no order, whose keys are still to be read. */
+  /** Unordered document ids that still have to be resolved to keys. */
   | { readonly ids: readonly number[] };
 
 export class IndexReader {
@@ -69,7 +69,7 @@ export class IndexReader {
     this.#lookup = new PlanLookup(db, new StoredPaths(db));
   }
 
-  /** Reads the newest file that has seen all records; undefined when there is none. */
+  /** Opens the newest complete index file; undefined when there is none. */
   static newest(directory: string): { readonly file: string; reader: IndexReader } | undefined {
     for (const number of indexNumbers(directory)) {
       const file = indexFile(directory, number);
@@ -113,8 +113,8 @@ export class IndexReader {
   }
 
   /**
-   * Several statements that see the same publication. Between two of them a document could move
-   * from where the second looks to where the first has looked.
+   * Runs statements in one read transaction. Otherwise an update between two of them could move a
+   * document from the second one's result to the first one's, and both would miss it.
    */
   #inOneView<T>(look: () => T): T {
     const { begin, end } = this.#statements;
@@ -122,7 +122,7 @@ export class IndexReader {
     try {
       return look();
     } finally {
-      // What fails may have ended it, as a disk that cannot be read does; that is to be told of.
+      // An I/O error may have ended the transaction; a failing COMMIT would mask that error.
       if (this.#db.inTransaction) end.run();
     }
   }
@@ -139,7 +139,7 @@ export class IndexReader {
     return this.#statements.namespace.get(name) as NamespaceRow | undefined;
   }
 
-  /** The first keys of the documents behind `after`, and one more if there is one. */
+  /** The first `limit + 1` keys after `after` among the given documents. */
   async #keysOf(
     ids: readonly number[],
     after: string,
@@ -152,7 +152,7 @@ export class IndexReader {
       signal?.throwIfAborted();
       const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
       const some = this.#statements.keys.all(slice, after, limit + 1) as string[];
-      // Keys are ASCII: their order as texts is their order as bytes.
+      // Keys are ASCII, so string order is byte order.
       keys = at === 0 ? some : [...keys, ...some].sort().slice(0, limit + 1);
     }
     return keys;

@@ -1,4 +1,4 @@
-/** The thread that takes documents apart and writes the index, so that no request waits for it. */
+/** The worker thread that extracts terms and writes the index, so requests never wait for it. */
 import { parentPort, workerData } from "node:worker_threads";
 import { serveIndex } from "./index-service.ts";
 

@@ -17,26 +17,26 @@ import {
 } from "./index-files.ts";
 import { StoredPaths } from "./stored-paths.ts";
 
-/** Trigram entries of nobody that call for a new file: at least, and for each document. */
+/** The file is rebuilt when its orphaned trigram entries exceed this minimum plus ratio * docs. */
 const deadTextsMin = 50_000;
 const deadTextsRatio = 2;
 
-/** Records read together, and the step of the order of changes they stand for. */
+/** A page of records, and the range of the store's change feed that it covers. */
 export interface RecordBatch {
   readonly records: readonly NamedObject[];
   /** The cursor the records were read at; undefined: from the beginning. */
   readonly since: string | undefined;
-  /** The cursor behind them; equal to `since` when they were read out of order. */
+  /** The cursor after the records; equals `since` when they do not come from the change feed. */
   readonly cursor: string;
-  /** Wall time, for the answer about the last publication. */
+  /** Wall time, reported as the time of the last publication. */
   readonly nowMs: number;
-  /** True when nothing more was known behind them. */
+  /** True when the change feed had nothing after these records. */
   readonly complete: boolean;
-  /** Take every document apart again, whether it seems to have changed or not. */
+  /** Reindexes every document, even if it appears unchanged. */
   readonly force: boolean;
 }
 
-/** `overtaken`: the index does not stand at `since`; read its cursor and go on from there. */
+/** `overtaken`: the index is no longer at `since`; reread its cursor and continue from there. */
 export type BatchOutcome = "applied" | "overtaken";
 
 interface OpenIndex {
@@ -60,7 +60,7 @@ export class IndexWriter {
   readonly #busyMs: number;
   #open: OpenIndex | undefined;
 
-  /** @param busyMs for which the thread may sleep while another writer is publishing */
+  /** @param busyMs how long the thread may block while another writer is publishing */
   constructor(directory: string, openState: OpenState, busyMs: number) {
     this.#directory = directory;
     this.#openState = openState;
@@ -71,7 +71,7 @@ export class IndexWriter {
     return cursorOf(this.#use().db);
   }
 
-  /** As the term store promises. A file found damaged is replaced: the caller begins anew. */
+  /** See `SqliteTermStore.apply`. A damaged file is replaced, and the caller starts over. */
   async apply(batch: RecordBatch): Promise<BatchOutcome> {
     try {
       return await this.#applyTo(this.#use(), batch);
@@ -82,7 +82,7 @@ export class IndexWriter {
     }
   }
 
-  /** Leaves the file to those who read it and begins the next one. */
+  /** Starts a new, empty file and leaves the current one to its readers. */
   renew(): void {
     const newest = indexNumbers(this.#directory)[0] ?? 0;
     this.#close();
@@ -116,7 +116,7 @@ export class IndexWriter {
     this.#open = undefined;
   }
 
-  /** The newest file that can be used; a file that was deleted meanwhile is none. */
+  /** The newest usable file; reopens if the open one has been deleted. */
   #use(): OpenIndex {
     if (this.#open !== undefined && existsSync(this.#open.file)) return this.#open;
     this.#close();
@@ -161,7 +161,7 @@ export class IndexWriter {
     return "applied";
   }
 
-  /** True when too much of the file is of no use any more. */
+  /** Returns true when the file holds enough orphaned entries to be replaced. */
   async #writeBatch({ db, paths }: OpenIndex, batch: RecordBatch): Promise<boolean> {
     const { records, nowMs, force } = batch;
     const rows = new DocumentRows(db, Number(metaOf(db, "texts") ?? 0));

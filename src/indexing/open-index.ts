@@ -12,7 +12,7 @@ interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
 
 export function openIndex(options: OpenIndexOptions): StoreIndex {
   const url = parseStoreUrl(options.storeUrl);
-  // There is nothing to prepare in memory: a flush that is asked for does all there is to do.
+  // A memory store needs no background publishing: an explicit flush does all the work.
   if (url.kind === "memory") {
     return new StoreIndex({ ...options, publishes: false, terms: new EveryKey() });
   }
@@ -21,14 +21,14 @@ export function openIndex(options: OpenIndexOptions): StoreIndex {
   return index;
 }
 
-/** What the namespaces of a store use unless they choose. */
+/** The query engine of namespaces that have not configured one. */
 export function queryEngineDefault(storeUrl: string): "index" | "scan" {
   return parseStoreUrl(storeUrl).kind === "memory" ? "scan" : "index";
 }
 
 /**
- * The index of a memory store: it keeps no terms, so that every key is a candidate and a query
- * through it scans. It counts publications, so that the answers tell the same as any other's.
+ * The index of a memory store. It keeps no terms, so every key is a candidate and queries scan. It
+ * still counts publications, so that responses look the same as with a real index.
  */
 export class EveryKey implements TermStore {
   readonly #publications = new Map<string, Publication>();

@@ -1,13 +1,13 @@
-/** Documents that a plan finds in the terms; or that they are too many to be worth finding. */
+/** Executes an index plan against the terms; gives up when it finds too many documents. */
 import type Database from "better-sqlite3";
 import type { IndexPlan, Probe } from "./index-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
 import { isCutText, termKinds, trigramQuery } from "./term.ts";
 
-/** Clauses of a selector that are looked up; further ones are left to the check of documents. */
+/** Clauses looked up per selector; the rest are left to the matcher. */
 const clausesLookedUpMax = 64;
 
-/** Documents so few that checking them costs less than looking up another clause. */
+/** With this few candidates, matching them is cheaper than looking up another clause. */
 const fewDocuments = 32;
 
 type Lookup = Extract<IndexPlan, { readonly kind: "lookup" }>;
@@ -15,7 +15,7 @@ type Lookup = Extract<IndexPlan, { readonly kind: "lookup" }>;
 /** Ids of documents; undefined: too many, every document is a candidate. */
 type DocumentSet = ReadonlySet<number> | undefined;
 
-/** Where to look, and the number of documents beyond which looking is given up. */
+/** The namespace to search, and the number of candidates at which to give up. */
 interface LookupScope {
   readonly ns: number;
   readonly root: number;
@@ -24,7 +24,7 @@ interface LookupScope {
   lookups: number;
 }
 
-/** What a lookup costs and finds, by the look of it; the cheapest of several comes first. */
+/** Rough ranking of probes by cost and result size; the cheapest runs first. */
 const probeCosts = { text: 0, range: 2, prefix: 1, part: 3, present: 4 } as const;
 
 function costOf(plan: IndexPlan): number {
@@ -36,7 +36,7 @@ function costOf(plan: IndexPlan): number {
   return Math.max(0, ...costs);
 }
 
-/** Keys found together with their documents at most; of more only the ids are collected. */
+/** Most keys that `fewKeys` fetches per probe; larger results are collected as ids. */
 const fewKeysMax = 128;
 
 export class PlanLookup {
@@ -62,8 +62,8 @@ export class PlanLookup {
   }
 
   /**
-   * The keys of a plan that asks one path for one value, in byte order and in one statement for
-   * each way to write it; undefined for any other plan, and when they are many.
+   * Fast path for equality lookups: the keys in byte order, with one statement per representation
+   * of the value. Undefined for any other plan, or when there are too many keys.
    */
   fewKeys(plan: IndexPlan, { root }: Pick<LookupScope, "root">): readonly string[] | undefined {
     if (plan.kind !== "lookup" || !plan.probes.every(isEquality)) return undefined;
@@ -77,7 +77,7 @@ export class PlanLookup {
         for (const key of keys) found.add(key);
       }
     }
-    // Keys are ASCII: their order as texts is their order as bytes.
+    // Keys are ASCII, so string order is byte order.
     return [...found].sort();
   }
 
@@ -118,14 +118,14 @@ export class PlanLookup {
     if (paths === undefined) return undefined;
     const limit = documentsMax + 1;
     const found = new Set<number>();
-    /** False when it has become too much. */
+    /** Returns false once there are too many documents. */
     const add = (ids: readonly number[] | undefined): boolean => {
       for (const id of ids ?? []) found.add(id);
       return ids !== undefined && ids.length <= documentsMax && found.size <= documentsMax;
     };
     for (const probe of probes) {
       const query = probe.kind === "part" ? trigramQuery(probe.text) : undefined;
-      // Trigrams know no paths; but where there is no path there is nothing to find.
+      // Trigrams are not stored by path, but a path that no document has cannot match.
       const isAdded =
         query === undefined
           ? paths.every((id) => add(this.#probe(id, probe, limit)))
@@ -135,7 +135,7 @@ export class PlanLookup {
     return found;
   }
 
-  /** Undefined when they are too many. */
+  /** Document ids; undefined when there are too many. */
   #probe(path: number, probe: Probe, limit: number): number[] | undefined {
     const { text, between, range, present, texts } = this.#statements;
     switch (probe.kind) {

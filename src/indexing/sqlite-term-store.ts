@@ -1,6 +1,6 @@
 /**
- * The index of a disk store: written by a thread, read where the query runs. It is a view of the
- * records that can be made again at any time: losing it loses no data.
+ * The index of a disk store: written by a worker thread, read on the querying thread. It is derived
+ * from the records and can be rebuilt at any time, so losing it loses no data.
  */
 import { existsSync } from "node:fs";
 import { StoreFailure } from "../engine/ports/store.ts";
@@ -11,12 +11,12 @@ import type { FoundKeys, IndexReader, KeyLookup, Publication } from "./index-rea
 import type { IndexRequest } from "./index-service.ts";
 import type { BatchOutcome, IndexWriter, RecordBatch } from "./index-writer.ts";
 
-/** Heap of the thread in MiB: the largest batch taken apart, with room. */
+/** Heap of the worker in MiB: enough to index the largest batch, with headroom. */
 const heapMegabytes = 256;
 
 export const unpublished: Publication = { seq: 0, updatedAtMs: undefined };
 
-/** Where the terms of an index are kept, and how far the index has come. */
+/** Holds the terms of an index and its position in the store's change feed. */
 export type TermStore = Pick<SqliteTermStore, keyof SqliteTermStore>;
 
 export class SqliteTermStore {
@@ -25,7 +25,7 @@ export class SqliteTermStore {
   readonly #thread: AskedThread<IndexRequest>;
   #open: ReturnType<typeof IndexReader.newest>;
 
-  /** `damaged` is called when a file turns out to be of no use, or is gone. */
+  /** @param damaged called when the index file turns out to be damaged or deleted */
   constructor(directory: string, damaged: () => void) {
     this.#directory = directory;
     this.#damaged = damaged;
@@ -39,17 +39,17 @@ export class SqliteTermStore {
     );
   }
 
-  /** Where the index stands; undefined when it has seen nothing yet. */
+  /** Position in the change feed; undefined when nothing has been indexed yet. */
   cursor(): Promise<string | undefined> {
     return this.#ask("cursor", []);
   }
 
   /**
-   * Takes in a batch: the terms of its documents replace those they had, and the cursor moves with
-   * them, all or nothing. A document that cannot be read becomes a candidate of every query.
+   * Atomically replaces the terms of the batch's documents and advances the cursor. An unreadable
+   * document becomes a candidate for every query.
    */
   apply(batch: RecordBatch): Promise<BatchOutcome> {
-    // One piece of memory, which is handed over without another copy.
+    // Pack the records into one buffer, which is transferred to the worker without another copy.
     const all = new Uint8Array(batch.records.reduce((sum, { bytes }) => sum + bytes.length, 0));
     let end = 0;
     const records = batch.records.map(({ name, tag, bytes }) => {
@@ -61,9 +61,7 @@ export class SqliteTermStore {
     return this.#ask("apply", [{ ...batch, records }], [all.buffer]);
   }
 
-  /**
-   * Keys after `after` of documents that may match, in byte order; a superset of those that match.
-   */
+  /** Candidate keys after `after`, in byte order: a superset of the keys that match. */
   async find(lookup: KeyLookup): Promise<FoundKeys> {
     const found = await this.#read((reader) => reader.find(lookup));
     return found ?? { kind: "incomplete", publication: unpublished };
@@ -73,13 +71,13 @@ export class SqliteTermStore {
     return (await this.#read(async (reader) => reader.status(namespace))) ?? unpublished;
   }
 
-  /** Forgets everything: what the index was made from is not the store it is used with. */
+  /** Discards the index; used when it was built from another store. */
   async renew(): Promise<void> {
     await this.#ask("renew", []);
     this.#closeReader();
   }
 
-  /** Claims the rebuild of a namespace until `untilMs`; false when somebody else does it. */
+  /** Claims the rebuild of a namespace until `untilMs`; false if it is already claimed. */
   claimRebuild(namespace: string, nowMs: number, untilMs: number): Promise<boolean> {
     return this.#ask("claimRebuild", [namespace, nowMs, untilMs]);
   }
@@ -89,7 +87,7 @@ export class SqliteTermStore {
   }
 
   async close(): Promise<void> {
-    // First: the last one to close a file brings it into its final form.
+    // Close the reader first: the last connection to close checkpoints the file.
     this.#closeReader();
     await this.#thread.stop({ method: "close", given: [] });
   }
@@ -103,15 +101,15 @@ export class SqliteTermStore {
     return answer as Awaited<ReturnType<IndexWriter[M]>>;
   }
 
-  /** Undefined when there is no file that has seen all records. */
+  /** Undefined when there is no complete index file. */
   async #read<T>(run: (reader: IndexReader) => Promise<T>): Promise<T | undefined> {
     try {
-      // Loaded when it is used, with the database: a store in memory has neither.
+      // Imported lazily because it loads SQLite, which memory stores do not need.
       const { IndexReader } = await import("./index-reader.ts");
       const reader = this.#reader(IndexReader.newest);
       return reader === undefined ? undefined : await run(reader);
     } catch (error) {
-      // Another process opens or closes the file at this moment: there is no index then.
+      // Another process is opening or closing the file; do without the index for this call.
       if (codeOf(error).startsWith("SQLITE_BUSY")) return undefined;
       if (!isDamage(error)) throw error;
       this.#closeReader();
@@ -135,12 +133,12 @@ export class SqliteTermStore {
   }
 }
 
-/** A program that was bundled into one file has no other to start: this thread does the work. */
+/** Fallback for programs bundled into one file, which have no worker script to start. */
 function openHere(directory: string, died: (reason: string) => void): ThreadPort {
   const { port1: here, port2: service } = new MessageChannel();
   import("./index-service.ts").then(
     ({ serveIndex }) => {
-      // Asleep, this thread could renew no lease, nor finish what another index of its own began.
+      // Never block this thread: it renews leases, and may itself hold the lock for another index.
       serveIndex(service, directory, 0);
       service.unref();
     },

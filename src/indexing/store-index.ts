@@ -1,10 +1,10 @@
 /**
- * The query index as a view of the store with a watermark: it takes the changes behind its cursor
- * page by page, whoever made them. Nothing has to be remembered between a commit and its
- * publication, so a crash loses neither and needs no repair.
+ * The query index follows the store's change feed from a cursor, page by page, whichever process
+ * made the changes. Publishing means applying those changes to the index. Nothing has to be
+ * remembered between a commit and its publication, so a crash loses nothing and needs no repair.
  *
- * One run at a time brings it up to date. A commit never waits for one: it is only counted, and
- * starts a run when there are many, or after a while.
+ * One catch-up run is active at a time. Commits never wait for it: they are only counted, and
+ * trigger a run after a count or time threshold.
  */
 import { failure } from "../api/errors.ts";
 import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
@@ -24,23 +24,23 @@ import { indexPlanOf } from "./index-plan.ts";
 import type { RecordBatch } from "./index-writer.ts";
 import type { TermStore } from "./sqlite-term-store.ts";
 
-/** Commits that are not in the index yet, beyond which it is brought up to date at once. */
+/** Number of unpublished commits that triggers a run immediately. */
 const pendingCommitsMax = 2_000;
 
-/** Milliseconds between a commit and its publication at most. */
+/** Longest delay before a commit triggers a run. */
 const publishIntervalMs = 10_000;
 
-/** Records of one page of changes: first, and at most while more keep coming. */
+/** Records per page of changes: the initial size, and the most it grows to. */
 const changesPageMin = 256;
 const changesPageMax = 4_000;
 
-/** Milliseconds after which an abandoned claim of a rebuild counts for nothing. */
+/** An abandoned rebuild claim expires after this time. */
 const rebuildClaimMs = 2 * 60 * 60 * 1_000;
 
-/** Times a run finds the index elsewhere than it left it, before it gives up until the next one. */
+/** How often other writers may move the cursor during a run before that run gives up. */
 const overtakenMax = 200;
 
-/** Pages of changes still taken in while closing; the rest waits for the next start. */
+/** Pages of changes still applied while closing; the rest waits for the next start. */
 const closingPagesMax = 6;
 
 export interface StoreIndexParts {
@@ -49,7 +49,7 @@ export interface StoreIndexParts {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly measures?: IndexMeasures | undefined;
-  /** A server publishes by itself, a short-lived process only when it is asked to. */
+  /** Whether to publish in the background. Servers do; short-lived processes only on request. */
   readonly publishes: boolean;
 }
 
@@ -75,7 +75,7 @@ export class StoreIndex implements NamespaceIndex {
 
   constructor(parts: StoreIndexParts) {
     this.#parts = parts;
-    // What was committed before a crash, or by others, is published first.
+    // Catch up on commits from before a crash or from other processes.
     if (parts.publishes) this.#publishSoon(0);
   }
 
@@ -83,7 +83,7 @@ export class StoreIndex implements NamespaceIndex {
     const { namespace, selector, after, limit, signal } = query;
     const { store, terms, clock } = this.#parts;
     const plan = indexPlanOf(selector, clock.wallMs());
-    // Counted first: what is published meanwhile may be found, and counts as pending all the same.
+    // Read first: a commit published during the lookup may be found, yet still counts as pending.
     const pending = this.#pendingOf(namespace);
     const found = await terms.find({ namespace, plan, after, limit, signal });
     signal?.throwIfAborted();
@@ -123,7 +123,7 @@ export class StoreIndex implements NamespaceIndex {
     }
   }
 
-  /** The index was found damaged, or gone: it is made anew as soon as possible. */
+  /** Schedules an immediate run to rebuild an index that is damaged or deleted. */
   noteDamage(): void {
     if (this.#parts.publishes && !this.#closed) this.#publishSoon(0);
   }
@@ -138,7 +138,7 @@ export class StoreIndex implements NamespaceIndex {
     else if (this.#timer === undefined) this.#publishSoon(publishIntervalMs);
   }
 
-  /** What it has still to take in; `lagMs`: since the oldest of these commits. */
+  /** Unpublished commits per namespace; `lagMs` is the age of the oldest. */
   backlog(): readonly { namespace: string; depth: number; lagMs: number }[] {
     const nowMs = this.#parts.clock.monotonicMs();
     return [...this.#pending].map(([namespace, { count, sinceMs }]) => ({
@@ -148,7 +148,7 @@ export class StoreIndex implements NamespaceIndex {
     }));
   }
 
-  /** Publishes what is pending, if it is its business, and closes the term store; idempotent. */
+  /** Publishes pending commits if `publishes` is set, then closes the term store. Idempotent. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
@@ -168,13 +168,13 @@ export class StoreIndex implements NamespaceIndex {
       this.#timer = undefined;
       this.#publish().catch((error: unknown) => {
         this.#parts.telemetry.warn(log, "index.publish_failed", { error: String(error) });
-        // Nothing is lost: the changes are still behind the cursor.
+        // Nothing is lost: the cursor has not moved past these changes.
         if (!this.#closed && this.#timer === undefined) this.#publishSoon(publishIntervalMs);
       });
     });
   }
 
-  /** A run that began after the call: whoever comes while one is under way shares the next. */
+  /** Awaits a run that starts after this call. Callers that arrive during a run share the next. */
   #publish(): Promise<void> {
     if (this.#running === undefined) return this.#run();
     this.#next ??= this.#running
@@ -194,7 +194,7 @@ export class StoreIndex implements NamespaceIndex {
     return run;
   }
 
-  /** A run is a flush of every namespace that had something pending. */
+  /** Records a run in the metrics as one flush per namespace with pending commits. */
   async #measured(): Promise<void> {
     const { measures, clock } = this.#parts;
     if (measures === undefined) return this.#catchUp();
@@ -215,9 +215,9 @@ export class StoreIndex implements NamespaceIndex {
   }
 
   /**
-   * Applies pages until one says that there is no more. It is the last look that counts: an object
-   * that keeps changing moves on in the order of changes, so no run may stop before its end. Pages
-   * grow while more comes in than a page takes, so that the end comes nearer.
+   * Applies pages until the change feed is exhausted. A run must not stop earlier, because an
+   * object that keeps changing keeps moving to the end of the feed. The page size doubles so that
+   * the run catches up even under a steady write load.
    */
   async #catchUp(): Promise<void> {
     const { terms, clock } = this.#parts;
@@ -245,7 +245,7 @@ export class StoreIndex implements NamespaceIndex {
     throw failure("index_unavailable", "other processes keep changing the index");
   }
 
-  /** False when the index stands elsewhere. */
+  /** Returns false when the index is no longer at `since`. */
   async #apply(page: ChangePage, since: string | undefined, nowMs: number): Promise<boolean> {
     const { terms, measures } = this.#parts;
     const { objects: records, cursor, more } = page;
@@ -256,7 +256,7 @@ export class StoreIndex implements NamespaceIndex {
     return isApplied;
   }
 
-  /** Undefined when the cursor was not of this store, and the index begins anew. */
+  /** Undefined when the cursor belongs to another store; the index is then reset. */
   async #changes(since: string | undefined, limit: number): Promise<ChangePage | undefined> {
     const { store, terms, telemetry } = this.#parts;
     if (store.changesSince === undefined) {
@@ -284,8 +284,8 @@ export class StoreIndex implements NamespaceIndex {
   }
 
   /**
-   * Reads every record of the namespace and replaces its terms in place: queries have the old or
-   * the new ones, never none. What changes meanwhile is behind the cursor, which stays.
+   * Rereads every record of the namespace and replaces its terms in place, so queries see old or
+   * new terms, never none. The cursor does not move; the next run picks up concurrent changes.
    */
   async #takeApartAgain(namespace: string, options: RebuildOptions): Promise<void> {
     const { store, terms, clock } = this.#parts;
@@ -298,7 +298,7 @@ export class StoreIndex implements NamespaceIndex {
       const page = await store.scan(prefix, { after, limit: changesPageMin });
       const batch = { records: page.objects, since, cursor: since ?? "0", nowMs: clock.wallMs() };
       const outcome = await terms.apply({ ...batch, complete: false, force: true });
-      // Somebody published in between, perhaps one of these records: look again.
+      // Another run published in between, perhaps one of these records: read the page again.
       if (outcome === "overtaken") continue;
       documents += page.objects.length;
       options.onProgress?.(documents);

@@ -1,17 +1,17 @@
 /**
- * The paths of the documents in an index: a tree whose nodes have ids, with a root for every
- * namespace. What an array holds is one step below it, whatever its position.
+ * The paths of all indexed documents, as a tree of numbered nodes with one root per namespace. All
+ * elements of an array share one child node, whatever their position.
  */
 import type Database from "better-sqlite3";
 import { indexOfName, type Path, type PathSegment } from "../lql/path.ts";
 
-/** Paths kept in memory; beyond it they are read again. */
+/** Size of the path cache, which is cleared when full. */
 const knownPathsMax = 50_000;
 
-/** Paths that one clause with wildcards may stand for; more narrow nothing. */
+/** A wildcard clause that expands to more paths does not narrow the search. */
 export const pathsPerClauseMax = 128;
 
-/** Steps looked at for one clause; more narrow nothing. */
+/** A clause whose expansion visits more steps does not narrow the search. */
 const pathStepsMax = 10_000;
 
 /** The parent of every namespace's root. */
@@ -46,7 +46,7 @@ export class StoredPaths {
     return id;
   }
 
-  /** The id of the step below a path, made when it is new; none is ever given out twice. */
+  /** The id of a child path, inserted if it is new. Ids are never reused. */
   child(path: number, step: string): number {
     const found = this.find(path, step);
     if (found !== undefined) return found;
@@ -65,7 +65,7 @@ export class StoredPaths {
     return children.length > limit ? undefined : children;
   }
 
-  /** After a rollback: ids that were just given out may be given out again. */
+  /** Call after a rollback, which frees the ids that the transaction assigned. */
   forget(): void {
     this.#known.clear();
   }
@@ -76,12 +76,12 @@ export class StoredPaths {
   }
 }
 
-/** The stored paths that a selector's path stands for; undefined when they are too many. */
+/** Expands a selector's path to the ids of stored paths; undefined when there are too many. */
 export function pathsOf(path: Path, root: number, stored: StoredPaths): number[] | undefined {
   const found = new Set<number>();
   const seen = new Set<string>();
   let steps = 0;
-  /** False when it is too much. */
+  /** Returns false when a limit is exceeded. */
   const visit = (node: number, at: number): boolean => {
     const segment = path[at];
     if (segment === undefined) {

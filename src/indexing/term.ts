@@ -1,20 +1,20 @@
 /**
- * What a document is looked up by. A term is a path, the kind of value that was found there, and
- * something to compare it with. Terms are coarser than values (texts are folded and cut, numbers
- * rounded to doubles), always so that equal values have equal terms and order is kept: a lookup may
- * find too much, which the check of documents sorts out, and never too little.
+ * A term is the unit of index lookup: a path, the kind of value found there, and a comparison
+ * value. Terms are coarser than values (text is case-folded and truncated, numbers are rounded to
+ * doubles) but preserve equality and order. So a lookup may return false positives, which the
+ * matcher filters out, but never misses a match.
  */
 import { isJsonNumber } from "../lql/decimal.ts";
 import { foldCase } from "../lql/json/decode-string.ts";
 import type { Temporal } from "../lql/temporal.ts";
 
-/** UTF-16 units of a text kept as a term: enough to tell texts apart and to find prefixes. */
+/** UTF-16 units of text kept in a term: enough to tell texts apart and to find prefixes. */
 const termUnitsMax = 64;
 
-/** Characters of the shortest part that trigrams find; shorter ones are looked for in the terms. */
+/** Shortest substring that trigrams can find; shorter ones are searched for in the terms. */
 const partCharactersMin = 3;
 
-/** Trigrams of one part that are looked up; the check of documents sees to the rest. */
+/** Trigrams looked up per substring; the matcher checks the rest. */
 const trigramsLookedUpMax = 24;
 
 /** Kinds as they are stored; the numbers are part of the format. */
@@ -23,11 +23,11 @@ export const termKinds = {
   /** A string, or true or false as text. */
   text: 1,
   number: 2,
-  /** A string that reads as a number; it has a text as well. */
+  /** A string that parses as a number; it also has a text term. */
   numericText: 3,
-  /** A string that is a point in time, in seconds; it has a text as well. */
+  /** A timestamp string, in seconds; it also has a text term. */
   instant: 4,
-  /** A string that is a calendar day, in seconds; it has a text as well. */
+  /** A date string, in seconds; it also has a text term. */
   date: 5,
   /** An object or an array. */
   container: 6,
@@ -40,37 +40,37 @@ export type Term = readonly [path: number, kind: TermKind, value: string | numbe
 
 const secondsPerDay = 86_400;
 
-/** Folded as the matcher folds, and so that it is the same after a way through UTF-8. */
+/** Folds case as the matcher does, and replaces lone surrogates so the text survives UTF-8. */
 export function foldText(text: string): string {
   return foldCase(text).toWellFormed();
 }
 
-/** The text of a term; a prefix is cut at the same place. */
+/** Folds and truncates a text for a term; prefixes are truncated the same way. */
 export function termText(text: string): string {
-  // Folding changes lengths, so it comes first; nothing long is folded whole for nothing.
+  // Folding changes lengths, so truncate after it; the first cut only saves work on long texts.
   const head = text.length > 4 * termUnitsMax ? text.slice(0, 4 * termUnitsMax) : text;
   const folded = foldText(head);
   return isCutText(folded) ? folded.slice(0, termUnitsMax).toWellFormed() : folded;
 }
 
-/** True when a term may stand for a longer text. */
+/** True when a term's text may have been truncated. */
 export function isCutText(text: string): boolean {
   return text.length >= termUnitsMax;
 }
 
-/** The double nearest to a decimal; rounding keeps order. Beyond all doubles: the last one. */
+/** The nearest double, clamped to the finite range. Rounding preserves order. */
 export function termNumber(text: string): number {
   return roundedNumber(Number(text));
 }
 
-/** As {@link termNumber}, of what JSON.parse made of the text. */
+/** Like {@link termNumber}, for a number that is already parsed. */
 export function roundedNumber(number: number): number {
   // Minus zero equals zero.
   if (number === 0) return 0;
   return Math.min(Math.max(number, -Number.MAX_VALUE), Number.MAX_VALUE);
 }
 
-/** The number a string reads as, when it is one. */
+/** The term value of a string that holds a JSON number; otherwise undefined. */
 export function numericTextOf(text: string): number | undefined {
   const first = text.charCodeAt(0);
   const mayBe = first === 0x2d || (first >= 0x30 && first <= 0x39);
@@ -82,17 +82,17 @@ export function termSeconds(time: Temporal): number {
   return time.kind === "date" ? time.day * secondsPerDay : time.seconds + time.nanos / 1e9;
 }
 
-/** A zero ends a text for the trigram index. */
+/** Replaces NUL characters, which FTS5 takes for the end of the text. */
 export function searchableParts(parts: string): string {
   return parts.includes("\0") ? parts.replaceAll("\0", " ") : parts;
 }
 
-/** True when a text has parts that trigrams find. */
+/** True when a text is long enough to have a trigram. */
 export function isSearchable(parts: string): boolean {
   return parts.length >= partCharactersMin;
 }
 
-/** The query for entries with every trigram of a part; undefined when the part is too short. */
+/** An FTS5 query for the trigrams of a substring; undefined when it is too short. */
 export function trigramQuery(part: string): string | undefined {
   const characters = [...searchableParts(part)];
   const trigrams = new Set<string>();

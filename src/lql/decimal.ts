@@ -1,31 +1,31 @@
 /**
- * Exact decimals: JSON number texts compared by the value they denote, without doubles and without
- * writing a number out. `1e1000000` costs its nine characters, not a million digits.
+ * Exact decimals: compares JSON numbers by value, without converting them to doubles or expanding
+ * their exponents. `1e1000000` costs nine characters, not a million digits.
  */
 
 /**
- * A decimal as sign, digits and the place of its point: the value is 0.`digits` times ten to the
- * power of `point`. Digits have no zero at either end; zero has none, and no sign.
+ * The value is 0.`digits` times ten to the power of `point`. `digits` has no leading or trailing
+ * zeros; zero has no digits and no sign.
  */
 export interface ExactDecimal {
   readonly negative: boolean;
   readonly digits: string;
-  /** A bigint only where the exponent as written is beyond what a double counts exactly. */
+  /** A bigint only when the written exponent is too large for exact double arithmetic. */
   readonly point: number | bigint;
 }
 
 /**
- * Zeros that {@link plainDecimal} pads with at most. All doubles fit in; beyond it the text is
- * scientific, so that nobody can make us write a gigabyte with nine characters.
+ * Most zeros that {@link plainDecimal} pads with, enough for every double. Beyond that it uses
+ * scientific notation, so that a short input cannot expand to a gigabyte.
  */
 const paddingZerosMax = 1_000;
 
-/** Digits of an exponent that a double still adds to exactly. */
+/** Exponents of up to this many digits can be added exactly as doubles. */
 const exactExponentDigits = 15;
 
 /**
- * Digits of an exponent at most, leading zeros aside. Whole numbers of more digits take more than
- * linear time to read; such a text denotes nothing here, like one that is no number.
+ * Most digits of an exponent, not counting leading zeros. Parsing a bigint takes superlinear time,
+ * so a text with a longer exponent is treated as not a number.
  */
 const exponentDigitsMax = 1_000;
 
@@ -44,14 +44,14 @@ function digitsEnd(text: string, from: number): number {
   return at;
 }
 
-/** Where the parts of a JSON number end; undefined when the text is none. */
+/** Offsets of the parts of a JSON number. */
 interface NumberParts {
   readonly integerFrom: number;
   readonly integerEnd: number;
   /** Equal to `fractionEnd` when there is no fraction. */
   readonly fractionFrom: number;
   readonly fractionEnd: number;
-  /** Of the exponent's sign or first digit; equal to the text's length when there is none. */
+  /** Offset of the exponent's sign or first digit; the text's length when there is none. */
   readonly exponentFrom: number;
 }
 
@@ -134,13 +134,13 @@ function signOf({ negative, digits }: ExactDecimal): number {
 function compareMagnitudes(a: ExactDecimal, b: ExactDecimal): number {
   if (a.point < b.point) return -1;
   if (a.point > b.point) return 1;
-  // Digits behind the point, without trailing zeros: their order as texts is their order as values.
+  // The digits follow the point and have no trailing zeros, so string order is numeric order.
   if (a.digits === b.digits) return 0;
   return a.digits < b.digits ? -1 : 1;
 }
 
 /**
- * The one text of a decimal value: plain digits (`1.0` and `10e-1` are `1`, `-0` is `0`), or
+ * The canonical text of a decimal: plain digits (`1.0` and `10e-1` are `1`, `-0` is `0`), or
  * `d.ddde±n` where plain digits need more than 1,000 padding zeros. Always a JSON number.
  */
 export function plainDecimal({ negative, digits, point }: ExactDecimal): string {
@@ -161,7 +161,7 @@ function scientific(digits: string, point: number | bigint): string {
   return `${digits[0]}${fraction}e${exponent < 0 ? "" : "+"}${exponent}`;
 }
 
-/** {@link plainDecimal} of a number text; undefined when it is no JSON number. */
+/** {@link plainDecimal} of a number's text; undefined when it is not a JSON number. */
 export function canonicalNumber(text: string): string | undefined {
   const decimal = parseExactDecimal(text);
   return decimal === undefined ? undefined : plainDecimal(decimal);

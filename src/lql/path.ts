@@ -1,6 +1,6 @@
 /**
- * Pointer paths of selectors and mutations: RFC 6901 pointers with wildcard segments. Pure text
- * work; what a path yields in a document is decided by its users.
+ * Paths of selectors and mutations: RFC 6901 pointers with wildcard segments. This module only
+ * parses and prints them; its callers evaluate them against documents.
  */
 
 export type PathSegment =
@@ -17,7 +17,7 @@ export type PathSegment =
 
 export type Path = readonly PathSegment[];
 
-/** Segments of a path at most; deeper documents cannot be reached by longer ones anyway. */
+/** Documents nest no deeper than this, so a longer path could not match anything. */
 export const pathSegmentsMax = 10_000;
 
 const wildcards = new Map<string, PathSegment>([
@@ -30,8 +30,8 @@ const wildcards = new Map<string, PathSegment>([
 const decimalIndex = /^(0|[1-9][0-9]*)$/;
 
 /**
- * The segments of a path; `[]` for the root (`""` or `/`). Undefined when the text is no path: it
- * does not begin with `/`, or has too many segments.
+ * Parses a path; the root (`""` or `/`) has no segments. Undefined when the text does not begin
+ * with `/` or has too many segments.
  *
  * @example parsePath("/items[]/a~1b") // name items, elements, name "a/b"
  */
@@ -70,7 +70,7 @@ function unescapeToken(token: string): string {
     : token;
 }
 
-/** The text of a path; the inverse of {@link parsePath} up to sugar. */
+/** The inverse of {@link parsePath}, except that shorthands such as `a[]` are spelled out. */
 export function printPath(path: Path): string {
   return path.length === 0 ? "/" : path.map((segment) => `/${printSegment(segment)}`).join("");
 }
@@ -88,7 +88,7 @@ export function indexOfName(name: string): number | undefined {
   return Number.isSafeInteger(index) ? index : undefined;
 }
 
-/** True when the path may yield more than one value, or names no single place. */
+/** True when the path may yield more than one value. */
 export function hasWildcard(path: Path): boolean {
   return path.some((segment) => segment.kind !== "name");
 }

@@ -15,7 +15,7 @@ export type Temporal =
       readonly day: number;
     };
 
-/** Words of `date{since=}` that the clock of the evaluating side turns into literals. */
+/** Keywords of `date{since=}`, resolved with the clock of whichever side evaluates the selector. */
 export type TemporalMacro = "now" | "today" | "yesterday";
 
 const secondsPerDay = 86_400;
@@ -29,8 +29,8 @@ const time = `${hoursAndMinutes}:[0-5]\\d(?:\\.\\d{1,9})?`;
 const literal = new RegExp(`^${day}(?:T${time}(?:Z|[+-]${hoursAndMinutes})?)?$`, "i");
 
 /**
- * The literal in `text`: `2025-03-01`, or a date-time with up to nine fraction digits, in UTC
- * unless it ends with a zone. Undefined when it is none; there is no leap second and no hour 24.
+ * Parses `2025-03-01`, or a date-time with up to nine fraction digits, in UTC unless it ends with
+ * an offset. Undefined for anything else, including leap seconds and hour 24.
  */
 export function parseTemporal(text: string): Temporal | undefined {
   if (text.length < temporalLengthMin || !literal.test(text)) return undefined;
@@ -40,7 +40,7 @@ export function parseTemporal(text: string): Temporal | undefined {
   if (text.length === temporalLengthMin) return { kind: "date", day };
   const time = secondsAt(text, 11) + digitsAt(text, 17);
   const seconds = day * secondsPerDay + time - secondsEastOf(text);
-  // What stands behind the point, without the zone.
+  // The fraction digits, without the offset.
   const fraction = text[19] === "." ? text.slice(20, 29).replace(/\D.*/, "") : "";
   return { kind: "instant", seconds, nanos: Number(fraction.padEnd(9, "0")), day };
 }
@@ -51,12 +51,12 @@ function digitsAt(text: string, at: number, count = 2): number {
   return value;
 }
 
-/** Of `hh:mm`. */
+/** Converts the `hh:mm` at `at` to seconds. */
 function secondsAt(text: string, at: number): number {
   return digitsAt(text, at) * 3_600 + digitsAt(text, at + 3) * 60;
 }
 
-/** By the zone at the end, `+hh:mm`; a literal without one is in UTC. */
+/** The trailing UTC offset (`+hh:mm`) in seconds; 0 when there is none. */
 function secondsEastOf(text: string): number {
   const sign = text[text.length - 6];
   if (sign !== "+" && sign !== "-") return 0;
@@ -106,7 +106,7 @@ export function temporalsEqual(a: Temporal, b: Temporal): boolean {
   return a.day === b.day;
 }
 
-/** The macro a text is, in any case; undefined when it is none. */
+/** Recognises a macro, ignoring case; undefined for any other text. */
 export function temporalMacro(text: string): TemporalMacro | undefined {
   if (text.length > 9) return undefined;
   const word = text.toLowerCase();

@@ -1,4 +1,4 @@
-/** All that knows Ink: draws what the view model says, and hands on what is pressed. */
+/** The Ink components: they draw the view model and dispatch key presses. */
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Box, type Key, Text, type TextProps, useApp, useInput, usePaste, useStdout } from "ink";
@@ -14,7 +14,7 @@ interface KeyListenerProps {
   readonly children?: ReactNode;
 }
 
-/** Hands on every key press, whatever the terminal sent for it, and pasted text as a whole. */
+/** Dispatches normalised key presses, and pasted text as one event. */
 export function KeyListener({ dispatch, children }: KeyListenerProps) {
   useInput((input, key) => {
     for (const press of keyPresses(input, key)) dispatch({ kind: "key", press });
@@ -38,7 +38,7 @@ const named: readonly (readonly [keyof Key, KeyPress["name"]])[] = [
   ["delete", "backspace"],
 ];
 
-/** Escape and a character that follow each other closely look like one key with Alt. */
+/** Escape quickly followed by a character arrives as Alt plus that character, so split it. */
 function keyPresses(input: string, key: Key): readonly KeyPress[] {
   const bare = (name: KeyPress["name"]): readonly KeyPress[] => [{ name, text: "" }];
   if (key.ctrl && input === "c") return bare("interrupt");
@@ -54,33 +54,33 @@ function keyPresses(input: string, key: Key): readonly KeyPress[] {
 interface WholeScreenProps {
   /** Makes the content fit the window as it is now. */
   readonly fitWindow: () => void;
-  /** Ordinary output, of which nothing is taken back. */
+  /** Screen-reader mode: output is only appended, never erased. */
   readonly isSpoken: boolean;
   readonly children: ReactNode;
 }
 
-/** Cursor to the top left, and everything below it gone. */
+/** Moves the cursor to the top left and clears the screen. */
 const empty = "\u001b[H\u001b[J";
 
-/** Milliseconds until a signal to ourselves has surely stopped us, where it can. */
+/** Time for a SIGTSTP sent to ourselves to take effect, unless it is ignored. */
 const stoppedMs = 50;
 
 async function stop(): Promise<void> {
-  // The whole job, as the terminal does it: a shell waits for all of it.
+  // Stop the whole process group, as the terminal would: the shell waits for the entire job.
   process.kill(0, "SIGTSTP");
   await sleep(stoppedMs);
 }
 
 /**
- * Drawing changes only what is different, and relies on the rest being there. When the window has
- * changed, the process was stopped, or others have written to the terminal, it is all drawn anew.
+ * Rendering is incremental and assumes that the rest of the screen is intact. This component
+ * redraws everything after a resize, a suspend, or Ctrl-L (when others wrote to the terminal).
  */
 export function WholeScreen({ fitWindow, isSpoken, children }: WholeScreenProps) {
   const { suspendTerminal, waitUntilRenderFlush } = useApp();
   const { stdout, write } = useStdout();
   const isAway = useRef(false);
 
-  /** Afterwards the terminal is set up again: the shell may have changed that, too. */
+  /** Releases the terminal, then sets it up again: the shell may have changed its modes. */
   const leave = async (meanwhile: () => Promise<void>): Promise<void> => {
     if (isAway.current) return;
     isAway.current = true;
@@ -101,7 +101,7 @@ export function WholeScreen({ fitWindow, isSpoken, children }: WholeScreenProps)
     const onContinue = (): void => void leave(async () => {});
     const onResize = async (): Promise<void> => {
       fitWindow();
-      // What was drawn for the old window may have been broken into more lines.
+      // Lines drawn for the old size may have wrapped, so clear the screen.
       await waitUntilRenderFlush();
       if (!isSpoken) write(empty);
     };
@@ -152,12 +152,12 @@ function AnyLine({ line, hasColour }: ScreenLineProps) {
   );
 }
 
-/** Drawn again only when it is another line. */
+/** Rerenders only when the line's content changes. */
 const ScreenLine = memo(AnyLine, (before, now) => sameLine(before.line, now.line));
 
 /**
- * What a meaning looks like. Blue, yellow and magenta can be told apart with every common kind of
- * colour blindness; red against green is not used. Without colour the weight of letters is left.
+ * The style of each tone. Blue, yellow and magenta are distinguishable with every common kind of
+ * colour blindness; red against green is avoided. Without colour, only bold and dim remain.
  */
 type Looks = Readonly<Record<Tone, Pick<TextProps, "color" | "bold" | "dimColor">>>;
 
@@ -174,7 +174,7 @@ const coloured: Looks = {
 const bold = { bold: true };
 const monochrome: Looks = { ...coloured, accent: bold, good: {}, caution: bold, bad: bold };
 
-/** The screen as sentences. Only what has changed is written: all of that is read aloud. */
+/** The screen-reader view. It writes only changed sentences, since all output is read aloud. */
 export function SpokenScreen({ dashboard }: { readonly dashboard: Dashboard }) {
   const { write } = useStdout();
   const heard = useRef<readonly string[]>([]);

@@ -1,8 +1,8 @@
-/** The shell around the pure part: keeps the state, runs effects, tells the screen of changes. */
+/** The impure shell around `reduce`: holds the state, runs effects and notifies the screen. */
 import { reduce } from "./view-model/reduce.ts";
 import type { DashboardEvent, DashboardState, Effect } from "./view-model/state.ts";
 
-/** More frames a second than this nobody sees, and terminals over slow lines choke on them. */
+/** A higher frame rate is not noticeable, and overwhelms terminals on slow connections. */
 export const framesPerSecondMax = 20;
 
 export class Dashboard {
@@ -12,7 +12,7 @@ export class Dashboard {
   #timer: NodeJS.Timeout | undefined;
   #shownAt = Number.NEGATIVE_INFINITY;
 
-  /** `onEffect` runs what the state asks for; its results come back through `dispatch`. */
+  /** `onEffect` runs the effects that `reduce` returns; results come back through `dispatch`. */
   constructor(initial: DashboardState, onEffect: (effect: Effect) => void) {
     this.#state = initial;
     this.#onEffect = onEffect;
@@ -26,20 +26,20 @@ export class Dashboard {
     const { state, effects } = reduce(this.#state, event);
     if (state !== this.#state) {
       const waitMs = this.#shownAt + 1000 / framesPerSecondMax - performance.now();
-      // Also without a wait: several changes of one turn become one frame.
+      // Use a timer even when no wait is due, so changes in the same tick share one frame.
       this.#timer ??= setTimeout(() => this.show(), Math.max(0, waitMs)).unref();
     }
     this.#state = state;
     for (const effect of effects) this.#onEffect(effect);
   };
 
-  /** Calls back after changes, as often as they can be seen; answers how to stop that. */
+  /** Calls `listener` after changes, at most once per frame. Returns an unsubscribe function. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   };
 
-  /** Tells those who show it at once. */
+  /** Notifies the listeners immediately. */
   show(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;

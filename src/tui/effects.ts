@@ -1,24 +1,24 @@
-/** Does what the state asks for, and reports back. */
+/** Runs the effects that `reduce` returns and dispatches their results. */
 import { cut } from "../cli/output/cells.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
 import type { DashboardEvent, Effect } from "./view-model/state.ts";
 
-/** Bytes; terminals refuse more. 75,000 characters of base64 are understood by all that know it. */
+/** Terminals limit OSC 52; all that support it accept this much (75,000 base64 characters). */
 const clipboardBytesMax = 56_000;
 
 export interface EffectPorts {
   readonly sources: readonly DashboardSource[];
   readonly quit: () => void;
   readonly wake: () => void;
-  /** Straight to the terminal, past the frames. */
+  /** Writes directly to the terminal, bypassing Ink. */
   readonly writeTerminal: (text: string) => void;
-  /** Ends with the dashboard. */
+  /** Aborted when the dashboard exits. */
   readonly signal: AbortSignal;
 }
 
-/** Effects come out of a dispatch; what they report comes after it. */
+/** Always dispatches the result asynchronously, after the dispatch that caused the effect. */
 export async function runEffect(
   ports: EffectPorts,
   effect: Effect,
@@ -54,7 +54,7 @@ async function resultOf(
         const failure = { code: "too_long", detail: "too much for a clipboard" };
         return { kind: "actFailed", failure };
       }
-      // OSC 52 asks the terminal for its clipboard, also through ssh.
+      // OSC 52 sets the terminal's clipboard, which also works over ssh.
       writeTerminal(`\u001b]52;c;${bytes.toString("base64")}\u0007`);
       return { kind: "copied", text: cut(effect.text.split("\n")[0] ?? "", 60) };
     }

@@ -1,9 +1,9 @@
-/** Bounds of the dashboard that several parts share, each with its unit and its reason. */
+/** Limits shared by several parts of the dashboard. */
 
-/** Looks more often than this cost a server more than they show a person. */
+/** Polling faster would load the server without showing a person anything more. */
 export const refreshMsMin = 250;
 
-/** Leases in one look; the server gives at most 200. Further ones come window by window. */
+/** Leases per poll; the server returns at most 200. Further leases are fetched page by page. */
 export const leasesPerLook = 200;
 
 /** Characters in the filter and command lines. */

@@ -1,6 +1,6 @@
 /**
- * The dashboard from its first frame to its last. Everything that needs Ink or React is reached
- * from here only, so that no other command loads them.
+ * Entry point of the interactive dashboard. Ink and React are reachable only from here, so that no
+ * other command loads them.
  */
 import process from "node:process";
 import { render } from "ink";
@@ -24,7 +24,7 @@ export interface RunDashboard {
 
 const signalCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129, SIGQUIT: 131 } as const;
 
-/** Shows the dashboard until somebody quits; answers the exit code. The sources stay open. */
+/** Runs the dashboard until the user quits and returns the exit code. Leaves the sources open. */
 export async function runDashboard({ sources, options, looks }: RunDashboard): Promise<number> {
   const { stdin, stdout } = process;
   const ending = Promise.withResolvers<number>();
@@ -49,7 +49,7 @@ export async function runDashboard({ sources, options, looks }: RunDashboard): P
     watch({ dashboard, source, server }, signal),
   );
   const releaseTerminal = guardTerminal((name) => ending.resolve(signalCodes[name]));
-  // Its window was closed, and whoever started us has SIGHUP ignored.
+  // The terminal was closed, but SIGHUP is ignored (as under nohup).
   const onGone = (): void => ending.resolve(signalCodes.SIGHUP);
   stdin.on("end", onGone).on("error", onGone);
   stdout.on("error", onGone);
@@ -73,7 +73,7 @@ export async function runDashboard({ sources, options, looks }: RunDashboard): P
 
 function windowSize(): { columns: number; rows: number } {
   const { columns, rows } = process.stdout;
-  // The last row stays empty: a frame that fills the screen would have to be drawn anew each time.
+  // Leave the last row empty: Ink fully redraws any frame that fills the screen.
   return { columns: columns || 80, rows: (rows || 24) - 1 };
 }
 
@@ -98,7 +98,7 @@ function shown(dashboard: Dashboard, { isSpoken, hasColour, hasUnicode }: Termin
       patchConsole: false,
       maxFps: framesPerSecondMax,
       incrementalRendering: !isSpoken,
-      // A screen reader follows ordinary output better than a screen of its own.
+      // Screen readers follow ordinary output better than the alternate screen.
       alternateScreen: !isSpoken,
       isScreenReaderEnabled: isSpoken,
       interactive: true,

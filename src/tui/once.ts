@@ -1,4 +1,4 @@
-/** One plain frame, or one JSON document, for scripts and for terminals that are none. */
+/** Prints one plain frame or one JSON document, for scripts and non-interactive output. */
 import { writeMembers } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
 import { jsonText } from "../cli/output/output.ts";
@@ -37,7 +37,7 @@ export interface OnceOptions {
   readonly hasUnicode: boolean;
 }
 
-/** The frame. @throws what the first server threw, when not one of them answered */
+/** Polls once and renders the result. @throws the first server's error, if none answered */
 export async function lookOnce(once: OnceOptions): Promise<string> {
   const { sources, options } = once;
   const labels = sources.map(({ label }) => label);
@@ -76,7 +76,7 @@ const parts = [
   ["transactions", "TRANSACTIONS"],
 ] as const;
 
-/** Everything on one sheet of paper, as long as it has to be; every server after the other. */
+/** All lists at their full length, one server after the other. */
 function onceLines({ state, glyphs }: Drawing): readonly Line[] {
   const servers = serverTable({ state: at(state, "cluster"), glyphs });
   if (state.servers.length === 1) return [...servers, ...partsOf({ state, glyphs })];
@@ -101,14 +101,14 @@ function partsOf({ state, glyphs }: Drawing): readonly Line[] {
     const shown = at(state, screen);
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;
-    // Of an empty list the one line says why; the columns say nothing.
+    // For an empty list, show only the line that explains why, without column headings.
     if (rowsOf(shown).length === 0) return [emptyLine, line(about, " ", ...(rows[0]?.spans ?? []))];
     const trouble = troubleLine(shown);
     return [emptyLine, line(about), head, ...rows, ...(trouble === undefined ? [] : [trouble])];
   });
 }
 
-/** On paper no row is selected. */
+/** The state for printing `screen`, with no row selected. */
 function at(state: DashboardState, screen: ScreenName): DashboardState {
   const place = { selectedId: undefined, index: -1, top: 0 };
   return { ...state, screen, places: { ...state.places, [screen]: place } };

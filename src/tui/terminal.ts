@@ -1,4 +1,4 @@
-/** What the terminal can show, by the environment it announces itself with. */
+/** Detects the terminal's capabilities from the environment, and restores it on exit. */
 import process from "node:process";
 
 export interface TerminalLooks {
@@ -7,26 +7,26 @@ export interface TerminalLooks {
   readonly isSpoken: boolean;
 }
 
-/** `NO_COLOR` set to anything but nothing takes all colour away (no-color.org). */
+/** Any non-empty `NO_COLOR` disables colour (no-color.org). */
 export function terminalLooks(env: NodeJS.ProcessEnv, isSpoken = false): TerminalLooks {
   const locale = env.LC_ALL || env.LC_CTYPE || env.LANG || "";
   const isPlain = env.TERM === "dumb" || env.TERM === "linux";
   return {
     hasColour: (env.NO_COLOR ?? "") === "" && env.TERM !== "dumb",
-    // Without a locale most terminals of today are UTF-8 all the same; with one, it is believed.
+    // Trust the locale if one is set; otherwise assume UTF-8, as most terminals use it.
     hasUnicode: !isPlain && (locale === "" || /utf-?8/i.test(locale)),
     isSpoken: isSpoken || env.INK_SCREEN_READER === "true",
   };
 }
 
-/** Main screen, cursor shown, looks reset, bracketed paste off, synchronised output ended. */
+/** Main screen, cursor shown, styles reset, bracketed paste off, synchronised output ended. */
 const restoring = "\u001b[?2026l\u001b[?2004l\u001b[0m\u001b[?25h\u001b[?1049l";
 
 const ending = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /**
- * Guards the terminal until the answered function is called. A crash is told on the terminal after
- * it was put back, and the process ends with 1. `onSignal` ends the dashboard in good order.
+ * Guards the terminal until the returned function is called. A crash restores the terminal, prints
+ * the error and exits with code 1. `onSignal` should shut the dashboard down cleanly.
  */
 export function guardTerminal(onSignal: (name: (typeof ending)[number]) => void): () => void {
   const restore = (): void => {
@@ -34,7 +34,7 @@ export function guardTerminal(onSignal: (name: (typeof ending)[number]) => void)
       process.stdin.setRawMode?.(false);
       process.stdout.write(restoring);
     } catch {
-      // The terminal is gone; there is nothing to put back.
+      // The terminal is gone; there is nothing to restore.
     }
   };
   const onCrash = (error: unknown): void => {
@@ -44,7 +44,7 @@ export function guardTerminal(onSignal: (name: (typeof ending)[number]) => void)
   };
   for (const name of ending) process.on(name, onSignal);
   process.on("exit", restore);
-  // Failures nobody waited for come here, too, unless a server in this process outlives them.
+  // Unhandled rejections arrive here too, unless a server in this process handles them.
   process.on("uncaughtException", onCrash);
   return () => {
     for (const name of ending) process.off(name, onSignal);

@@ -1,4 +1,4 @@
-/** Looks at one server again and again, and follows what happens there. */
+/** Polls one server and follows its event stream. */
 
 import { LockdError } from "../api/errors.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
@@ -8,16 +8,16 @@ import type { DashboardSource, Happening } from "./source/dashboard-source.ts";
 import { lookRequest, questionOf, queueId } from "./view-model/looks.ts";
 import type { DashboardState, HappenedBatch, QueueTally, ServerState } from "./view-model/state.ts";
 
-/** A look that takes longer counts as failed, so that a hanging server shows as such. */
+/** A slower poll counts as failed, so that a hung server shows as unreachable. */
 const lookTimeoutMs = 5_000;
 
-/** Between tries of a server that does not answer; grows from the refresh time up to this. */
+/** After failures, the poll interval grows from the refresh interval up to this. */
 const retryMsMax = 5_000;
 
-/** Time in which events are collected before the screen learns of them. */
+/** Events are collected for this long and then dispatched together. */
 const eventBatchMs = 200;
 
-/** Events handed to the screen at once; of a burst the newest are shown, all are counted. */
+/** In a larger burst only the newest events are shown, but all are counted. */
 const eventsPerBatchMax = 200;
 
 export interface Watched {
@@ -27,9 +27,9 @@ export interface Watched {
 }
 
 export interface Watching {
-  /** Looks again now, also while paused. */
+  /** Polls immediately, even while paused. */
   readonly wake: () => void;
-  /** Resolves when all is over behind the signal. */
+  /** Resolves once the signal has aborted and both loops have ended. */
   readonly ended: Promise<unknown>;
 }
 
@@ -60,7 +60,7 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
   return { wake, ended: Promise.all([looking(), follow(watched, signal)]) };
 }
 
-/** One look at a server, as the state learns of it. @throws timeout, what the source throws */
+/** Polls once and returns the `looked` event. @throws timeout, or the source's error */
 export async function lookAt(
   state: DashboardState,
   source: Pick<DashboardSource, "look">,
@@ -85,7 +85,7 @@ export function lookFailure(server: number, error: unknown) {
   return { kind: "lookFailed", server, failure, nowMs: Date.now() } as const;
 }
 
-/** Connects again after every break; what happened in between is asked for by the last id. */
+/** Follows the event stream; after a disconnect it reconnects and resumes from the last id. */
 async function follow({ dashboard, source, server }: Watched, signal: AbortSignal): Promise<void> {
   const say = (following: ServerState["following"]): void => {
     const isNew = dashboard.state.servers[server]?.following !== following;
@@ -106,14 +106,14 @@ async function follow({ dashboard, source, server }: Watched, signal: AbortSigna
         if (event.kind !== "ready") add(event);
       }
     } catch {
-      // The looks say what is wrong with the server; here it is only tried again.
+      // Polling already reports the server's errors, so just retry.
     }
     say("no");
     await pauseOrAbort(retryMsMax / 2, signal);
   }
 }
 
-/** Answers what takes an event: `hand` gets all that come within a short time at once. */
+/** Returns a function that buffers events and passes them to `hand` every `eventBatchMs`. */
 function inBatches(hand: (batch: HappenedBatch) => void): (event: Happening) => void {
   const events: Happening[] = [];
   const tally = new Map<string, QueueTally>();
@@ -134,7 +134,7 @@ function inBatches(hand: (batch: HappenedBatch) => void): (event: Happening) => 
   };
 }
 
-/** Counts the messages that came into a queue, and those that are done with. */
+/** Counts the messages enqueued and settled per queue. */
 function count(tally: Map<string, QueueTally>, { kind, namespace = "", queue }: Happening): void {
   const isIn = kind === "queue_enqueued";
   if (queue === undefined || (!isIn && kind !== "queue_settled")) return;

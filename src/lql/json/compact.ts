@@ -38,7 +38,7 @@ const literalNull = Buffer.from("null");
 
 export class JsonCompactor {
   readonly #depthMax: number;
-  /** The open containers: whether they are objects. */
+  /** The stack of open containers: true for an object, false for an array. */
   readonly #levels: boolean[] = [];
   #state = expectValue;
   #stringIsName = false;
@@ -55,8 +55,8 @@ export class JsonCompactor {
   }
 
   /**
-   * The compacted bytes of one more chunk: the chunk itself, a view of it, or a view of a buffer
-   * which the next push uses again.
+   * Compacts the next chunk. Returns the chunk itself, a view of it, or a view of a buffer that the
+   * next push overwrites.
    * @throws JsonSyntaxError
    */
   push(chunk: Uint8Array): Uint8Array {
@@ -77,7 +77,7 @@ export class JsonCompactor {
         while (at < length && ((byteClasses[chunk[at] as number] as number) & space) !== 0);
         runStart = at;
       } else if (byte === quote && this.#state <= expectName) {
-        // This one and the next two are most of what is not inside a token; no call for them.
+        // This case and the next two cover most bytes between tokens, so they bypass `#step`.
         this.#startString(this.#state >= expectNameOrEnd);
         at += 1;
       } else if (byte === colon && this.#state === expectColon) {
@@ -102,7 +102,7 @@ export class JsonCompactor {
     if (this.#state !== done) this.#fail("the value is not complete", 0);
   }
 
-  /** Keeps chunk[from, to); the buffer is as large as the chunk, the most that can be kept. */
+  /** Appends chunk[from, to) to the output, which is never longer than the chunk. */
   #copy(chunk: Uint8Array, from: number, to: number): void {
     if (from === to) return;
     if (this.#out.length < chunk.length) this.#out = new Uint8Array(chunk.length);
@@ -117,7 +117,7 @@ export class JsonCompactor {
     this.#written += to - from;
   }
 
-  /** Skips the plain bytes of a string; stops behind its quote or in another state. */
+  /** Skips plain string bytes; stops after the closing quote, a backslash, or the chunk. */
   #passString(chunk: Uint8Array, from: number): number {
     const length = chunk.length;
     const classes = byteClasses;
@@ -148,7 +148,7 @@ export class JsonCompactor {
     return at + 1;
   }
 
-  /** Takes one byte; false when it only ended a number and must be looked at again. */
+  /** Consumes one byte; false when the byte only ended a number and must be processed again. */
   #step(byte: number, at: number): boolean {
     const state = this.#state;
     if (state >= insideString) this.#insideToken(byte, at);
@@ -289,7 +289,7 @@ export class JsonCompactor {
     this.#endValue();
   }
 
-  /** A value is over: what may come next depends on what it stands in. */
+  /** After a value, the enclosing container decides what may come next. */
   #endValue(): void {
     const { length } = this.#levels;
     if (length === 0) this.#state = done;
@@ -302,7 +302,7 @@ export class JsonCompactor {
 }
 
 /**
- * One whole body. The input itself when there is nothing to remove.
+ * Compacts a complete body. Returns the input itself when there is nothing to remove.
  * @throws JsonSyntaxError
  */
 export function compactJson(bytes: Uint8Array, depthMax: number): Uint8Array {
@@ -312,7 +312,7 @@ export function compactJson(bytes: Uint8Array, depthMax: number): Uint8Array {
   return compacted;
 }
 
-/** Not one RFC 8259 value; `position` is the byte offset in the raw input. */
+/** The input is not exactly one RFC 8259 value; `position` is a byte offset in the raw input. */
 export class JsonSyntaxError extends Error {
   override readonly name = "JsonSyntaxError";
   readonly position: number;

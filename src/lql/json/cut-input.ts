@@ -1,16 +1,16 @@
 /**
- * Input that comes in pieces, for a reader that wants whole tokens: what it leaves of a piece is
- * given again in front of the next one.
+ * Buffers chunked input for a reader that needs whole tokens: bytes that the reader does not
+ * consume are prepended to the next chunk.
  */
 export class CutInput {
   readonly #read: (bytes: Uint8Array) => number;
-  /** Copies: whoever hands in a piece may use its memory again. */
+  /** Copies, because the caller may reuse a chunk's memory. */
   #kept: Uint8Array[] = [];
   #length = 0;
-  /** Bytes that make another attempt worth it: twice what was not enough, so work stays linear. */
+  /** Bytes to buffer before the next read: twice the unconsumed rest, which keeps work linear. */
   #enough = 0;
 
-  /** @param read answers how many bytes it took */
+  /** @param read returns the number of bytes it consumed */
   constructor(read: (bytes: Uint8Array) => number) {
     this.#read = read;
   }
@@ -28,7 +28,7 @@ export class CutInput {
     this.#enough = 2 * rest.length;
   }
 
-  /** Has what was left read once more. */
+  /** Passes the buffered bytes to the reader, however few they are. */
   flush(): void {
     this.#enough = 0;
     this.push(Buffer.alloc(0));

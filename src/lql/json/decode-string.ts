@@ -7,8 +7,8 @@ const simpleEscapes: Readonly<Record<string, string>> = {
 };
 
 /**
- * The text of the string content `bytes[from, to)`, without its quotes. Invalid UTF-8 becomes
- * U+FFFD; of an unknown escape the character behind the backslash stays.
+ * Decodes the string content `bytes[from, to)`, which excludes the quotes. Invalid UTF-8 becomes
+ * U+FFFD; an unknown escape becomes the character after the backslash.
  */
 export function decodeString(bytes: Buffer, span: StringSpan): string {
   const text = bytes.toString("utf8", span.from, span.to);
@@ -18,7 +18,7 @@ export function decodeString(bytes: Buffer, span: StringSpan): string {
 export interface StringSpan {
   readonly from: number;
   readonly to: number;
-  /** True when there is a backslash in it. */
+  /** True when the span contains a backslash. */
   readonly escaped: boolean;
 }
 
@@ -39,8 +39,8 @@ function unescapeJson(text: string): string {
 }
 
 /**
- * Lower case by code point, the same in every locale and at every place in a word: a sigma at the
- * end of a word is an ordinary one, so that a part of a text folds like the whole.
+ * Lower-cases by code point, regardless of locale or position in a word. A final sigma folds like
+ * any other, so that a substring folds the same way as the whole text.
  */
 export function foldCase(text: string): string {
   return (text.includes("Σ") ? text.replaceAll("Σ", "σ") : text).toLowerCase();

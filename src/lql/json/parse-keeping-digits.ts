@@ -1,14 +1,14 @@
 import { canonicalNumber } from "../decimal.ts";
 
-/** A number that a double may not hold; only then every number is looked at. */
+/** Detects numbers that a double might not hold exactly; only then is the slow reviver needed. */
 const delicateNumber = /\d[.eE]|\d{16}/;
 
-/** What the engine hands a reviver; the library's types do not know the third argument yet. */
+/** TypeScript's lib types do not have the reviver's third argument yet. */
 type Reviver = (name: string, value: unknown, context?: { readonly source?: string }) => unknown;
 
 /**
- * As JSON.parse, but a number that a double would change becomes the text of its plain decimal,
- * which means the same in a selector.
+ * Like JSON.parse, but a number that would lose precision as a double becomes a string of its
+ * canonical decimal, which means the same in a selector.
  * @throws SyntaxError
  */
 export function parseKeepingDigits(text: string): unknown {
@@ -16,7 +16,7 @@ export function parseKeepingDigits(text: string): unknown {
   try {
     return (JSON.parse as (text: string, reviver: Reviver) => unknown)(text, keepDigits);
   } catch (error) {
-    // Revivers are called from the inside out, by recursion.
+    // JSON.parse recurses to call a reviver, so deep nesting overflows the stack.
     if (error instanceof RangeError) throw new SyntaxError("nested too deeply", { cause: error });
     throw error;
   }

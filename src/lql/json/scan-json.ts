@@ -1,6 +1,6 @@
 /**
- * Steps over JSON bytes without decoding them. All take `[from, end)` of a buffer and answer where
- * to go on; an answer of `end` or more says that the buffer ended first.
+ * Scans JSON bytes without decoding them. Each function takes the range `[from, end)` of a buffer
+ * and returns an offset; `end` or more means that the buffer ended first.
  */
 
 /** Classes of bytes in JSON text, as bits of one table look-up. */
@@ -9,11 +9,11 @@ export const space = 2;
 export const digit = 4;
 export const hexDigit = 8;
 export const simpleEscape = 16;
-/** `"` and `\`: what ends a run of content inside a string of valid JSON. */
+/** `"` and `\`: the bytes that end a run of plain content in a valid JSON string. */
 export const stringStop = 32;
-/** `"`, braces and brackets: what counts outside strings when a value is passed over. */
+/** `"`, braces and brackets: the only bytes outside strings that matter when skipping a value. */
 export const structure = 64;
-/** What may stand behind a number or a literal: a comma, a closing bracket or white space. */
+/** Bytes that may follow a number or a literal: a comma, a closing bracket or white space. */
 export const delimiter = 128;
 
 export const quoteByte = 0x22;
@@ -25,7 +25,7 @@ export const closeBraceByte = 0x7d;
 export const openBracketByte = 0x5b;
 export const closeBracketByte = 0x5d;
 
-/** Flags a byte; every byte from 0x20 on except quote and backslash is plain inside a string. */
+/** Class bits by byte. All bytes from 0x20 on, except quote and backslash, are plain in strings. */
 export const byteClasses: Uint8Array = (() => {
   const table = new Uint8Array(256).fill(plainInString, 0x20);
   table[0x22] = 0;
@@ -64,8 +64,8 @@ export function stringStopFrom(bytes: Uint8Array, from: number, end: number): nu
 }
 
 /**
- * The quote that ends a string, from inside it and not from inside an escape. `end + 1` when the
- * buffer ends between a backslash and what it escapes.
+ * Finds the closing quote; `from` must be inside the string but not inside an escape. Returns `end
+ * + 1` when the buffer ends right after a backslash.
  */
 export function closingQuoteFrom(bytes: Uint8Array, from: number, end: number): number {
   let at = from;
@@ -88,12 +88,12 @@ export function closingQuoteFrom(bytes: Uint8Array, from: number, end: number): 
 }
 
 /**
- * Plain bytes after which the engine's own search for a quote is faster than a loop, despite the
- * call. It cannot be told where to stop, so it is used where the input stops.
+ * After this many plain bytes, the native `indexOf` beats a loop despite the call overhead. It
+ * takes no end offset, so it is used only when `end` is the end of the buffer.
  */
 const nearBytes = 64;
 
-/** Whether an odd number of backslashes ends at `to`; `from` is behind whole escapes. */
+/** Whether an odd number of backslashes ends at `to`; `from` must not be inside an escape. */
 function isEscaped(bytes: Uint8Array, from: number, to: number): boolean {
   let at = to;
   while (at > from && bytes[at - 1] === backslashByte) at -= 1;
@@ -107,7 +107,7 @@ export function scalarEndFrom(bytes: Uint8Array, from: number, end: number): num
   return at;
 }
 
-/** The first byte that is no white space. */
+/** The first byte that is not white space. */
 export function tokenFrom(bytes: Uint8Array, from: number, end: number): number {
   let at = from;
   while (at < end && ((byteClasses[bytes[at] as number] as number) & space) !== 0) at += 1;
@@ -115,8 +115,8 @@ export function tokenFrom(bytes: Uint8Array, from: number, end: number): number 
 }
 
 /**
- * The largest place up to `end` where string content may be cut: not inside an escape, nor inside
- * a UTF-8 sequence. `from` must be such a place, and no quote may stand between.
+ * The largest offset up to `end` where string content can be split: not inside an escape or a UTF-8
+ * sequence. `from` must be such an offset, and the string must not end before `end`.
  */
 export function stringCut(bytes: Uint8Array, from: number, end: number): number {
   let at = from;
@@ -138,15 +138,15 @@ export function stringCut(bytes: Uint8Array, from: number, end: number): number 
   return end;
 }
 
-/** Passes over a whole value, over as many chunks as it takes; containers by counting brackets. */
+/** Skips one value, across any number of chunks. Containers are skipped by counting brackets. */
 export class ValueSkip {
   #depth = 0;
   #inString = false;
   #inScalar = false;
-  /** A chunk ended behind a backslash. */
+  /** The previous chunk ended with a backslash. */
   #escaped = false;
 
-  /** To be called behind the first byte of the value, with it. */
+  /** Takes the first byte of the value; `run` continues after it. */
   start(first: number): void {
     const isContainer = first === openBraceByte || first === openBracketByte;
     this.#depth = isContainer ? 1 : 0;
@@ -159,7 +159,7 @@ export class ValueSkip {
     return this.#depth === 0 && !this.#inString && !this.#inScalar;
   }
 
-  /** Behind the value when {@link done}, else `end`. */
+  /** Returns the offset after the value if {@link done}, otherwise `end`. */
   run(bytes: Uint8Array, from: number, end: number): number {
     if (this.#inScalar) {
       const to = scalarEndFrom(bytes, from, end);
@@ -177,7 +177,7 @@ export class ValueSkip {
       const byte = bytes[at] as number;
       at += 1;
       if (byte === quoteByte) {
-        // Most strings are short: the search for long ones is not worth its call.
+        // Most strings are short, so try an inline loop before calling the general search.
         const near = Math.min(end, at + nearBytes);
         while (at < near && ((classes[bytes[at] as number] as number) & stringStop) === 0) at += 1;
         if (at < near && bytes[at] === quoteByte) at += 1;

@@ -24,10 +24,10 @@ import {
   temporalsEqual,
 } from "../temporal.ts";
 
-/** What makes a clause true; a part left out never does. */
+/** The test of a clause for each type of value; a type without a test never matches. */
 export interface ClauseTest {
   readonly string?: (value: StringValue) => boolean;
-  /** The same of a string that is too long to be held: by pieces. */
+  /** The streaming form of `string`, for strings too long to buffer. */
   readonly long?: LongTest;
   readonly number?: (value: NumberValue) => boolean;
   readonly boolean?: (value: boolean) => boolean;
@@ -118,7 +118,7 @@ function compileText({ kind, ignoreCase, value, any }: TextClause): ClauseTest {
   return {
     string: ignoreCase ? (string) => within(string.folded()) : (string) => within(string.text()),
     long,
-    // Only the `e` of very large numbers has a case, and it is small.
+    // No folding needed: the only letter in a canonical number is a lower-case `e`.
     number: (number) => within(number.text() ?? ""),
     boolean: (boolean) => within(String(boolean)),
   };
@@ -169,9 +169,7 @@ function compileTimes(written: readonly DateComparator[], nowMs: number): Clause
   };
 }
 
-/** Scalars of a document as clauses see them: views of its bytes, decoded when a clause asks. */
-
-/** A text to compare with: its UTF-8, unless lone surrogates leave it without. */
+/** A text to compare with, and its UTF-8 bytes (undefined if it has lone surrogates). */
 export interface Term {
   readonly text: string;
   readonly bytes: Uint8Array | undefined;
@@ -181,7 +179,7 @@ export function termOfText(text: string): Term {
   return { text, bytes: text.isWellFormed() ? Buffer.from(text) : undefined };
 }
 
-/** One string, its content in `bytes[from, to)`. */
+/** A string in a document: a view of its bytes, decoded only when a clause needs the text. */
 export class StringValue {
   readonly #bytes: Buffer;
   readonly #span: StringSpan;
@@ -223,16 +221,16 @@ export class StringValue {
     return true;
   }
 
-  /** Undefined when the whole text is no temporal literal. */
+  /** Undefined unless the whole string is a temporal literal. */
   temporal(): Temporal | undefined {
     const { from, to, escaped } = this.#span;
-    // Most strings are told apart by their first byte.
+    // The length and first byte rule out most strings without decoding them.
     if (!escaped && (to - from < temporalLengthMin || !isDigit(this.#bytes[from])))
       return undefined;
     return parseTemporal(this.text());
   }
 
-  /** Undefined when the whole text is no JSON number. */
+  /** Undefined unless the whole string is a JSON number. */
   decimal(): ExactDecimal | undefined {
     const { from, escaped } = this.#span;
     const first = this.#bytes[from];
@@ -245,7 +243,7 @@ function isDigit(byte: number | undefined): boolean {
   return byte !== undefined && byte >= 0x30 && byte <= 0x39;
 }
 
-/** One number, by its digits as written; no text when it is too long to be compared. */
+/** A number in a document, as written. One that is too long to compare has no text. */
 export class NumberValue {
   readonly #written: string;
   #decimal: ExactDecimal | undefined;

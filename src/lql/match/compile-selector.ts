@@ -7,18 +7,18 @@ import { DocumentScan, type ScanPlan } from "./document-scan.ts";
 import { PathTree, PlaceTable } from "./place.ts";
 
 /**
- * Bytes. Longer numbers have no comparison text, and longer strings are searched piece by piece and
- * equal nothing; a selector with longer texts raises it for strings, so no answer depends on it.
+ * Longer numbers have no comparison text; longer strings are searched in chunks and equal nothing.
+ * A selector with long texts raises the threshold, so results for strings never depend on it.
  */
 const longTokenBytesMin = 64 * 1024;
 
-/** Bytes that one character of a string may take as JSON, and room for folding. */
+/** Bytes that one character may take in a JSON string, with headroom for case folding. */
 const bytesPerCharacterMax = 8;
 
 /**
- * Asks one selector of many documents, given as JSON bytes: stored states, or anything else. Bytes
- * that are no JSON never fail; they match nothing where that shows before the answer is known. Of a
- * member that is there twice both values count.
+ * Matches one selector against many documents, given as JSON bytes. Invalid JSON never throws: it
+ * does not match, unless the result was decided before the error. Both values of a duplicate member
+ * count.
  */
 export class Matcher {
   readonly #matchesAll: boolean;
@@ -54,7 +54,7 @@ export class Matcher {
     return this.#scan.result();
   }
 
-  /** A match of one document that comes in pieces; several may be under way. */
+  /** Starts matching one document that arrives in chunks; several may run at once. */
   start(): StreamedMatch {
     return new StreamedMatch(this.#matchesAll ? undefined : new DocumentScan(this.#plan()));
   }
@@ -71,7 +71,7 @@ export function compileSelector(
   return new Matcher(selector, nowMs);
 }
 
-/** Text clauses that only ask for a value, of a path that every object answers. */
+/** True for text clauses that only test for presence, on a path that holds for any object. */
 function holdsOfObjects(clause: Clause): boolean {
   if (clause.kind !== "contains" && clause.kind !== "prefix") return false;
   if (clause.any !== undefined || (clause.value ?? "") !== "") return false;
@@ -88,10 +88,10 @@ function longestText(clause: Clause): number {
 }
 
 /**
- * Whether a document matches: an object, or JSON as text or bytes, which keeps the digits of its
- * numbers. The answer is the one a query gives for the same published state.
+ * Tests whether a document matches a selector, with the same result as a query. The document is an
+ * object, or JSON as text or bytes; the JSON forms preserve the exact digits of numbers.
  *
- * @param now milliseconds since 1970 that `now`, `today` and `yesterday` mean; default: the clock's
+ * @param now Unix time in milliseconds for `now`, `today` and `yesterday`; default: `Date.now()`
  * @throws LockdApiError invalid_selector
  * @example matchSelector(parseSelector("/n>=10"), { n: 12 }) // true
  */
@@ -107,7 +107,7 @@ export function matchSelector(
   );
 }
 
-/** The match of a document that comes in pieces, in bounded memory. */
+/** Matches a document that arrives in chunks, in bounded memory. */
 export class StreamedMatch {
   readonly #scan: DocumentScan | undefined;
   readonly #input = new CutInput((bytes) => this.#scan?.run(bytes, this.#isOver) ?? bytes.length);
@@ -118,14 +118,14 @@ export class StreamedMatch {
     this.#scan = scan;
   }
 
-  /** Takes one more piece; true when the answer is known and no more is needed. */
+  /** Consumes a chunk; returns true when the result is decided and no more input is needed. */
   push(chunk: Uint8Array): boolean {
     if (this.#scan === undefined || this.#scan.settled) return true;
     this.#input.push(chunk);
     return this.#scan.settled;
   }
 
-  /** The answer, after the last piece. */
+  /** The result; call after the last chunk. */
   end(): boolean {
     if (this.#scan === undefined) return true;
     this.#isOver = true;

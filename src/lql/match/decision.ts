@@ -1,6 +1,6 @@
 /**
- * The truth of a selector while its clauses become true one by one. A clause that was not met is
- * only false at the end of the document, so that most groups stay open until then.
+ * Evaluates a selector incrementally as its clauses become true. A clause is only known to be false
+ * at the end of the document, so most groups stay undecided until then.
  */
 import type { Clause, SelectorNode } from "../selector/selector.ts";
 
@@ -13,7 +13,7 @@ type Truth = typeof open | typeof isTrue | typeof isFalse;
 export class DecisionTree {
   readonly parents: number[] = [];
   readonly kinds: SelectorNode["kind"][] = [];
-  /** Children of groups that must agree before the group does. */
+  /** Per group, the children that must be true (`and`) or false (`or`) to decide it that way. */
   readonly counts: number[] = [];
   readonly clauses: { readonly node: number; readonly clause: Clause }[] = [];
   /** Nodes that are true of every object. */
@@ -73,12 +73,12 @@ export class Decision {
     return this.#truths[node] === open;
   }
 
-  /** A clause or a constant is true; what follows for the groups around it follows. */
+  /** Marks a clause or constant as true and propagates that to the enclosing groups. */
   setTrue(node: number): void {
     this.#set(node, isTrue);
   }
 
-  /** The document is over: clauses that were not met are false. */
+  /** Call at the end of the document: clauses that are still undecided are false. */
   resolve(): boolean {
     for (const { node } of this.#tree.clauses) {
       if (this.#root !== open) break;

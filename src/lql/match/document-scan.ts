@@ -1,8 +1,8 @@
 /**
- * One pass over the bytes of a document. Values that no path reaches are passed over by counting
- * brackets; what paths reach is tested where it stands. Nothing is built from
- * the document. The input may come in pieces: a token that is cut in two is left for the next call,
- * unless it is so long that it is passed over or searched by pieces.
+ * Matches a document in one pass over its bytes, without building any values. Values that no path
+ * reaches are skipped by counting brackets; the others are tested in place. Input may arrive in
+ * chunks: a token split across chunks is left for the next call, unless it is so long that it is
+ * skipped or searched chunk by chunk.
  */
 
 import { decodeString } from "../json/decode-string.ts";
@@ -28,17 +28,17 @@ import type { Decision } from "./decision.ts";
 import { LongString } from "./long-string.ts";
 import type { Place } from "./place.ts";
 
-/** Levels of a document that are looked into; deeper states cannot be stored. */
+/** Deepest level that is entered; deeper states cannot be stored. */
 const documentDepthMax = 10_000;
 
-/** What comes next. */
+/** Scanner states between tokens. */
 const expectRoot = 0;
 const expectMember = 1;
 const expectColon = 2;
 const expectValue = 3;
 const expectElement = 4;
 const afterValue = 5;
-/** In the middle of something long. */
+/** Scanner states inside a token or value that may span chunks. */
 const inSkippedValue = 6;
 const inSkippedName = 7;
 const inLongString = 8;
@@ -50,7 +50,7 @@ export interface ScanPlan {
   readonly decision: Decision;
   /** Nodes that are true of every object. */
   readonly constants: readonly number[];
-  /** Bytes of the longest token that is held whole. */
+  /** Longest token that is buffered whole. */
   readonly longTokenBytes: number;
 }
 
@@ -65,7 +65,7 @@ export class DocumentScan {
   #end = 0;
   #final = false;
   #state = expectRoot;
-  /** Where the next value stands. */
+  /** The place of the next value. */
   #place: Place;
   /** The open containers: their places, and the index of the next element; -1 for objects. */
   readonly #places: Place[] = [];
@@ -95,7 +95,7 @@ export class DocumentScan {
     return this.#decision.decided || this.#state >= finished;
   }
 
-  /** Takes `bytes`, and answers how much of it: the rest is to be given again, with more. */
+  /** Returns the number of bytes consumed; the caller passes the rest again with more input. */
   run(bytes: Uint8Array, final: boolean): number {
     this.#bytes = Buffer.isBuffer(bytes)
       ? bytes
@@ -110,13 +110,13 @@ export class DocumentScan {
     return this.settled ? this.#end : this.#at;
   }
 
-  /** The answer, once all input was given. What is no whole object matches nothing. */
+  /** The result, after all input. Anything but a complete object is false, unless decided early. */
   result(): boolean {
     if (this.#decision.decided || this.#state === finished) return this.#decision.resolve();
     return false;
   }
 
-  /** One token; false when it is not complete. */
+  /** Consumes one token; false when the token is incomplete. */
   #step(): boolean {
     switch (this.#state) {
       case expectMember:
@@ -143,7 +143,7 @@ export class DocumentScan {
     return true;
   }
 
-  /** Moves to the next byte that is no white space; -1 when there is none. */
+  /** Skips white space and returns the next byte; -1 at the end of the input. */
   #token(): number {
     const byte = this.#bytes[this.#at] as number;
     if (((byteClasses[byte] as number) & space) === 0) return byte;
@@ -171,7 +171,7 @@ export class DocumentScan {
     const parent = this.#places[this.#places.length - 1] as Place;
     if (to >= this.#end) {
       if (this.#mayGrow(from)) return false;
-      // Longer than any name of a path.
+      // This name is longer than any name in the selector.
       this.#place = parent.otherMember();
       return this.#skipFrom(from, quoteByte, inSkippedName);
     }
@@ -223,7 +223,7 @@ export class DocumentScan {
     }
   }
 
-  /** The closing quote, or `end` and more; notes whether there are escapes before it. */
+  /** Offset of the closing quote, or at least `end` if there is none; also sets `#escaped`. */
   #stringEnd(from: number): number {
     const stop = stringStopFrom(this.#bytes, from, this.#end);
     this.#escaped = stop < this.#end && this.#bytes[stop] !== quoteByte;
@@ -266,7 +266,7 @@ export class DocumentScan {
     const limit = Math.min(this.#end, this.#at + this.#longTokenBytes);
     const quote = closingQuoteFrom(this.#bytes, this.#at, limit);
     const to = quote < limit ? quote : stringCut(this.#bytes, this.#at, limit);
-    // Small pieces are collected: each search goes over the end of the piece before once more.
+    // Wait for more input: every search rescans the previous tail, so small chunks are costly.
     if (quote >= limit && this.#mayGrow(this.#at)) return false;
     if (quote >= limit && to === this.#at) return this.#break();
     this.#long?.add(decodeString(this.#bytes, { from: this.#at, to, escaped: true }));
@@ -346,7 +346,7 @@ export class DocumentScan {
     if (holds === true && this.#decision.isOpen(node)) this.#decision.setTrue(node);
   }
 
-  /** Passes over the rest of a value or name that began with `first`. */
+  /** Skips the rest of a value or name whose first byte was `first`. */
   #skipFrom(at: number, first: number, state = inSkippedValue): boolean {
     this.#at = at;
     this.#state = state;
@@ -354,7 +354,7 @@ export class DocumentScan {
     return this.#passOver();
   }
 
-  /** Goes to the end of what is passed over, as far as the input goes. */
+  /** Continues skipping, up to the end of the value or of the input. */
   #passOver(): boolean {
     this.#at = this.#skip.run(this.#bytes, this.#at, this.#end);
     if (!this.#skip.done) return true;

@@ -1,4 +1,4 @@
-/** A string too long to be held, searched piece by piece. */
+/** Searches a string that is too long to buffer, chunk by chunk. */
 import { foldCase } from "../json/decode-string.ts";
 import type { LongTest } from "./clause-test.ts";
 import type { Decision } from "./decision.ts";
@@ -11,7 +11,7 @@ export class LongString {
   readonly #searches: readonly { readonly node: number; readonly test: LongTest }[];
   readonly #overlap: number;
   readonly #folds: boolean;
-  /** Half a character that waits for its other half. */
+  /** A trailing high surrogate, held back until its low surrogate arrives. */
   #half = "";
   /** The end of the text so far: a needle may begin in it. */
   #tail = "";
@@ -28,14 +28,14 @@ export class LongString {
     this.#folds = this.#searches.some(({ test }) => test.ignoreCase);
   }
 
-  /** One more piece. The first is longer than any needle: prefixes are settled by it. */
+  /** Searches the next chunk. The first is longer than any needle, so it decides all prefixes. */
   add(piece: string): void {
     const text = this.#half + piece;
     this.#half = highSurrogate.test(text) ? text.slice(-1) : "";
     this.#search(this.#half === "" ? text : text.slice(0, -1));
   }
 
-  /** The string is over; half a character stays one. */
+  /** Ends the string; a held-back surrogate is searched as it is. */
   end(): void {
     if (this.#half !== "") this.#search(this.#half);
   }

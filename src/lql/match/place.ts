@@ -1,23 +1,23 @@
 /**
- * Places: what all paths of a selector together say about one value of a document. A place is a set
- * of path nodes; the places of members and elements follow from it and are derived when they are
- * first met, so that a document costs one look-up a member whatever the number of clauses.
+ * A lazily built automaton over the paths of a selector. Its states are places: a place is the set
+ * of path nodes that apply to one value of a document. The places of members and elements are
+ * derived on first use and cached, so each member costs one lookup however many clauses there are.
  */
 import { indexOfName, type Path } from "../path.ts";
 import { type ClauseTest, termOfText } from "./clause-test.ts";
 
-/** Names, path steps and tests kept in derived places before all are derived again. */
+/** Total weight (names, path steps and tests) of cached places at which the cache is cleared. */
 const placeWeightMax = 200_000;
 
-/** Member names compared byte by byte; more of them are looked up by their text. */
+/** Up to this many member names are compared as bytes; more are decoded and looked up in a map. */
 const namesComparedMax = 8;
 
 interface NamedMember {
   readonly name: string;
-  /** Undefined when the name has no UTF-8; then only an escaped name can be it. */
+  /** Undefined if the name has lone surrogates; then only an escaped name can match it. */
   readonly bytes: Uint8Array | undefined;
   place: Place | undefined;
-  /** Of the element that the name stands for in an array. */
+  /** The place of the array element, if the name is an index. */
   element: Place | undefined;
 }
 
@@ -32,7 +32,7 @@ export class Place {
   readonly booleans: readonly PlacedTest[];
   readonly nulls: readonly PlacedTest[];
   readonly containers: readonly PlacedTest[];
-  /** Whether any path goes on below an object or an array here. */
+  /** Whether any path continues into an object or an array at this place. */
   readonly entersObjects: boolean;
   readonly entersArrays: boolean;
   readonly #table: PlaceTable;
@@ -67,7 +67,7 @@ export class Place {
       nodes.some(({ elements }) => elements !== undefined);
   }
 
-  /** How much memory it holds, in names, path steps and tests. */
+  /** A measure of the memory this place holds: its names, path steps and tests. */
   get weight(): number {
     return 1 + this.nodes.length + this.#members.length + this.strings.length;
   }
@@ -77,7 +77,7 @@ export class Place {
     return this.#members.length > namesComparedMax;
   }
 
-  /** The place of the member whose name has no escapes and stands in `bytes[from, to)`. */
+  /** The place of the member whose name is `bytes[from, to)` and has no escapes. */
   memberAt(bytes: Uint8Array, from: number, to: number): Place {
     const length = to - from;
     for (const member of this.#members) {
@@ -124,7 +124,7 @@ export class Place {
     return member.element;
   }
 
-  /** Lets go of the places that were derived from this one. */
+  /** Drops the references to places derived from this one. */
   forget(): void {
     for (const member of this.#members) {
       member.place = undefined;
@@ -148,7 +148,7 @@ function namedMembers(nodes: readonly PathNode[]): Map<string, NamedMember> | un
   return members;
 }
 
-/** The names that also stand for elements, by index. */
+/** The names that are also array indexes. */
 function indexesOf(members: readonly NamedMember[]): Map<number, NamedMember> | undefined {
   let indexes: Map<number, NamedMember> | undefined;
   for (const member of members) {
@@ -166,7 +166,7 @@ function addIf(add: Add, node: PathNode | undefined): void {
   if (node !== undefined) add(node);
 }
 
-/** All places derived so far, each set of path nodes once. */
+/** Cache of derived places, one per distinct set of path nodes. */
 export class PlaceTable {
   readonly root: Place;
   readonly #places = new Map<string, Place>();
@@ -176,7 +176,7 @@ export class PlaceTable {
     this.root = this.derive([], () => {}, tree.root);
   }
 
-  /** The place of a child: where `step` leads from each node, and what goes on by itself. */
+  /** The place of a child: the nodes that `step` adds, plus those that `**` and `...` reach. */
   derive(
     nodes: readonly PathNode[],
     step: (node: PathNode, add: Add) => void,
@@ -202,7 +202,7 @@ export class PlaceTable {
     return known ?? this.#keep(key, new Place(this, found));
   }
 
-  /** Selectors with several `...` may have very many places: a full table starts over. */
+  /** Selectors with several `...` may have very many places, so a full cache is cleared. */
   #keep(key: string, place: Place): Place {
     this.#weight += place.weight;
     if (this.#weight > placeWeightMax) {
@@ -215,15 +215,15 @@ export class PlaceTable {
   }
 }
 
-/** A clause's test with the node of its truth. */
+/** A clause's test, with the clause's node in the decision tree. */
 export interface PlacedTest extends ClauseTest {
   readonly node: number;
 }
 
-/** A point that paths have reached; `id` is unique in its tree. */
+/** A node in the trie of a selector's paths; `id` is unique in its tree. */
 export interface PathNode {
   readonly id: number;
-  /** Behind `...`: once reached, every value below is here too. */
+  /** Set after `...`: the node also applies to every value below the one that reached it. */
   readonly sticky: boolean;
   /** The name that leads here, for comparing bytes. */
   readonly utf8: Uint8Array | undefined;

@@ -6,16 +6,16 @@ import { type ArrayLengths, MutationPass } from "./mutation-pass.ts";
 import { MutationPlan } from "./mutation-plan.ts";
 import type { OutputPart } from "./pass-output.ts";
 
-/** Bytes of a document that is changed in one go, without pauses for others. */
+/** Largest document that is mutated synchronously, without yielding. */
 export const oneGoBytesMax = 64 * 1024;
 
-/** Bytes of a stream held because an index needs a second look and it cannot be opened again. */
+/** Most bytes buffered when a stream must be read twice but cannot be reopened. */
 const heldStreamBytesMax = 64 * 1024 * 1024;
 
 /**
- * A document: its bytes, a stream of them, or a way to open that stream, which may be called twice.
- * Rarely (a decimal segment below the top) a document is looked through before it is changed; a
- * plain stream is then held in memory, up to 64 MiB.
+ * A document as bytes, as a stream, or as a function that opens a stream and may be called twice.
+ * Mutations with a numeric path segment below the top level read the document twice; a plain stream
+ * is then buffered in memory, up to 64 MiB.
  */
 export type DocumentSource =
   | Uint8Array
@@ -25,9 +25,9 @@ export type DocumentSource =
 export interface ApplyOptions {
   /** Reads the files of `file:` values; without it such mutations are refused. */
   readonly openFile?: OpenFile | undefined;
-  /** The document is known to be valid compact JSON: it is not checked again. */
+  /** Set this if the document is known to be valid compact JSON, to skip validation. */
   readonly compact?: boolean | undefined;
-  /** Bytes of the changed document at most; without it there is no limit. */
+  /** Maximum size of the result in bytes. Default: no limit. */
   readonly bytesMax?: number | undefined;
 }
 
@@ -37,11 +37,11 @@ const noLengths: ArrayLengths = new Map();
 const depthMax = 10_000;
 
 /**
- * The changed document as compact JSON. What no mutation names comes out byte for byte as it went
- * in, white space outside strings excepted. Memory does not depend on the document's size.
+ * Applies mutations and streams the result as compact JSON. Untouched parts are copied byte for
+ * byte, minus white space outside strings. Memory use does not depend on the document's size.
  *
- * @throws invalid_body for a document that is not one JSON object, and steps on no number;
- *   document_too_large beyond `bytesMax`
+ * @throws invalid_body if the document is not one JSON object or an increment hits a non-number;
+ * document_too_large if the result exceeds `bytesMax`
  */
 export async function* applyMutations(
   source: DocumentSource,
@@ -77,7 +77,7 @@ export async function* applyMutations(
 }
 
 /**
- * The same in one go, for documents that are in memory and mutations without file values.
+ * Synchronous {@link applyMutations}, for in-memory documents and mutations without file values.
  * @throws invalid_body, document_too_large
  */
 export function applyToBytes(
@@ -105,7 +105,7 @@ export function applyToBytes(
   return parts.length === 1 && only !== undefined ? only : Buffer.concat(parts);
 }
 
-/** True when the mutations may have to look through a document before they change it. */
+/** True when the mutations may need a first pass over the document to measure its arrays. */
 export function readsTwice(mutations: readonly Mutation[]): boolean {
   return new MutationPlan(mutations).measures;
 }
@@ -135,7 +135,7 @@ async function heldStream(source: AsyncIterable<Uint8Array>): Promise<Uint8Array
   return Buffer.concat(chunks);
 }
 
-/** Pieces small enough that others get a turn in between. */
+/** Splits a buffer so that the work on it yields between chunks. */
 async function* slices(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let from = 0; from < bytes.length; from += oneGoBytesMax) {
     yield bytes.subarray(from, from + oneGoBytesMax);
@@ -153,7 +153,7 @@ async function* compacted(
   const compactor = new JsonCompactor({ depthMax });
   for await (const chunk of source) {
     const bytes = checked(() => compactor.push(chunk));
-    // The compactor's own buffer is used again; what was cut out of the chunk is not.
+    // The compactor reuses its own buffer, so copy that; a view of the chunk needs no copy.
     if (bytes.length > 0) yield bytes.buffer === chunk.buffer ? bytes : Buffer.from(bytes);
   }
   checked(() => compactor.end());

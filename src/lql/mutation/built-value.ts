@@ -1,7 +1,7 @@
 /**
- * Values that mutations make themselves, held in memory: as small as the mutations that made them.
- * Here a run of mutations is simply carried out one after the other; the streaming pass
- * (`mutation-pass.ts`) asks for the outcome wherever a document's own bytes have no say any more.
+ * Values that mutations create, held in memory; they are no larger than the mutations themselves.
+ * Edits are applied to them one at a time. The streaming pass (`mutation-pass.ts`) uses this
+ * wherever the result no longer depends on the document's own bytes.
  */
 import { failure } from "../../api/errors.ts";
 import { indexOfName, type Path, type PathSegment, printPath } from "../path.ts";
@@ -13,23 +13,22 @@ export interface FileValue {
   readonly mode: FileMode;
 }
 
-/** A JSON scalar as text, a file's content to come, or an object. Arrays are never made. */
+/** A JSON scalar as text, a file to be read later, or an object. Mutations never create arrays. */
 export type Built = string | FileValue | Map<string, Built>;
 
-/** Stands for a string, literal or container of the document that is not looked at. */
+/** Placeholder for a string, literal or container of the document whose content is irrelevant. */
 export const opaqueScalar = "";
 
 export interface Outcome {
   /** undefined: no such value. */
   readonly value: Built | undefined;
-  /** True when it went away in between: as a member it then comes back behind the others. */
+  /** True if the value was removed on the way; a member that is set again moves to the end. */
   readonly moved: boolean;
 }
 
 /**
- * What becomes of `start` when the edits that the cursors stand for are applied in order.
- * Elements of arrays never go away, they become null.
- * @throws invalid_body for a step on something that is no number
+ * Applies the cursors' edits to `start` in order. A removed array element becomes null.
+ * @throws invalid_body when incrementing a value that is not a number
  */
 export function replay(
   cursors: readonly Cursor[],
@@ -46,7 +45,7 @@ export function replay(
   return { value, moved };
 }
 
-/** The members that edits add to an object whose members in `kept` take care of themselves. */
+/** The members that edits add to an object, except those in `kept`, which are changed in place. */
 export function createdMembers(
   cursors: readonly Cursor[],
   kept: ReadonlySet<string>,
@@ -82,7 +81,7 @@ function changed(
 
 function changedHere(edit: Edit, value: Built | undefined): Built | undefined {
   const { mutation, literal } = edit;
-  // A path with wildcards finds what is there and makes nothing.
+  // A path with wildcards only changes existing values; it creates none.
   if (value === undefined && !literal) return undefined;
   switch (mutation.kind) {
     case "remove":
@@ -102,7 +101,7 @@ function numberOf(edit: Edit, value: Built | undefined): string {
   throw notANumber(edit);
 }
 
-/** The error of a step on something else than a number. */
+/** The error for incrementing a value that is not a number. */
 export function notANumber(edit: Edit): Error {
   return failure("invalid_body", `${printPath(edit.path)} is not a number; a step needs one`);
 }
@@ -152,7 +151,7 @@ export function addNumbers(current: string, delta: string): string {
   const sum = Number(current) + Number(delta);
   if (!Number.isFinite(sum)) throw overflow(current, delta);
   const whole = Math.round(sum);
-  // A zero below zero has no place in a counter: -0 becomes 0.
+  // Adding 0 turns -0 into 0.
   return String(Math.abs(sum - whole) <= wholeTolerance ? whole + 0 : sum);
 }
 
@@ -179,24 +178,24 @@ export interface Edit {
   readonly path: Path;
   /** Place in the order of application. */
   readonly order: number;
-  /** No wildcards: it names one place, and makes it if need be. */
+  /** True if the path has no wildcards: it names one value and creates it when missing. */
   readonly literal: boolean;
 }
 
-/** An edit whose path has come as far as segment `at`; at its end the edit meets the value. */
+/** An edit whose path is matched up to segment `at`; at the end of the path the edit applies. */
 export interface Cursor {
   readonly edit: Edit;
   readonly at: number;
 }
 
-/** Adds a position, and those that `...` reaches from it over zero levels. */
+/** Adds a position, plus those that `...` reaches from it by matching zero levels. */
 export function addSteps(positions: number[], edit: Edit, at: number): void {
   if (positions.includes(at)) return;
   positions.push(at);
   if (edit.path[at]?.kind === "descendants") addSteps(positions, edit, at + 1);
 }
 
-/** Where the positions of an edit at an object get to in its member `name`. */
+/** Advances an edit's positions from an object into its member `name`. */
 export function memberSteps(edit: Edit, positions: readonly number[], name: string): number[] {
   const steps: number[] = [];
   for (const at of positions) {
@@ -214,7 +213,7 @@ function isMemberWildcard({ kind }: PathSegment): boolean {
   return kind === "members" || kind === "children";
 }
 
-/** Where they get to in the element `index` of an array; undefined: any that no name stands for. */
+/** Advances a position into array element `index`; undefined means one that no path names. */
 export function elementSteps(edit: Edit, at: number, index: number | undefined): number[] {
   const steps: number[] = [];
   const segment = edit.path[at];

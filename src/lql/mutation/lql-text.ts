@@ -1,11 +1,11 @@
-/** Looking at expressions without reading them: where quotes and braces begin and end. */
+/** Lexical helpers for mutation expressions: quotes, braces, separators and values. */
 import { LqlSyntaxError } from "../../api/errors.ts";
 import { isJsonNumber } from "../decimal.ts";
 
-/** A piece of text and where it stands in what the caller wrote. */
+/** A substring of the caller's input, with its offset for error messages. */
 export interface Piece {
   readonly text: string;
-  /** UTF-16 code units in front of it. */
+  /** Offset in UTF-16 code units. */
   readonly at: number;
 }
 
@@ -27,9 +27,9 @@ export function after({ text, at }: Piece, from: number): Piece {
 }
 
 /**
- * Walks over the text outside quotes. Inside quotes a backslash protects the next character.
- * `visit` gets every other character, its offset and the braces around it.
- * @throws LqlSyntaxError for a quote or brace without its partner
+ * Calls `visit` with each character outside quotes, its offset and its brace depth. Inside quotes,
+ * a backslash escapes the next character.
+ * @throws LqlSyntaxError for an unmatched quote or brace
  */
 export function walkOutsideQuotes(
   piece: Piece,
@@ -62,7 +62,7 @@ export function walkOutsideQuotes(
   }
 }
 
-/** Offset of the closing partner of the quote at `from`, or -1. */
+/** Offset of the quote that closes the one at `from`, or -1. */
 export function quoteEnd(text: string, from: number): number {
   const quote = text[from];
   for (let offset = from + 1; offset < text.length; offset += 1) {
@@ -73,9 +73,8 @@ export function quoteEnd(text: string, from: number): number {
 }
 
 /**
- * The expressions of a text that holds several: separated by `,` or newline outside quotes and
- * braces, trimmed, blank ones dropped.
- * @throws LqlSyntaxError for a quote or brace without its partner
+ * Splits at commas and newlines outside quotes and braces. Trims the parts and drops blank ones.
+ * @throws LqlSyntaxError for an unmatched quote or brace
  */
 export function splitExpressions(piece: Piece): Piece[] {
   const pieces: Piece[] = [];

@@ -1,13 +1,12 @@
 /**
- * One walk over a document that makes all changes on the way. The document is valid compact JSON in
- * chunks cut anywhere; what no mutation names is skipped and copied as it came. Held are the open
- * containers on the way to named places, one member name, and numbers that are added to.
+ * Applies all mutations in one pass over a document, which is valid compact JSON in arbitrary
+ * chunks. Untouched parts are skipped and copied verbatim. The pass holds only the open containers
+ * that lead to a target, one member name, and numbers being incremented.
  *
- * The order problem it solves: a mutation sees the results of earlier ones, yet the document goes
- * by only once. Every value therefore gets the list of all edits that concern it (`PlanState`), and
- * from the first edit on that takes the value's place, the outcome no longer depends on the
- * document and is worked out in memory (`built-value.ts`). Edits before that point only count for
- * the errors they may give.
+ * Each mutation must see the results of earlier ones, although the document is read only once. So
+ * every value gets the list of all edits that affect it (`PlanState`). From the first edit that
+ * replaces or removes the value, the result no longer depends on the document and is computed in
+ * memory (`built-value.ts`). Edits before that one matter only for the errors they may raise.
  */
 import { failure } from "../../api/errors.ts";
 import { CutInput } from "../json/cut-input.ts";
@@ -28,26 +27,26 @@ import { type Built, createdMembers, notANumber, opaqueScalar, replay } from "./
 import type { MutationPlan, PlanState } from "./mutation-plan.ts";
 import { type OutputPart, PassOutput } from "./pass-output.ts";
 
-/** Characters of a number that a step adds to: longer ones are no counters. */
+/** Longest number, in characters, that can be incremented. */
 const steppedNumberLengthMax = 1_000;
 
-/** Arrays whose length has to be known beforehand; only duplicate members make so many. */
+/** Most arrays that a measuring pass records; only duplicate members can produce so many. */
 const measuredArraysMax = 100_000;
 
-/** What comes next; `longName` and `skip`: the rest of a name or value of any length. */
+/** What comes next. `longName` and `skip` continue a name or value of any length. */
 type Mode = "start" | "first" | "next" | "longName" | "colon" | "value" | "skip" | "done";
 
-/** Answer of a step whose token does not end in this chunk. */
+/** Returned by a step whose token continues in the next chunk. */
 const isCut = -1;
 
 interface Frame {
   readonly isObject: boolean;
   readonly state: PlanState;
-  /** Where its bracket stands. */
+  /** Document offset of the opening bracket. */
   readonly offset: number;
-  /** Wanted names of members that are there and keep their place. */
+  /** Members that a mutation names and that exist and keep their position. */
   readonly kept: Set<string>;
-  /** Members or elements put out so far. */
+  /** Members or elements written so far. */
   count: number;
 }
 
@@ -70,10 +69,10 @@ export class MutationPass {
   #before = 0;
   /** Start of what is to be copied from the current chunk. */
   #runStart = 0;
-  /** Frames around the value whose bytes are left out; undefined while bytes are copied. */
+  /** Depth of the value whose bytes are being dropped; undefined while bytes are copied. */
   #mutedAt: number | undefined;
 
-  /** With the lengths that a measuring pass found; a pass without them is the measuring one. */
+  /** `lengths` comes from a measuring pass; without it, this is the measuring pass. */
   constructor(plan: MutationPlan, lengths?: ArrayLengths, bytesMax = Number.POSITIVE_INFINITY) {
     this.#plan = plan;
     this.#out = new PassOutput(bytesMax);
@@ -82,7 +81,7 @@ export class MutationPass {
     if (lengths === undefined) this.#mutedAt = -1;
   }
 
-  /** @throws invalid_body, for a document that is no object and steps on no number */
+  /** @throws invalid_body if the document is not an object or an increment hits a non-number */
   push(chunk: Uint8Array): void {
     this.#input.push(chunk);
   }
@@ -171,7 +170,7 @@ export class MutationPass {
     return this.#valueEnded(at + 1);
   }
 
-  /** New members come behind the existing ones. */
+  /** Appends new members after the existing ones. */
   #append(frame: Frame, at: number): void {
     this.#plan.spend(frame.state.cursors.length);
     const members = createdMembers(frame.state.cursors, frame.kept);
@@ -186,7 +185,7 @@ export class MutationPass {
 
   // --- members
 
-  /** Decides about the member that begins at `from`, with its comma, by its name. */
+  /** Keeps or drops a member, by its name. `from` includes the preceding comma, if any. */
   #member(frame: Frame, from: number, nameFrom: number): number {
     const chunk = this.#chunk;
     const nameEnd = closingQuoteFrom(chunk, nameFrom + 1, chunk.length);
@@ -218,7 +217,7 @@ export class MutationPass {
   #keepMember(frame: Frame, from: number): void {
     frame.count += 1;
     if (frame.count > 1 || this.#mutedAt !== undefined || this.#chunk[from] !== comma) return;
-    // Those before it went away, and its comma with them.
+    // All earlier members were removed, so drop the leading comma.
     this.#flush(from);
     this.#runStart = from + 1;
   }
@@ -242,7 +241,7 @@ export class MutationPass {
     return this.#changeInside(state, byte, at);
   }
 
-  /** Goes through a value whose bytes do not count, for the errors that edits may give. */
+  /** Walks a value that is being replaced, only to raise the errors of earlier increments. */
   #inspect(state: PlanState, byte: number, at: number): number {
     return state.hasAdd ? this.#changeInside(state, byte, at) : this.#skip(at);
   }
@@ -325,7 +324,7 @@ export class MutationPass {
     this.#mutedAt = this.#frames.length;
   }
 
-  /** Copies what stands between the last change and `to`. */
+  /** Copies the input between the last change and `to`. */
   #flush(to: number): void {
     if (this.#mutedAt === undefined) this.#out.copy(this.#chunk, this.#runStart, to);
     this.#runStart = to;

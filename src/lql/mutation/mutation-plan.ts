@@ -13,37 +13,37 @@ import {
 } from "./built-value.ts";
 import type { Mutation } from "./mutation.ts";
 
-/** Cursors remembered in states of the plan; beyond it the states are made again when needed. */
+/** Total cursors in cached states at which the cache is cleared. */
 const plannedCursorsMax = 100_000;
 
 /**
- * Cursors worked out for one document. Ordinary paths need a few, whatever the document's size;
- * wildcards upon wildcards can make every value a case of its own, and then it is a second or two.
+ * Work limit per document, in cursors derived. Ordinary paths need a few, whatever the document's
+ * size. Nested wildcards can need a new state for every value; this stops them in a second or two.
  */
 const derivedCursorsMax = 5_000_000;
 
-/** What a state costs beside its cursors, in cursors. */
+/** Fixed overhead of a state, measured in cursors. */
 const plannedStateCursors = 4;
 
-/** Longest escape of a character in a member name, `\uXXXX`, and what stands around the name. */
+/** Longest escape of a character in a member name (`\uXXXX`), and slack for the delimiters. */
 const escapedCharacterBytes = 6;
 const nameFrameBytes = 8;
 
-/** Any number of levels twice is any number of levels. */
+/** Consecutive `...` segments mean the same as one. */
 function isNotRepeated({ kind }: PathSegment, at: number, path: Path): boolean {
   return kind !== "descendants" || path[at - 1]?.kind !== "descendants";
 }
 
-/** Mutations made ready for one walk over a document. */
+/** Mutations compiled for a single pass over a document. */
 export class MutationPlan {
   readonly root: PlanState;
-  /** Bytes of the longest member name that can be wanted, however it is escaped. */
+  /** Upper bound on the bytes of any member name in a path, however it is escaped. */
   readonly nameBytesMax: number;
   /** True when arrays may have to be measured before the walk. */
   readonly measures: boolean;
   readonly #states = new Map<string, PlanState>();
   readonly #empty: PlanState;
-  /** Remembered now, and worked out since the beginning. */
+  /** Cursors currently cached, and cursors derived in total. */
   #cursors = 0;
   #derived = 0;
 
@@ -73,7 +73,7 @@ export class MutationPlan {
     );
   }
 
-  /** Counts work on cursors. @throws invalid_mutations when one document takes too much of it */
+  /** Charges work to the budget. @throws invalid_mutations when the document exhausts it */
   spend(cursors: number): void {
     this.#derived += cursors;
     if (this.#derived <= derivedCursorsMax) return;
@@ -97,7 +97,7 @@ export class MutationPlan {
     return state;
   };
 
-  /** Starts over with remembering; states in use go on and derive theirs anew. */
+  /** Clears the cache. States in use stay valid and derive their children again. */
   #forget(cursors: number): void {
     for (const state of this.#states.values()) state.forget();
     this.#states.clear();
@@ -110,38 +110,38 @@ type StateMaker = (cursors: readonly Cursor[]) => PlanState;
 
 interface Maker {
   readonly cursor: number;
-  /** The index that its next name stands for in an array. */
+  /** The next path segment as an array index, if it is one. */
   readonly index: number | undefined;
 }
 
 interface Named {
-  /** By their index. */
+  /** Indexes into the state's cursors. */
   readonly cursors: number[];
   member: PlanState | undefined;
   element: PlanState | undefined;
 }
 
 /**
- * What all mutations together want of one value, derived lazily from what they want of the value
- * around it: an automaton over paths. One walk over the document then does the work of all
- * mutations, and still gives what applying them one after the other would give.
+ * The edits that affect one value, derived lazily from those of its parent: a state of an automaton
+ * over paths. It lets one pass over the document produce the same result as applying the mutations
+ * one after the other.
  */
 export class PlanState {
   readonly cursors: readonly Cursor[];
   /**
-   * First cursor of the first edit that takes the value's place away from the document (set,
-   * remove, file); undefined when the document's value stays, maybe changed inside.
+   * Index of the first cursor of the first edit that replaces or removes the value (set, remove,
+   * file); undefined when the value stays, though it may change inside.
    */
   readonly taken: number | undefined;
-  /** Some edit may fail here or below. */
+  /** True if an increment, the only edit that can fail, applies here or below. */
   readonly hasAdd: boolean;
-  /** The first step on this very value. */
+  /** The first increment of this value itself. */
   readonly addHere: Edit | undefined;
-  /** Cursors of literal edits that make what is missing below, and where on an array. */
+  /** Cursors of wildcard-free edits that create missing values below this one. */
   readonly makers: readonly Maker[];
   readonly #make: StateMaker;
   #byName: Map<string, Named> | undefined;
-  /** Cursors at wildcards, by their index. */
+  /** Indexes of the cursors that are at a wildcard. */
   #wild: number[] = [];
   #upTo: Map<number, PlanState> | undefined;
   #asMember: Outcome | undefined;
@@ -170,11 +170,11 @@ export class PlanState {
     this.hasAdd = hasAdd;
     this.addHere = addHere;
     this.makers = makers;
-    // Other cursors of the same edit go deeper and find nothing of the document any more.
+    // The edit's other cursors point inside the replaced value, so they are cut off too.
     this.taken = taker && cursors.findIndex(({ edit }) => edit === taker);
   }
 
-  /** Nothing in here is named by any mutation. */
+  /** True when no mutation affects this value or anything in it. */
   get isEmpty(): boolean {
     return this.cursors.length === 0;
   }
@@ -184,7 +184,7 @@ export class PlanState {
     return this.makers.some(({ index }) => index !== undefined);
   }
 
-  /** True when a member of this name is wanted by name. */
+  /** True when some path names this member explicitly. */
   names(name: string): boolean {
     return this.#names().has(name);
   }
@@ -198,7 +198,7 @@ export class PlanState {
     return named.member;
   }
 
-  /** The state of a member whose name is known to be wanted by no name. */
+  /** The state of a member that no path names explicitly. */
   otherMember(): PlanState {
     this.#names();
     this.#otherMember ??= this.#derive(this.#wild, ({ edit, at }) => memberSteps(edit, [at], ""));
@@ -219,7 +219,7 @@ export class PlanState {
     return named.element;
   }
 
-  /** The edits in front of cursor `end`. */
+  /** The state with only the edits before cursor `end`. */
   upTo(end: number): PlanState {
     let state = this.#upTo?.get(end);
     if (state === undefined) {
@@ -230,7 +230,7 @@ export class PlanState {
     return state;
   }
 
-  /** What stands in the value's place once the edit that takes it and those behind it are done. */
+  /** The value that results from the edit at `taken` and all later ones. */
   outcome(isElement: boolean): Outcome {
     if (isElement) {
       this.#asElement ??= this.#outcome(true);
@@ -245,15 +245,15 @@ export class PlanState {
   }
 
   /**
-   * The cursor whose edit turns an array of `length` elements into an object; undefined when the
-   * array stays one. Beyond its end there is nothing to change, only something to make.
+   * The first cursor whose edit turns an array of `length` elements into an object, by naming a
+   * member or an index past the end. Undefined when the array stays an array.
    */
   turning(length: number): number | undefined {
     const turns = ({ index }: Maker): boolean => index === undefined || index >= length;
     return this.makers.find(turns)?.cursor;
   }
 
-  /** The object that takes an array's place from cursor `from` on. */
+  /** The object that replaces an array, built by the edits from cursor `from` on. */
   turned(from: number): Built | undefined {
     return replay(this.cursors.slice(from), new Map()).value;
   }
@@ -295,7 +295,7 @@ export class PlanState {
   }
 }
 
-/** True when the cursor stands among those of its edit, which are the last ones. */
+/** True when the cursor is already in the list, where those of its edit come last. */
 function endsWith(cursors: readonly Cursor[], edit: Edit, at: number): boolean {
   for (let last = cursors.length - 1; cursors[last]?.edit === edit; last -= 1) {
     if (cursors[last]?.at === at) return true;
@@ -303,7 +303,7 @@ function endsWith(cursors: readonly Cursor[], edit: Edit, at: number): boolean {
   return false;
 }
 
-/** Two ascending lists as one. */
+/** Merges two ascending lists. */
 function merged(a: readonly number[], b: readonly number[]): number[] {
   return b.length === 0 ? [...a] : [...a, ...b].sort((one, other) => one - other);
 }

@@ -1,15 +1,15 @@
 import { type Path, printPath } from "../path.ts";
 
-/** How a local file becomes a string: by its content, as UTF-8 text only, or as base64. */
+/** How a file becomes a string: `text` (UTF-8), `base64`, or `auto` (text if possible). */
 export type FileMode = "auto" | "text" | "base64";
 
-/** One change of one document, blocks already flattened. */
+/** One change to a document. Blocks such as `/a{/b=1,/c=2}` parse to one mutation per item. */
 export type Mutation =
   /** The value becomes the JSON scalar `json`. */
   | { readonly kind: "set"; readonly path: Path; readonly json: string }
   /** The JSON number `delta` is added; a missing value counts as 0. */
   | { readonly kind: "add"; readonly path: Path; readonly delta: string }
-  /** The member goes away, the array element becomes null; missing is fine. */
+  /** Removes a member, or sets an array element to null. A missing value is not an error. */
   | { readonly kind: "remove"; readonly path: Path }
   /** The value becomes the content of a local file, as a string. */
   | {
@@ -19,7 +19,7 @@ export type Mutation =
       readonly file: string;
     };
 
-/** True when applying the mutations twice gives something else than applying them once. */
+/** True when the mutations include an increment, and so are not idempotent. */
 export function hasStep(mutations: readonly Mutation[]): boolean {
   return mutations.some(({ kind }) => kind === "add");
 }
@@ -35,8 +35,8 @@ function quoted(text: string): string {
 }
 
 /**
- * One mutation as one expression; parsing it gives the same mutation again. Strings that only a
- * program can make (the string "42") come out as what the text stands for.
+ * Prints a mutation as an expression that parses back to the same mutation. The exception is a
+ * string that the syntax cannot express, such as "42", which parses back as the number.
  *
  * @example printMutation({ kind: "add", path, delta: "1" }) // /count++
  */
@@ -62,6 +62,6 @@ function printAdd(path: string, delta: string): string {
 
 function printValue(json: string): string {
   if (json.startsWith('"')) return quoted(JSON.parse(json) as string);
-  // Without quotes the sign would make a step of it.
+  // Quote negative numbers: unquoted, they would parse as a decrement.
   return json.startsWith("-") ? quoted(json) : json;
 }

@@ -14,26 +14,26 @@ import {
 } from "./lql-text.ts";
 import type { FileMode, Mutation } from "./mutation.ts";
 
-/** Expressions of one request, blocks counted by what is in them: the plan is held in memory. */
+/** Expressions per request, counting each item of a block; the plan is held in memory. */
 const mutationsMax = 10_000;
 
-/** Segments of one mutation's path: deeper documents pass through, but are not built by hand. */
+/** Segments per path. Deeper documents pass through, but cannot be built by a mutation. */
 const mutationPathSegmentsMax = 1_000;
 
-/** Segments of all paths of one request: a deep document may have to look at each of them. */
+/** Segments of all paths in a request; a deep document may visit every one of them. */
 const mutationSegmentsMax = 100_000;
 
 /**
- * Segments of all paths with wildcards in one request. Each of them may have to be looked at for
- * every value of the document, so their sum bounds the work a byte can cost.
+ * Segments of all wildcard paths in a request. Each may be tested against every value of the
+ * document, so their sum bounds the work per byte.
  */
 export const wildcardSegmentsMax = 500;
 
-/** Blocks inside blocks: each level reads its text once more. */
+/** Nesting depth of blocks; each level rescans its text. */
 export const blockDepthMax = 100;
 
 export interface ParseMutationsOptions {
-  /** What `time:...=NOW` stands for, in all expressions alike. */
+  /** The time that `time:...=NOW` stands for, the same in all expressions. */
   readonly now: Date;
   /** Whether values may come from local files; servers refuse them. */
   readonly files: "refuse" | "allow";
@@ -47,7 +47,7 @@ interface Context extends ParseMutationsOptions {
   readonly segments: { all: number; wild: number };
 }
 
-/** The words in front of an expression. */
+/** The prefixes of an expression, such as `rm:` or `file:`. */
 interface Prefixes {
   readonly file: FileMode | undefined;
   readonly verb: "remove" | "time" | undefined;
@@ -62,12 +62,12 @@ const removeWords = new Set(["rm", "remove", "delete", "del"]);
 const prefixWord = /^(file|textfile|base64file|rm|remove|delete|del|time):\s*/i;
 
 /**
- * Mutations in the order in which they apply. A text may hold several expressions, separated by `,`
- * or newline outside quotes and braces; an element of an array is one expression. Blank ones are
- * dropped.
+ * Parses mutation expressions, in the order in which they apply. A string may hold several,
+ * separated by commas or newlines outside quotes and braces; in an array, each element is one
+ * expression. Blank expressions are ignored.
  *
  * @example parseMutations("/count++, /owner{/name=\"Ada\",rm:/old}", { now, files: "refuse" })
- * @throws LqlSyntaxError with the place and the right form
+ * @throws LqlSyntaxError with the position of the error and the expected syntax
  */
 export function parseMutations(
   source: string | readonly string[],
@@ -190,7 +190,7 @@ function simpleMutation(
     throw syntaxError(body, "no operator", "/path=value, /path++ or rm:/path");
   }
   const left = { text: body.text.slice(0, equals), at: body.at };
-  // A brace of the path has its partner there, not in the value, which may stand in quotes as well.
+  // Braces in the path must balance within the path, not with a brace in the value.
   walkOutsideQuotes(left, () => {});
   const path = pathOf(left, context);
   const value = trimmed(after(body, equals + 1));
@@ -238,13 +238,13 @@ function pathOf(piece: Piece, context: Context): Path {
   throw syntaxError(piece, `more than ${mutationPathSegmentsMax} segments`, "a shorter path");
 }
 
-/** A time with zone in UTC, the fraction without trailing zeros; undefined when it is none. */
+/** Converts a time with offset to UTC, without trailing fraction zeros; undefined if invalid. */
 function utcTextOf(text: string): string | undefined {
   const time = hasZone.test(text) ? parseTemporal(text) : undefined;
   if (time?.kind !== "instant") return undefined;
   const fraction = String(time.nanos).padStart(9, "0").replace(/0+$/, "");
   const date = new Date(time.seconds * 1000).toISOString();
-  // A zone can lead out of the years that have four digits.
+  // The offset can push the year outside 0000 to 9999.
   if (!/^\d{4}-/.test(date)) return undefined;
   return `${date.slice(0, 19)}${fraction === "" ? "" : `.${fraction}`}Z`;
 }

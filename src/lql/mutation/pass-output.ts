@@ -1,38 +1,38 @@
 import { failure } from "../../api/errors.ts";
 import type { Built, FileValue } from "./built-value.ts";
 
-/** Bytes. Output up to this is gathered into one piece; longer runs go out as they came. */
+/** Runs up to this size are copied into a shared block; longer ones are emitted without copying. */
 const gatheredBytesMax = 4 * 1024;
 
-/** Bytes of one piece of gathered output. */
+/** Largest size of such a block. */
 const outputBlockBytes = 64 * 1024;
 
 /** Half the bytes of the first block. */
 const firstBlockBytes = 256;
 
-/** What a pass puts out: bytes, or the place where a file's content comes. */
+/** Output of a pass: bytes, or a placeholder for a file's content. */
 export type OutputPart = Uint8Array | FileValue;
 
 /**
- * Output of a pass. Long runs of the input go out as views of it, short pieces are gathered, so
- * that whoever takes them is not called for every comma.
+ * Collects the output of a pass. Long runs of the input are emitted as views of it; short pieces
+ * are coalesced so that the consumer is not called for every comma.
  */
 export class PassOutput {
   readonly #bytesMax: number;
   #bytes = 0;
-  /** Long values, which may go out many times. */
+  /** Encoded long values, cached because a wildcard may write them many times. */
   readonly #long = new Map<string, Buffer>();
   #parts: OutputPart[] = [];
   #block: Buffer | undefined;
   #from = 0;
   #to = 0;
 
-  /** @throws document_too_large (later, from the methods) beyond `bytesMax` */
+  /** The write methods throw document_too_large once the output exceeds `bytesMax`. */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** Takes source[from, to). */
+  /** Appends source[from, to). */
   copy(source: Uint8Array, from: number, to: number): void {
     const length = to - from;
     if (length <= 0) return;
@@ -58,7 +58,7 @@ export class PassOutput {
     this.#to += length;
   }
 
-  /** A value as compact JSON. */
+  /** Appends a value as compact JSON. */
   value(value: Built): void {
     if (typeof value === "string") this.text(value);
     else if (!(value instanceof Map)) {

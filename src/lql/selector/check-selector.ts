@@ -21,7 +21,7 @@ import {
 const all: SelectorNode = { kind: "all" };
 
 /**
- * The checked form of a selector's JSON; null and undefined match everything, like `{}`.
+ * Validates a selector's JSON and returns its tree. Null and undefined match everything, like `{}`.
  * @throws invalid_selector naming the member
  * @example checkSelector({ eq: { field: "/status", value: "open" } })
  */
@@ -58,7 +58,7 @@ class SelectorCheck {
       }
     }
     const alternatives = this.#nodes("or", members.or, at, depth);
-    // Those without any clause select nothing in particular: the group is empty.
+    // An `or` whose alternatives are all empty is ignored.
     if (alternatives.some(({ kind }) => kind !== "all")) nodes.push(group("or", alternatives));
     const negated = this.node(members.not, place(at, "not"), depth + 1);
     if (negated.kind !== "all") nodes.push({ kind: "not", node: negated });
@@ -72,7 +72,7 @@ class SelectorCheck {
   }
 }
 
-/** The nodes as one; a group among them says the same as its nodes when it is of the same kind. */
+/** Combines nodes into a group, flattening nested groups of the same kind. */
 function group(kind: "and" | "or", parts: readonly SelectorNode[]): SelectorNode {
   const nodes: SelectorNode[] = [];
   for (const part of parts) {
@@ -83,7 +83,7 @@ function group(kind: "and" | "or", parts: readonly SelectorNode[]): SelectorNode
   return nodes.length < 2 ? first : { kind, nodes };
 }
 
-/** Ways to a member may be a thousand levels long; a message shows the end of one. */
+/** A member's location may be a thousand levels deep; messages show only its end. */
 const placeLengthMax = 80;
 
 function place(at: string, member: string): string {
@@ -118,7 +118,7 @@ export function allowedMembers(term: TermName): readonly string[] {
 }
 
 /**
- * The clause of a term's JSON.
+ * Validates the JSON of one term and returns its clause.
  * @throws SelectorFault naming the member
  */
 export function checkClause(term: TermName, json: unknown): Clause {
@@ -221,7 +221,7 @@ function checkText(term: TermName, place: ClausePlace, members: Members): Clause
   };
 }
 
-/** @throws SelectorFault when it is no flag; a flag left out is false */
+/** Defaults to false. @throws SelectorFault when the value is not a boolean */
 export function checkFlag(flag: unknown): boolean {
   if (flag === undefined || flag === false) return false;
   if (flag === true) return true;

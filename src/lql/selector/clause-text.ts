@@ -1,4 +1,4 @@
-/** Brace bodies of clauses: text to the JSON of a term. */
+/** Parses the brace body of a clause into the JSON of its term. */
 
 import { canonicalNumber } from "../decimal.ts";
 import { allowedMembers, checkFlag, listOfText, unknownMember } from "./check-selector.ts";
@@ -15,7 +15,7 @@ interface WrittenMember {
   readonly valueAt: number;
 }
 
-/** The JSON of a term, and where its members' values stand for the messages of its check. */
+/** The JSON of a term, and the offsets of its members' values for error messages. */
 export interface TermText {
   readonly json: TermJson;
   readonly memberAt: ReadonlyMap<string, number>;
@@ -55,7 +55,7 @@ const shortNames: Readonly<Record<string, string>> = {
   ignorecase: "ignoreCase",
 };
 
-/** The member a written name stands for: any case, and the short forms of the term. */
+/** Resolves a member name, ignoring case and expanding the term's abbreviations. */
 function memberOf(term: TermName, name: string): string | undefined {
   const word = name.toLowerCase();
   const isDate = term === "date";
@@ -68,7 +68,7 @@ function memberOf(term: TermName, name: string): string | undefined {
 }
 
 /**
- * Adds one written member to the JSON of a term. The same one twice is fine when both are equal.
+ * Adds a member to the JSON of a term. A repeated member is allowed if its value is the same.
  * @throws SelectorFault
  */
 export function addMember(
@@ -138,7 +138,7 @@ function* writtenMembers(text: string, offset: number): Generator<WrittenMember>
   }
 }
 
-/** The first separator outside quotes; a backslash protects the next character. */
+/** The first separator outside quotes; a backslash escapes the next character. */
 function unquotedEnd(text: string, from: number): number {
   let at = from;
   while (at < text.length && !separator.test(text[at] ?? "")) {
@@ -149,13 +149,13 @@ function unquotedEnd(text: string, from: number): number {
   return at;
 }
 
-/** A value as written: quoted text is verbatim, unquoted text is read. */
+/** A value as written. Quoted text is taken verbatim; unquoted text is normalised. */
 export interface Literal {
   readonly text: string;
   readonly quoted: boolean;
 }
 
-/** The literal that is all of a text; undefined when something stands behind its quotes. */
+/** Parses a whole text as one literal; undefined when anything follows its closing quote. */
 export function literalOf(text: string): Literal | undefined {
   if (!/^["']/.test(text)) return { text, quoted: false };
   const isWhole = text.length > 1 && quoteEnd(text, 0) === text.length - 1;

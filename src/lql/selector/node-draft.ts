@@ -9,7 +9,7 @@ import {
   type TermName,
 } from "./selector.ts";
 
-/** One step of the way to a clause's node; without index, the next free slot. */
+/** One step of a clause's address, such as `and.0`; without an index, the next free slot. */
 export type Link =
   | { readonly kind: "and" | "or"; readonly index: number | undefined }
   | { readonly kind: "not" };
@@ -20,7 +20,7 @@ export interface ClauseAddress {
 }
 
 /**
- * The address `and.0.not.eq` says.
+ * Parses an address such as `and.0.not.eq`.
  * @throws SelectorFault
  */
 export function readAddress(text: string): ClauseAddress {
@@ -60,7 +60,7 @@ interface Slots {
   next: number;
 }
 
-/** A node that is being put together. */
+/** A selector node under construction. */
 class NodeDraft {
   #and: Slots | undefined;
   #or: Slots | undefined;
@@ -108,7 +108,7 @@ class NodeDraft {
   }
 }
 
-/** Without index the next free one. */
+/** Finds or creates a slot; `index` defaults to the next free one. */
 function slot(slots: Slots, index = slots.next): NodeDraft {
   slots.next = Math.max(slots.next, index + 1);
   const draft = slots.drafts.get(index) ?? new NodeDraft();
@@ -125,18 +125,18 @@ function sortedJson(json: TermJson): string {
   return typeof json === "string" ? json : JSON.stringify(Object.entries(json).sort());
 }
 
-/** What was written and where it belongs. */
+/** A parsed clause and its address in the selector. */
 export interface PlacedClause {
   readonly address: ClauseAddress;
   readonly json: TermJson;
-  /** Offset or name for messages. */
+  /** For error messages: an offset in the text, or the index of a URL parameter. */
   readonly at: number;
 }
 
 /**
- * The selector of several clauses: one alone is itself, else `and` is implied where a clause does
- * not begin with `and` or `or`.
- * @throws SelectorFault, through `fail`, which knows how to say where
+ * Combines clauses into a selector. If there are several, those whose address does not begin with
+ * `and` or `or` are joined by `implied`.
+ * @param fail adds the clause's location to a SelectorFault and throws
  */
 export function combineClauses(
   clauses: readonly PlacedClause[],

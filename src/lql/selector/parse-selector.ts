@@ -30,7 +30,7 @@ import {
 import { type Expression, quoteEnd, splitExpressions, syntaxError } from "./split-expressions.ts";
 
 export interface ParseOptions {
-  /** What joins expressions that do not say it themselves; `and`. */
+  /** How to join expressions that have no `and.` or `or.` prefix. Default: `and`. */
   readonly mode?: "and" | "or";
 }
 
@@ -39,9 +39,9 @@ const noMembers: TermText["memberAt"] = new Map();
 const not: Link = { kind: "not" };
 
 /**
- * The JSON form of a selector text; `{}` when it matches everything.
+ * Parses selector text into its JSON form; `{}` matches everything.
  *
- * @throws LqlSyntaxError with the position of what is wrong and the right form
+ * @throws LqlSyntaxError with the position of the error and the expected syntax
  * @example parseSelector("/status=open, /n>=10")
  */
 export function parseSelector(text: string, options: ParseOptions = {}): Selector {
@@ -99,7 +99,7 @@ function noClause(text: string, at: number): LqlSyntaxError {
   return syntaxError(`${shown(text)} is no clause; paths begin with "/": ${form}`, at);
 }
 
-/** The same check as of the JSON form, with positions in the text. */
+/** Validates a clause as for the JSON form, but reports errors by position in the text. */
 function checked(clause: PlacedClause, memberAt: TermText["memberAt"]): PlacedClause {
   try {
     checkClause(clause.address.term, clause.json);
@@ -125,7 +125,7 @@ const orders: Readonly<Record<string, OrderOperator>> = {
 };
 
 /**
- * The clause of a shorthand that begins at offset `at`.
+ * Parses a shorthand such as `/n>=10` that begins at offset `at`.
  * @throws LqlSyntaxError
  */
 export function readShorthand(text: string, at: number): ShorthandClause {

@@ -7,8 +7,8 @@ import { parseSelector } from "./parse-selector.ts";
 import { isTermName, type Selector, SelectorFault, selectorClausesMax, shown } from "./selector.ts";
 
 /**
- * The selector of the parameters whose names begin with a link or a term; others are left alone.
- * `{}` when there are none.
+ * Builds a selector from the parameters whose names begin with `and`, `or`, `not` or a term, and
+ * ignores the others. Returns `{}` when there are none.
  *
  * @throws invalid_selector naming the parameter
  * @example selectorOfParameters(new URLSearchParams("eq.field=/status&eq.value=open"))
@@ -34,7 +34,7 @@ export function selectorOfParameters(
 interface ParameterGroup {
   /** The first of its names. */
   readonly name: string;
-  /** `and.0.eq`, in lower case; of a brace form the whole clause. */
+  /** The lower-case address, such as `and.0.eq`; for the brace form, the whole clause. */
   readonly head: string;
   readonly braces: boolean;
   readonly members: { readonly name: string; readonly value: string }[];
@@ -56,7 +56,7 @@ function sortedParameters(
 
 function addParameter(groups: Map<string, ParameterGroup>, name: string, value: string): void {
   if (name.includes("{")) {
-    // "?eq{field=/a,value=1}=" is cut at its first "=", which is inside the clause: put it back.
+    // URL parsing splits "?eq{field=/a,value=1}=" at its first "=", inside the clause: rejoin it.
     const text = value === "" ? name : `${name}=${value}`;
     const head = text.endsWith("}=") ? text.slice(0, -1) : text;
     groups.set(head, { name, head, braces: true, members: [] });
@@ -96,14 +96,14 @@ function readExists(members: ParameterGroup["members"]): string {
   return path;
 }
 
-/** A value is a literal of its own: it needs no quotes to keep blanks and commas. */
+/** A parameter value is one literal, so it needs no quotes to keep blanks and commas. */
 function literal(value: string): Literal {
   const found = literalOf(value.trim());
   if (found !== undefined) return found;
   throw new SelectorFault(`${shown(value.trim())} has something behind its quotes`);
 }
 
-/** One clause in braces; the text parser reads it, and its node is where the address says. */
+/** Parses one clause in brace form with the text parser, keeping its address separate. */
 function readBraces(text: string): Omit<PlacedClause, "at"> {
   const open = text.indexOf("{");
   const address = readAddress(text.slice(0, open));

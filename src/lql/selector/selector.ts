@@ -1,10 +1,10 @@
 /**
- * Selectors in their two forms: {@link Selector}, the JSON that travels, and {@link SelectorNode},
- * the checked tree that is evaluated and planned with.
+ * The two forms of a selector: {@link Selector}, the JSON sent over the wire, and {@link
+ * SelectorNode}, the validated tree that the matcher and the index planner use.
  */
 import type { Path } from "../path.ts";
 
-/** What a term says of the values at its path. */
+/** A condition on the values at the path `field`. */
 type Term<Members> = { readonly field: string } & {
   readonly [M in keyof Members]?: Members[M] | undefined;
 };
@@ -18,7 +18,7 @@ type TextTerm = PrefixTerm & Term<{ any: List }>;
 export type OrderOperator = "gte" | "gt" | "lte" | "lt";
 type DateMember = OrderOperator | "value" | "after" | "before" | "since";
 
-/** A node of the JSON form: all members present must hold; `{}` matches everything. */
+/** A selector in JSON form. All members present must hold; `{}` matches everything. */
 export interface Selector {
   readonly and?: readonly Selector[] | undefined;
   readonly or?: readonly Selector[] | undefined;
@@ -31,7 +31,7 @@ export interface Selector {
   readonly range?: Term<Record<OrderOperator, number | string>> | undefined;
   readonly date?: Term<Record<DateMember, string>> | undefined;
   readonly in?: { readonly field: string; readonly any: List } | undefined;
-  /** A path. */
+  /** A path that must have a value other than null. */
   readonly exists?: string | undefined;
 }
 
@@ -58,7 +58,7 @@ export interface CheckedSelector {
   readonly root: SelectorNode;
 }
 
-/** Groups have two nodes or more; `all` stands for the root, or for a whole alternative. */
+/** Groups have at least two nodes; `all` occurs only as the root or as a child of `or`. */
 export type SelectorNode =
   | { readonly kind: "all" }
   | { readonly kind: "and"; readonly nodes: readonly SelectorNode[] }
@@ -66,7 +66,7 @@ export type SelectorNode =
   | { readonly kind: "not"; readonly node: SelectorNode }
   | Clause;
 
-/** Where a clause looks: the path as written, trimmed, and parsed. */
+/** The path of a clause, both as written (trimmed) and parsed. */
 export interface ClausePlace {
   readonly field: string;
   readonly path: Path;
@@ -91,7 +91,7 @@ export interface TextClause extends ClausePlace {
   readonly ignoreCase: boolean;
   /** "" asks for any string, number or boolean. */
   readonly value: string | undefined;
-  /** Only of `contains`. */
+  /** Only for `contains`. */
   readonly any: readonly string[] | undefined;
 }
 
@@ -103,7 +103,7 @@ export interface Comparator<Operator = OrderOperator> {
 
 interface RangeClause extends ClausePlace {
   readonly kind: "range";
-  /** Of all bounds. */
+  /** The type that all bounds share. */
   readonly sort: "number" | "temporal";
   readonly bounds: readonly Comparator[];
 }
@@ -122,22 +122,22 @@ interface ExistsClause extends ClausePlace {
 /** Levels of nodes below the root; walks may recurse this deep. */
 export const selectorNestingMax = 1_000;
 
-/** Clauses of one selector; each costs memory a document and time a value it looks at. */
+/** Each clause costs memory per document and time per value that it tests. */
 export const selectorClausesMax = 10_000;
 
 /** Characters of one selector text; far above what a URL or a shell carries. */
 export const selectorTextLengthMax = 4 * 1024 * 1024;
 
-/** Number of a slot (`and.N.`); slots are kept sparse, so this costs nothing. */
+/** Largest slot number (`and.N.`); slots are sparse, so large numbers cost nothing. */
 export const slotIndexMax = 1_048_576;
 
 /**
- * What is wrong with a selector, before it is known how to say where: the text form adds an offset,
- * the JSON form the way to the member. Never leaves `src/lql/selector`.
+ * A selector error without a location yet: the text parser adds an offset, the JSON check adds the
+ * member's location. Never leaves `src/lql/selector`.
  */
 export class SelectorFault extends Error {
   override readonly name = "SelectorFault";
-  /** The member of a term that is wrong, where it is one. */
+  /** The member of the term that is at fault, if any. */
   readonly member: string | undefined;
 
   constructor(message: string, member?: string) {
@@ -146,7 +146,7 @@ export class SelectorFault extends Error {
   }
 }
 
-/** A text cut to what a message can show. */
+/** Quotes and truncates a text for an error message. */
 export function shown(text: string): string {
   return JSON.stringify(text.length > 60 ? `${text.slice(0, 57)}...` : text);
 }

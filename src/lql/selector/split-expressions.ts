@@ -5,7 +5,7 @@ export interface Expression {
   readonly text: string;
   /** Offset in the whole text. */
   readonly at: number;
-  /** Offsets in `text` of the first `{` outside quotes and of its partner, or -1. */
+  /** Offsets in `text` of the first `{` outside quotes and of its matching `}`, or -1. */
   readonly open: number;
   readonly close: number;
 }
@@ -15,8 +15,8 @@ export function syntaxError(message: string, position: number): LqlSyntaxError {
 }
 
 /**
- * Splits at commas and newlines outside quotes and braces. A backslash protects the next character.
- * @throws LqlSyntaxError for an open quote or brace, or a brace too many
+ * Splits at commas and newlines outside quotes and braces. A backslash escapes the next character.
+ * @throws LqlSyntaxError for an unmatched quote or brace
  */
 export function splitExpressions(text: string): readonly Expression[] {
   const expressions: Expression[] = [];
@@ -78,7 +78,7 @@ export function quoteEnd(text: string, from: number): number {
   throw syntaxError(`the quote ${quote} is never closed`, from);
 }
 
-/** What stands between two quotes: only `\"`, `\'` and `\\` are decoded. */
+/** Strips the surrounding quotes; only `\"`, `\'` and `\\` are decoded. */
 export function unquote(text: string): string {
   return text.slice(1, -1).replace(/\\(["'\\])/g, "$1");
 }

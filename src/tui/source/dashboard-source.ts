@@ -1,4 +1,4 @@
-/** What the dashboard needs of one lockd; an adapter makes it from a `Lockd`, tests make it up. */
+/** The dashboard's view of one lockd: `lockdSource` adapts a `Lockd`, and tests fake it. */
 import type {
   ChangeEvent,
   Overview,
@@ -10,7 +10,7 @@ import type {
 export interface LookRequest {
   /** Empty: all. */
   readonly namespaces: readonly string[];
-  /** Cursor of the window before. */
+  /** Cursor from the previous page of leases. */
   readonly after: string | undefined;
   readonly limit: number;
   readonly order: OverviewOrder;
@@ -18,19 +18,19 @@ export interface LookRequest {
   readonly filter: string;
 }
 
-/** A failure for people: what the error registry says of it. */
+/** An error as shown to the user. */
 export interface Failure {
   readonly code: string;
   readonly detail: string;
 }
 
-/** One look at everything. Servers without an overview tell less. */
+/** A snapshot of a lockd, from one poll. Servers without the overview route give less. */
 export type Look = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly uptimeMs: number | undefined;
   readonly counts: OverviewCounts | undefined;
 };
 
-/** Something that happened; of a newer server maybe something that is not known here. */
+/** A change event; a newer server may send kinds that this version does not know. */
 export type Happening = Omit<ChangeEvent, "kind"> & { readonly kind: string };
 
 export type Subject =
@@ -38,7 +38,7 @@ export type Subject =
   | { readonly kind: "queue"; readonly namespace: string; readonly queue: string }
   | { readonly kind: "transaction"; readonly txnId: string };
 
-/** A detail: facts, then text that is shown as it is. */
+/** The content of a detail view: labelled facts, then verbatim text under a heading. */
 export interface Detail {
   readonly facts: readonly (readonly [label: string, value: string])[];
   readonly heading: string;
@@ -52,7 +52,7 @@ export type Action =
 
 export interface DashboardSource {
   look(request: LookRequest, signal: AbortSignal): Promise<Look>;
-  /** What happens from now on, or behind `after`; undefined where nothing is told. */
+  /** Streams events from now on, or after the id `after`; undefined if the server has no stream. */
   follow(
     after: string | undefined,
     signal: AbortSignal,

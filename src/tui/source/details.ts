@@ -1,4 +1,4 @@
-/** What is shown of a key, a queue or a transaction that somebody opens. */
+/** Loads the detail view of a key, a queue or a transaction. */
 import { printJson } from "../../api/json-text.ts";
 import type { BodyOut, Lockd } from "../../api/lockd.ts";
 import type { DeadLetter } from "../../api/queues.ts";
@@ -9,7 +9,7 @@ import type { Detail, Subject } from "./dashboard-source.ts";
 /** Bytes of a state that are shown; nobody scrolls further. */
 const stateBytesMax = 256 * 1024;
 
-/** Lines of a state, for values of very many small parts. */
+/** Limits states that consist of very many small values. */
 const stateLinesMax = 20_000;
 
 const deadLettersMax = 50;
@@ -52,7 +52,7 @@ async function keyDetail(
   const isCut = beginning.length > stateBytesMax;
   const text = beginning.subarray(0, stateBytesMax).toString();
   const size = `${state.size} bytes${isCut ? `, the first ${stateBytesMax}` : ""}`;
-  // Half a document cannot be laid out; as it is it can still be read.
+  // Truncated JSON cannot be pretty-printed, so it is shown raw.
   const lines = (isCut ? text : prettyJson(text).trimEnd()).split("\n");
   return { facts, heading: `committed state, ${size}`, lines: lines.slice(0, stateLinesMax) };
 }
@@ -61,7 +61,7 @@ function timeText(unixSeconds: number | undefined): string {
   return unixSeconds === undefined || unixSeconds === 0 ? "-" : isoTime(unixSeconds);
 }
 
-/** A little more than is shown, if there is more; the rest is never read. */
+/** Reads a little past `stateBytesMax`, to detect truncation; the rest is never read. */
 async function beginningOf(body: BodyOut): Promise<Buffer> {
   if (body instanceof Uint8Array) return Buffer.from(body);
   const chunks: Uint8Array[] = [];
@@ -107,7 +107,7 @@ function letterLines(letter: DeadLetter): readonly string[] {
   ];
 }
 
-/** Each member in a line of its own: the one that says why must not hide behind the others. */
+/** One line per member, so that the one with the reason is not buried among the others. */
 function causeLines(cause: unknown): readonly string[] {
   if (cause === undefined) return [];
   if (typeof cause === "string") return [cause];

@@ -1,4 +1,4 @@
-/** A lockd as the dashboard sees it. */
+/** Adapts a `Lockd` to a `DashboardSource`. */
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
@@ -6,17 +6,17 @@ import { leasesPerLook } from "../limits.ts";
 import type { Action, DashboardSource, Look, LookRequest } from "./dashboard-source.ts";
 import { detailOf } from "./details.ts";
 
-/** Keys described at the same time, where a server has no overview. */
+/** Concurrent describe calls, for servers without the overview route. */
 const describedAtOnce = 8;
 
-/** Calls of one redrive or purge: a thousand letters each, then it is asked for again. */
+/** Calls per redrive or purge, of 1,000 dead letters each; beyond that the user repeats it. */
 const deadLetterCallsMax = 1_000;
 
-/** What a lockd may not tell of itself. */
+/** Facts that the caller supplies because a lockd may not report them. */
 export interface AboutLockd {
   readonly mode: "inline" | "server";
   readonly store: string;
-  /** Of the program that works on the store, where that is this one. */
+  /** This program's version, if it opens the store itself. */
   readonly version: string | undefined;
 }
 
@@ -29,7 +29,7 @@ export function lockdSource(
     async look(request, signal) {
       try {
         const look = await lockd.observation.overview(request, { signal });
-        // An engine cannot know that it is served.
+        // The engine does not know whether it runs behind a server.
         const mode = about.mode === "server" ? "server" : look.mode;
         return { ...look, mode, version: look.version ?? about.version };
       } catch (error) {
@@ -50,7 +50,7 @@ export function lockdSource(
   };
 }
 
-/** Other servers, and older ones, have never heard of what is asked for. */
+/** Older servers and other implementations lack some routes. */
 function isUnknownRoute(error: unknown): boolean {
   const codes = ["not_found", "http_404", "http_405", "http_501"];
   return codes.includes(describeFailure(error).code);
@@ -71,21 +71,21 @@ async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<s
     const step = await lockd.queues[kind](selection, { signal });
     changed += step.changed;
     cursor = step.cursor;
-    // A server of before gives no cursor, and goes on from the start.
+    // Older servers return no cursor and restart from the beginning on each call.
     if (!step.more || (cursor === undefined && step.changed === 0)) break;
   }
   const done = kind === "redrive" ? "put back" : "deleted";
   return `${done} ${changed} dead letters of ${namespace}/${queue}`;
 }
 
-/** What can be had of a lockd without an overview, and a word on what cannot. */
+/** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */
 async function lookAtParts(
   lockd: Lockd,
   request: LookRequest,
   signal: AbortSignal,
   now: () => number,
 ): Promise<Omit<Look, keyof AboutLockd>> {
-  // Any answer at all shows that somebody is there.
+  // Fails the whole poll if the server is unreachable.
   await lockd.describe({ key: "lockd-dashboard" }, { signal });
   const trouble: OverviewTrouble[] = [];
   const had = async <Result>(part: OverviewTrouble["part"], get: () => Promise<Result>) => {
@@ -121,7 +121,7 @@ async function lookAtParts(
   };
 }
 
-/** Queries know the keys, and descriptions who holds them. */
+/** Lists keys with a query, then describes each one to find its holder. */
 async function heldLeases(
   lockd: Lockd,
   { namespaces, filter, order }: LookRequest,

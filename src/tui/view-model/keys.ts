@@ -1,4 +1,4 @@
-/** What a key does: first in what lies on top, then in the input line, then on the screen. */
+/** Handles key presses. An open overlay gets them first, then the input line, then the screen. */
 import { inputCharactersMax } from "../limits.ts";
 import type { Action, Subject } from "../source/dashboard-source.ts";
 import { inNamespaces, resumed } from "./looks.ts";
@@ -29,7 +29,7 @@ export function changedAfterKey(state: DashboardState, press: KeyPress): Step {
   }, still(state));
 }
 
-/** Pasted text is never taken for keys: it goes into the line that is being typed, as one line. */
+/** Pasted text never acts as key presses: it is flattened to one line and goes into the input. */
 export function changedAfterPaste(state: DashboardState, pasted: string): Step {
   const text = pasted.replace(/\s+/g, " ").trim();
   const isTyping = state.input !== undefined || state.overlay?.kind === "confirm";
@@ -46,7 +46,7 @@ const controls: Readonly<Record<string, KeyPress["name"]>> = {
   "\u001b": "escape",
 };
 
-/** What a character among others means as a key. */
+/** Maps a character from a burst of input to its key press. */
 function keyOf(text: string): KeyPress {
   const name = controls[text];
   return name === undefined ? { name: "character", text } : { name, text: "" };
@@ -75,13 +75,13 @@ function keyInInput(state: DashboardState, input: InputLine, press: KeyPress): S
   }
 }
 
-/** A filter works while it is typed; the server is asked at the same time. */
+/** A filter applies as it is typed, and triggers a new poll. */
 function typed(state: DashboardState, input: InputLine, text: string): Step {
   const next = { ...state, input: { ...input, text } };
   return input.kind === "command" ? still(next) : filtered(next, text);
 }
 
-/** Keys that say a command in short. */
+/** Keys that are shortcuts for commands. */
 const commandKeys: Readonly<Record<string, string>> = {
   q: "quit",
   "?": "help",
@@ -128,12 +128,12 @@ function keyOnScreen(state: DashboardState, press: KeyPress): Step {
   }
 }
 
-/** The next or the previous of so many, around the ends. */
+/** The next or previous index, wrapping around. */
 function neighbour(at: number, count: number, isNext: boolean): number {
   return (at + (isNext ? 1 : count - 1)) % count;
 }
 
-/** Nothing happens, and the footer says why. */
+/** Only shows a warning in the footer. */
 function warned(state: DashboardState, text: string): Step {
   return still(noticed(state, text, "caution"));
 }
@@ -142,7 +142,7 @@ export function selectedRow(state: DashboardState): Row | undefined {
   return rowsOf(state)[state.places[state.screen].index];
 }
 
-/** Shows another server; its lists are looked at from their beginning. */
+/** Switches to another server and scrolls all lists to the top. */
 export function focusedOn(state: DashboardState, index: number): DashboardState {
   if (index === state.focus) return state;
   const pointed = { selectedId: String(index), index, top: 0 };
@@ -203,7 +203,7 @@ function idToCopy(row: Row): string {
   }
 }
 
-/** Asks back before anything is changed. */
+/** Opens the confirmation prompt for an action, or warns why the action is not possible. */
 function asked(state: DashboardState, name: Action["kind"]): Step {
   if (!state.writable) return warned(state, `read-only: start with --write to ${name}`);
   if (focused(state).phase !== "live") {
@@ -247,7 +247,7 @@ const commands: Readonly<Record<string, Command>> = {
   purge: (state) => asked(state, "purge"),
 };
 
-/** `namespace:key`; with one namespace chosen, or none, the name alone will do. */
+/** Parses `namespace:key`. The namespace is optional when at most one is selected. */
 function keyNamed({ namespaces }: DashboardState, name: string): Subject {
   const colon = name.indexOf(":");
   const [chosen = ""] = namespaces.length === 1 ? namespaces : [];
@@ -255,7 +255,7 @@ function keyNamed({ namespaces }: DashboardState, name: string): Subject {
   return { kind: "key", namespace, key: name.slice(colon + 1) };
 }
 
-/** Runs a line; a beginning that fits one command only is enough. */
+/** Runs a command line; any unambiguous prefix of a command name is accepted. */
 function runCommand(state: DashboardState, text: string): Step {
   const [word = "", ...words] = text.trim().split(/\s+/);
   if (word === "") return still(state);

@@ -1,4 +1,4 @@
-/** What a look, its failure, and a batch of events change about a server. */
+/** Updates a server's state after a poll (a `Look`), a failed poll, or a batch of events. */
 import type { OverviewLease } from "../../api/observation.ts";
 import { leasesPerLook } from "../limits.ts";
 import type { Happening, Look, LookRequest } from "../source/dashboard-source.ts";
@@ -13,7 +13,7 @@ import {
 /** Events that can be scrolled through, for each server. */
 const eventsKeptMax = 500;
 
-/** Looks behind a sparkline. */
+/** Samples kept for a sparkline, one per poll. */
 const rateSamplesMax = 32;
 
 type EventOf<Kind extends DashboardEvent["kind"]> = DashboardEvent & { readonly kind: Kind };
@@ -37,14 +37,14 @@ export function afterLook(state: DashboardState, event: EventOf<"looked">): Dash
 
 type Named = { readonly namespace?: string | undefined; readonly queue?: string | undefined };
 
-/** What does not say where it belongs may belong here. */
+/** An item that names no namespace or queue passes that filter. */
 function isWanted({ namespaces, queues }: DashboardState, { namespace, queue }: Named): boolean {
   const isHere = (wanted: readonly string[], name: string | undefined): boolean =>
     wanted.length === 0 || name === undefined || wanted.includes(name);
   return isHere(namespaces, namespace) && isHere(queues, queue);
 }
 
-/** The server chooses leases by their namespaces; the other parts are chosen here. */
+/** The server filters leases by namespace; queues and transactions are filtered here. */
 function wantedLook(state: DashboardState, look: Look): Look {
   const queues = look.queues.filter((queue) => isWanted(state, queue));
   const transactions = look.transactions.filter(
@@ -54,7 +54,7 @@ function wantedLook(state: DashboardState, look: Look): Look {
   return { ...look, queues, transactions };
 }
 
-/** Shows these namespaces only, of what is known already, too; none: all. */
+/** Restricts the dashboard, including events already received, to these namespaces (empty: all). */
 export function inNamespaces(before: DashboardState, namespaces: readonly string[]) {
   const state = { ...before, namespaces };
   const wanted = (events: readonly Happening[]) => events.filter((one) => isWanted(state, one));
@@ -66,7 +66,7 @@ export function inNamespaces(before: DashboardState, namespaces: readonly string
   return { ...state, servers };
 }
 
-/** A window that has become empty is left for the one before it. */
+/** Goes back one page when the current page of leases has become empty. */
 function stillThere({ windows }: ServerState, look: Look): ServerState["windows"] {
   return look.leases.length === 0 && windows.length > 1 ? windows.slice(0, -1) : windows;
 }
@@ -93,7 +93,7 @@ export function afterHappenings(
   }));
 }
 
-/** The end of a pause: what was held back is shown. */
+/** Ends a pause and shows the events that were held back. */
 export function resumed(state: DashboardState): DashboardState {
   const servers = state.servers.map((server) => ({
     ...server,
@@ -124,21 +124,21 @@ export function questionOf(request: LookRequest): string {
 }
 
 export interface LeaseSpan {
-  /** From grant or renewal to the end, as far as can be told. */
+  /** Estimated time from the grant or last renewal to the expiry. */
   readonly wholeMs: number;
-  /** By the answering side's clock. */
+  /** By the server's clock. */
   readonly endsAtMs: number;
-  /** Its end was seen to move out. */
+  /** True once a renewal was seen or the server reported the TTL. */
   readonly isRenewed: boolean;
 }
 
-/** No server gives a lease for longer unless told to: one that is older has been renewed. */
+/** The default maximum TTL of a server; a lease that spans more has been renewed. */
 const unrenewedMsMax = 30 * 60 * 1000;
 
-/** Less than this an end moves by rounding. */
+/** An expiry that moves by no more than this is rounding, not a renewal. */
 const jitterMs = 500;
 
-/** The leases of a look, with what was known of them before. */
+/** Updates the estimated duration of each lease in a snapshot, and forgets all other leases. */
 export function leaseSpans(
   before: ReadonlyMap<string, LeaseSpan>,
   look: Look,
@@ -154,7 +154,7 @@ export function leaseSpans(
 function leaseSpan(before: LeaseSpan | undefined, lease: OverviewLease, nowMs: number): LeaseSpan {
   const { remainingMs, acquiredAtUnix, ttlMs = 0 } = lease;
   const endsAtMs = nowMs + remainingMs;
-  // Whole seconds on the record: more may be left of a lease than it was given for.
+  // Expiry times are stored in whole seconds, so the remaining time may exceed the TTL.
   if (ttlMs > 0) return { wholeMs: Math.max(ttlMs, remainingMs), endsAtMs, isRenewed: true };
   if (before === undefined) {
     const sinceGrant = endsAtMs - acquiredAtUnix * 1000;
@@ -162,16 +162,16 @@ function leaseSpan(before: LeaseSpan | undefined, lease: OverviewLease, nowMs: n
     return { wholeMs, endsAtMs, isRenewed: false };
   }
   if (endsAtMs - before.endsAtMs <= jitterMs) return { ...before, endsAtMs };
-  // The first renewal replaces the guess; of later ones the longest rest comes closest.
+  // The first renewal replaces the guess; after that, the longest remaining time is closest.
   const wholeMs = before.isRenewed ? Math.max(before.wholeMs, remainingMs) : remainingMs;
   return { wholeMs, endsAtMs, isRenewed: true };
 }
 
 export interface QueueRates {
-  /** Counted since the last look. */
+  /** Messages counted since the last poll. */
   readonly in: number;
   readonly out: number;
-  /** Per second between the last two looks; undefined before there were two. */
+  /** Per second between the last two polls; undefined until there have been two. */
   readonly inRate: number | undefined;
   readonly outRate: number | undefined;
   /** Messages in and out per second, oldest first. */
@@ -196,7 +196,7 @@ export function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>):
   return next;
 }
 
-/** Closes the time between two looks, if it was any; queues that are gone are forgotten. */
+/** Turns the counts since the last poll into rates, and forgets queues that are gone. */
 export function sampled(rates: RateMap, look: Look, sinceMs: number): RateMap {
   const next = look.queues.map((queue): [string, QueueRates] => {
     const id = queueId(queue);

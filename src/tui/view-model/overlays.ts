@@ -1,4 +1,4 @@
-/** What lies on top of a screen: help, details, and questions before anything is changed. */
+/** Overlays on top of a screen: help, detail views and confirmation prompts. */
 import { wrapped } from "../../cli/output/cells.ts";
 import { inputCharactersMax } from "../limits.ts";
 import type { Action, Detail, Subject } from "../source/dashboard-source.ts";
@@ -24,10 +24,10 @@ interface SheetLine {
   readonly tone?: "accent" | "bad" | "faint";
 }
 
-/** What lies on top and is only read. */
+/** A read-only, scrollable overlay. */
 export type SheetOverlay = Exclude<Overlay, { readonly kind: "confirm" }>;
 
-/** Nothing is cut off: what is longer than the window goes on in the next line. */
+/** The content of an overlay. Long lines are wrapped, never truncated. */
 export function sheetOf(
   state: DashboardState,
   overlay: SheetOverlay,
@@ -99,7 +99,7 @@ function closed(state: DashboardState): Step {
   return still({ ...state, overlay: undefined });
 }
 
-/** Rows or lines that a key moves by; infinite: to an end. Undefined for all other keys. */
+/** Rows that a key moves by (infinite: to the start or end); undefined for other keys. */
 export function stepOf({ name, text }: KeyPress, page: number): number | undefined {
   if (name === "down" || text === "j") return 1;
   if (name === "up" || text === "k") return -1;
@@ -110,7 +110,7 @@ export function stepOf({ name, text }: KeyPress, page: number): number | undefin
   return undefined;
 }
 
-/** Only the whole word and Enter do it: no stray key can. */
+/** Confirming takes the whole word and Enter, so a stray key cannot trigger an action. */
 function keyOnQuestion(
   state: DashboardState,
   overlay: Overlay & { kind: "confirm" },

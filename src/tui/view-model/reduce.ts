@@ -1,4 +1,4 @@
-/** What every event does to the state. Pure: the outside world is asked for through effects. */
+/** The dashboard's reducer. Pure: it returns effects instead of performing I/O. */
 
 import { changedAfterKey, changedAfterPaste } from "./keys.ts";
 import { afterHappenings, afterLook, afterLookFailure } from "./looks.ts";
@@ -30,7 +30,7 @@ export function reduce(state: DashboardState, event: DashboardEvent): Step {
     case "tick": {
       const { notice } = state;
       const isOver = notice !== undefined && event.nowMs >= notice.untilMs;
-      // Ages stand still while paused, as everything else does.
+      // The displayed ages freeze while paused, like everything else.
       const nowMs = state.paused ? state.nowMs : event.nowMs;
       return still({ ...state, nowMs, notice: isOver ? undefined : notice });
     }
@@ -47,7 +47,7 @@ export function reduce(state: DashboardState, event: DashboardEvent): Step {
     case "detailed": {
       const { subject, detail, failure } = event;
       const { overlay } = state;
-      // Its window may have been closed meanwhile, or another one opened.
+      // The overlay may have been closed or replaced in the meantime.
       if (overlay?.kind !== "detail" || overlay.subject !== subject) return still(state);
       return still({ ...state, overlay: { ...overlay, detail, failure } });
     }
@@ -60,13 +60,13 @@ export function reduce(state: DashboardState, event: DashboardEvent): Step {
   }
 }
 
-/** Every place again on the row it was on, after lists or the window changed. */
+/** Keeps each screen's selection on the same row after the lists or the window size changed. */
 function settled(state: DashboardState): DashboardState {
   const height = listRows(state);
   const places = { ...state.places };
   for (const screen of screenNames) {
     const place = places[screen];
-    // On the newest event the eye stays on the newest event.
+    // A selection on the newest event follows new events.
     const followsNewest = screen === "events" && place.index === 0;
     places[screen] = keptPlace(rowsOf(state, screen), followsNewest ? firstPlace : place, height);
   }

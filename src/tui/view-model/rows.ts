@@ -1,4 +1,4 @@
-/** The list of each screen, and the place where the eye is in it. */
+/** The rows of each screen, and the selection within them. */
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
@@ -88,7 +88,7 @@ function filteredTexts(row: Row): readonly string[] {
   }
 }
 
-/** The place after a move to an index, scrolled from `top` as little as shows it. */
+/** Selects `index`, scrolling from `top` just enough to show it. */
 export function placeAt(rows: readonly Row[], index: number, top: number, height: number): Place {
   const at = Math.max(0, Math.min(index, rows.length - 1));
   const row = rows[at];
@@ -99,8 +99,8 @@ export function placeAt(rows: readonly Row[], index: number, top: number, height
 }
 
 /**
- * The same row in a list that changed, on the same line of the window where that is possible; when
- * the row is gone, what now stands where it stood.
+ * Keeps the selected row after the list changed, on the same screen line if possible. If the row is
+ * gone, selects the one now at its index.
  */
 export function keptPlace(rows: readonly Row[], place: Place, height: number): Place {
   const { selectedId, index, top } = place;
@@ -109,7 +109,7 @@ export function keptPlace(rows: readonly Row[], place: Place, height: number): P
   return placeAt(rows, found, Math.max(0, top + found - index), height);
 }
 
-/** Moves the eye; infinite steps go to an end. */
+/** Moves the selection; an infinite step goes to the start or end. */
 export function moved(state: DashboardState, by: number): Step {
   const rows = rowsOf(state);
   const { index, top } = state.places[state.screen];
@@ -119,15 +119,15 @@ export function moved(state: DashboardState, by: number): Step {
     const next = placeAt(rows, index + by, top, listRows(state));
     return still({ ...state, places: { ...state.places, [state.screen]: next } });
   }
-  // Going back a window, the eye is on its last row, wherever that will be.
+  // Going back a page selects its last row; the index is clamped when the page arrives.
   const isBack = by < 0 && by !== Number.NEGATIVE_INFINITY;
   const place = { ...firstPlace, index: isBack ? Number.MAX_SAFE_INTEGER : 0 };
-  // The rows stay on the screen until those of the other window are there.
+  // The current rows stay on screen until the other page arrives.
   const next = changedServer(state, state.focus, (server) => ({ ...server, windows }));
   return refreshed({ ...next, places: { ...next.places, keys: place } });
 }
 
-/** After a step over the end of a window; undefined when it stays inside or there is no other. */
+/** The page stack after moving past either end of a page; undefined if the page stays the same. */
 function windowsAfter(
   state: DashboardState,
   wanted: number,

@@ -10,7 +10,7 @@ import type {
 } from "../source/dashboard-source.ts";
 import type { LeaseSpan, QueueRates } from "./looks.ts";
 
-/** Milliseconds that a notice stands in the footer. */
+/** How long a notice stays in the footer. */
 const noticeMs = 4_000;
 
 export const screenNames = [
@@ -24,7 +24,7 @@ export const screenNames = [
 
 export type ScreenName = (typeof screenNames)[number];
 
-/** Where the eye is in a list: on a row, by its id, so that it stays there when others move. */
+/** Selection and scroll position in a list. The id keeps a row selected when rows move. */
 export interface Place {
   readonly selectedId: string | undefined;
   readonly index: number;
@@ -34,20 +34,20 @@ export interface Place {
 
 export interface ServerState {
   readonly label: string;
-  /** `lost`: the last look failed; what is shown is as old as `lookAtMs` says. */
+  /** `lost`: the last poll failed, and the data shown dates from `lookAtMs`. */
   readonly phase: "connecting" | "live" | "lost";
   readonly look: Look | undefined;
-  /** When the look came in, by the clock of this process. */
+  /** When `look` arrived, by the clock of this process. */
   readonly lookAtMs: number | undefined;
   readonly failure: Failure | undefined;
-  /** Cursors of the windows of leases up to the one that is shown; the first has none. */
+  /** The pages of leases up to the current one; the first has no cursor. */
   readonly windows: readonly LeaseWindow[];
-  /** Of the leases in the window. */
+  /** By lease id, for the current page. */
   readonly spans: ReadonlyMap<string, LeaseSpan>;
   readonly rates: ReadonlyMap<string, QueueRates>;
   /** Oldest first, bounded. */
   readonly events: readonly Happening[];
-  /** While paused: what came since. */
+  /** Events received while paused. */
   readonly held: readonly Happening[];
   readonly missed: number;
   readonly following: "no" | "yes" | "unavailable";
@@ -55,11 +55,11 @@ export interface ServerState {
 
 export interface LeaseWindow {
   readonly after: string | undefined;
-  /** Rows in the windows before this one. */
+  /** Rows on the pages before this one. */
   readonly offset: number;
 }
 
-/** What came of asking for a detail; neither before there is an answer. */
+/** The result of loading a detail view; both members are absent while it loads. */
 export interface DetailAnswer {
   readonly detail?: Detail | undefined;
   readonly failure?: Failure | undefined;
@@ -177,7 +177,7 @@ export function lookAgeMs(state: DashboardState, server: ServerState): number {
   return server.lookAtMs === undefined ? 0 : Math.max(0, state.nowMs - server.lookAtMs);
 }
 
-/** What is left of a lease now, counted down from the look it was seen in. */
+/** The time left on a lease now, counted down from its value at the last poll. */
 export function remainingMs(state: DashboardState, server: ServerState, atLook: number): number {
   return Math.max(0, atLook - lookAgeMs(state, server));
 }
@@ -205,7 +205,7 @@ export interface KeyPress {
 
 export type DashboardEvent =
   | { readonly kind: "key"; readonly press: KeyPress }
-  /** Text that the terminal says was pasted, however long and with whatever line breaks. */
+  /** A bracketed paste, of any length and possibly with line breaks. */
   | { readonly kind: "pasted"; readonly text: string }
   | { readonly kind: "resized"; readonly columns: number; readonly rows: number }
   | { readonly kind: "tick"; readonly nowMs: number }
@@ -213,7 +213,7 @@ export type DashboardEvent =
       readonly kind: "looked";
       readonly server: number;
       readonly look: Look;
-      /** Of the request; an answer to an older question is dropped. */
+      /** Identifies the request, so that a response to an outdated one is dropped. */
       readonly question: string;
       readonly nowMs: number;
     }
@@ -230,11 +230,11 @@ export type DashboardEvent =
   | { readonly kind: "actFailed"; readonly failure: Failure }
   | { readonly kind: "copied"; readonly text: string };
 
-/** What happened within a short time. */
+/** The events collected during one batching interval. */
 export interface HappenedBatch {
   /** The newest ones. */
   readonly events: readonly Happening[];
-  /** Of all of them: messages in and out of each queue, by its id. */
+  /** Messages in and out by queue id, including those of skipped events. */
   readonly tally: ReadonlyMap<string, QueueTally>;
   /** How many are not in `events`. */
   readonly skipped: number;
@@ -257,12 +257,12 @@ export interface Step {
   readonly effects: readonly Effect[];
 }
 
-/** Nothing is asked for. */
+/** A step without effects. */
 export function still(state: DashboardState): Step {
   return { state, effects: [] };
 }
 
-/** What is shown is looked at anew. */
+/** A step that triggers an immediate poll. */
 export function refreshed(state: DashboardState): Step {
   return { state, effects: [{ kind: "refresh" }] };
 }
@@ -278,17 +278,17 @@ export function bodyRows({ size }: DashboardState): number {
   return Math.max(1, size.rows - headRows - footRows);
 }
 
-/** Rows of a list: the body without the heads of its columns. */
+/** Rows of a list: the body minus the column headings. */
 export function listRows(state: DashboardState): number {
   return Math.max(1, bodyRows(state) - 1);
 }
 
-/** A sentence in the footer for a while. */
+/** Shows a notice in the footer for `noticeMs`. */
 export function noticed(state: DashboardState, text: string, tone: Notice["tone"]): DashboardState {
   return { ...state, notice: { text, tone, untilMs: state.nowMs + noticeMs } };
 }
 
-/** The first window of every list again, because what is in the lists changes. */
+/** Returns to the first page and polls again, after a change of filter, order or namespaces. */
 export function reset(state: DashboardState): Step {
   const servers = state.servers.map((server) => ({
     ...server,

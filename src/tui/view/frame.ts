@@ -26,7 +26,7 @@ import { listBody, phaseText, serverTable, signOf, troubleLine } from "./lists.t
 import { ageText, chosenSpanText, clockText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
 
-/** Smallest window that is drawn into; below it the dashboard asks for room. */
+/** In a smaller window the dashboard shows only the size it needs. */
 const columnsMin = 40;
 const windowRowsMin = 10;
 
@@ -54,7 +54,7 @@ function bodyLines(drawing: Drawing): readonly Line[] {
   return listBody(drawing, screen);
 }
 
-/** One island has nobody to agree with. */
+/** In local mode there is no election, so there are no terms or members to show. */
 function coordination({ servers }: DashboardState): readonly Line[] {
   const modes = new Set(servers.flatMap(({ look }) => look?.tc.mode ?? []));
   const text = (label: string, value: string): Line =>
@@ -181,7 +181,7 @@ function said(state: DashboardState): Line {
   }
   const filter = state.filters[state.screen];
   if (filter !== "") pieces.push(span(`filter "${clean(filter)}"; Esc clears it  `, "accent"));
-  // With nothing to list, the list itself tells it. It may last, so it hides nothing of the above.
+  // An empty list shows the error itself. Errors can persist, so they never hide the hints above.
   const trouble = rowsOf(state).length === 0 ? undefined : troubleLine(state);
   if (trouble !== undefined && pieces.length === 0) return trouble;
   if (state.screen === "keys" && server.look?.complete === false) {
@@ -193,7 +193,7 @@ function said(state: DashboardState): Line {
   return line(" ", ...pieces);
 }
 
-/** A key, and what it does; the first ones go before those that change something. */
+/** Key hints for the footer; the write hints are inserted after the first three. */
 const hints = ["? help", "q quit", "enter more", "/ filter", ": command", "p pause", "y copy id"];
 
 const writeHints: Readonly<Partial<Record<ScreenName, readonly string[]>>> = {

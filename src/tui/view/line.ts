@@ -1,10 +1,10 @@
-/** A line of the screen as pieces of text with a meaning; how that looks is decided in drawing. */
+/** A screen line as spans of text with a semantic tone; the components map tones to styles. */
 import { cellWidth } from "../../cli/output/cells.ts";
 import type { DashboardState } from "../view-model/state.ts";
 
 /**
- * `good`, `caution` and `bad` never stand alone: a word or sign beside them says the same, for
- * those who do not see colours.
+ * `good`, `caution` and `bad` always come with a word or symbol that says the same, for users who
+ * cannot see colours.
  */
 export type Tone = "plain" | "faint" | "strong" | "accent" | "good" | "caution" | "bad";
 
@@ -28,12 +28,12 @@ export function line(...spans: readonly (Span | string)[]): Line {
   return { spans: all.filter(({ text }) => text !== ""), selected: false };
 }
 
-/** Stands before what is selected. */
+/** Marks the selected row. */
 export const pointer = "▸";
 
 /**
- * Reversed from one edge of the window to the other, and with a sign in its margin for terminals
- * that show no styles.
+ * Pads the line to the window's width for reverse video, and adds a pointer in the margin for
+ * terminals without styles.
  */
 export function selectedLine({ spans }: Line, columns: number): Line {
   const used = spans.reduce((sum, { text }) => sum + cellWidth(text), 0);
@@ -43,7 +43,7 @@ export function selectedLine({ spans }: Line, columns: number): Line {
 
 export const emptyLine: Line = { spans: [], selected: false };
 
-/** The signs for what was left out, is selected or typed, for terminals with ASCII only. */
+/** Replaces the ellipsis, cursor and pointer with ASCII characters. */
 export function asciiLine(of: Line): Line {
   const spans = of.spans.map(({ text, tone }) =>
     span(text.replaceAll("…", "~").replaceAll("▏", "_").replaceAll(pointer, ">"), tone),
@@ -72,7 +72,6 @@ export interface Drawing {
   readonly glyphs: Glyphs;
 }
 
-/** The signs of the screen. */
 export const unicodeGlyphs = {
   bars: "▁▂▃▄▅▆▇█",
   full: "━",
@@ -85,7 +84,7 @@ export const unicodeGlyphs = {
 
 export type Glyphs = Readonly<typeof unicodeGlyphs>;
 
-/** For terminals that know ASCII only. */
+/** For terminals without Unicode. */
 export const asciiGlyphs: Glyphs = {
   bars: "_.-=+*%#",
   full: "#",
@@ -96,7 +95,7 @@ export const asciiGlyphs: Glyphs = {
   rule: "-",
 };
 
-/** The newest `width` samples, scaled to the largest of them; nothing at all is the lowest bar. */
+/** The newest `width` samples, scaled to the largest; only zero gets the lowest bar. */
 export function sparkline(samples: readonly number[], width: number, glyphs: Glyphs): string {
   const shown = samples.slice(-width);
   const largest = Math.max(0, ...shown);
@@ -108,7 +107,7 @@ export function sparkline(samples: readonly number[], width: number, glyphs: Gly
   return bars.join("").padStart(width);
 }
 
-/** How much of a whole is left, at least one sign while anything is. */
+/** The filled and empty parts of a bar; any fraction above zero fills at least one cell. */
 export function restBar(fraction: number, width: number, glyphs: Glyphs): [string, string] {
   const bounded = Math.min(1, Math.max(0, fraction));
   const full = bounded === 0 ? 0 : Math.max(1, Math.round(bounded * width));

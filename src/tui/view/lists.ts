@@ -1,4 +1,4 @@
-/** Everything that is shown as a list: servers, leases, queues, transactions, events. */
+/** The tables of servers, leases, queues, transactions and events. */
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
@@ -32,9 +32,9 @@ import { type Column, type Table, table } from "./table.ts";
 
 export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 
-/** A screen that is one list, and the words for when it is empty. */
+/** A screen that shows one list, and its text for an empty list. */
 interface List {
-  /** Of what the rows of the screen are about. */
+  /** The row type differs by screen, hence `never`. */
   readonly table: (drawing: Drawing) => Table<never>;
   readonly nothing: string;
 }
@@ -76,7 +76,7 @@ function nothingLine(state: DashboardState, screen: ListScreen): Line {
   return line(" ", span(text, "faint"));
 }
 
-/** What could not be had of the list that is shown: the first of it, and how much more there is. */
+/** The first error from loading the current list, and how many more there are. */
 export function troubleLine(state: DashboardState): Line | undefined {
   const part = state.screen === "keys" ? "leases" : state.screen;
   const all = focused(state).look?.trouble.filter((one) => one.part === part) ?? [];
@@ -103,7 +103,7 @@ function right<Item>(title: string, width: number, cell: Column<Item>["cell"], f
 
 const unknown = span("-", "faint");
 
-/** A lease with less than this left is worth a look. */
+/** A lease with less time left is highlighted. */
 const soonMs = 5_000;
 
 const timeWidth = 7;
@@ -158,7 +158,7 @@ function timeLeft(
 
 export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
   const { rates, following } = focused(state);
-  // Nobody counted while nothing was told: that is not the same as nothing happening.
+  // Without the event stream the rates are unknown, which is not the same as zero.
   const rateOf = (queue: QueueSummary) =>
     following === "yes" ? rates.get(queueId(queue)) : undefined;
   const history = (queue: QueueSummary, width: number): Span =>
@@ -237,13 +237,13 @@ function eventTable({ state }: Drawing): Table<Happening> {
   return table(eventColumns, state.size.columns);
 }
 
-/** What went wrong or was lost stands out; all else is ordinary. */
+/** Highlights failures and losses. */
 function toneOf(kind: string): Tone {
   if (kind === "queue_dead" || kind === "missed") return "bad";
   return kind === "lease_expired" ? "caution" : "plain";
 }
 
-/** What fits as a whole; the detail of the event has everything. */
+/** As many whole fields as fit in `width`; the event's detail view has them all. */
 function detailOf(event: Happening, width: number): string {
   const { missed, outcome, version, owner, messageId, fencingToken } = event;
   const [first = "", ...others] = [
@@ -280,14 +280,14 @@ export function serverTable(drawing: Drawing): readonly Line[] {
   return [head, ...withSelected(state.servers.map(row), state.places.cluster.index, state)];
 }
 
-/** The sign of a server's state; its shape says the same as its colour. */
+/** The symbol for a server's state; its shape says the same as its colour. */
 export function signOf({ glyphs }: Drawing, { phase, look }: ServerState): Span {
   if (phase === "lost") return span(glyphs.lost, "bad");
   if (phase === "connecting" || look?.draining === true) return span(glyphs.waiting, "caution");
   return span(glyphs.live, "good");
 }
 
-/** In words: live, draining, or how old what is shown has become. */
+/** The server's state in words, with the age of its data if it is unreachable. */
 export function phaseText({ state }: Drawing, server: ServerState): Span {
   if (server.phase === "connecting") return span("connecting", "caution");
   if (server.phase === "lost") {

@@ -14,7 +14,7 @@ export function compact(value: number): string {
   return `${shortened(value / 1_000_000)}M`;
 }
 
-/** True when there may be more of it than the number says. */
+/** True when the count is only a lower bound. */
 export function isAtLeast({ atLeast }: QueueSummary, kind: QueueCounted): boolean {
   return atLeast?.includes(kind) === true;
 }
@@ -30,13 +30,13 @@ export function ageText(ms: number): string {
   return spanText(Math.floor(ms / 1000) * 1000);
 }
 
-/** A span that was chosen: `300ms`, `2s`, `2.5s`, `1m 30s`. */
+/** A configured duration: `300ms`, `2s`, `2.5s`, `1m 30s`. */
 export function chosenSpanText(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`;
   return ms < 60_000 ? `${Math.round(ms / 100) / 10}s` : ageText(ms);
 }
 
-/** Per second; below ten with one digit behind the point. */
+/** A rate per second, with one decimal below ten. */
 export function rateText(perSecond: number | undefined): string {
   if (perSecond === undefined) return "-";
   if (perSecond === 0) return "0";

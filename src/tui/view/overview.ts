@@ -1,4 +1,4 @@
-/** The first screen: a card for each server, then what ends soonest and the fullest queues. */
+/** The first screen: a card per server, the leases that expire first, and the fullest queues. */
 import type { OverviewTrouble } from "../../api/observation.ts";
 import type { QueueCounted, QueueSummary } from "../../api/queues.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../../cli/output/cells.ts";
@@ -15,7 +15,7 @@ export function overviewBody(drawing: Drawing): readonly Line[] {
   const above = [...cardLines(drawing), ...failureLines(drawing.state)];
   const room = bodyRows(drawing.state) - above.length;
   if (room < 4) return above;
-  // Little room is better given to one list than cut in two.
+  // With little room, one list is more useful than two tiny ones.
   if (room < 9) return [...above, ...leasesPart(drawing, room)];
   const half = Math.floor((room - 2) / 2);
   const leases = leasesPart(drawing, half);
@@ -23,7 +23,7 @@ export function overviewBody(drawing: Drawing): readonly Line[] {
   return [...above, ...leases, ...space, ...queuesPart(drawing, room - half - 1)];
 }
 
-/** The whole error: elsewhere there is room for its beginning only. */
+/** The full error text; other screens have room only for its beginning. */
 function failureLines(state: DashboardState): readonly Line[] {
   const { failure } = focused(state);
   if (failure === undefined) return [];
@@ -31,7 +31,7 @@ function failureLines(state: DashboardState): readonly Line[] {
   return [...lines.map((text) => line("   ", span(text, "bad"))), emptyLine];
 }
 
-/** Side by side as many as fit; the others below them. */
+/** Lays out as many cards side by side as fit, and wraps the rest. */
 function cardLines(drawing: Drawing): readonly Line[] {
   const { servers, size } = drawing.state;
   const perRow = Math.max(1, Math.min(servers.length, Math.floor(size.columns / cardWidthMin)));
@@ -59,7 +59,7 @@ function card(
   const { state } = drawing;
   const isOne = state.servers.length === 1;
   const rows = [...cardFacts(server, isOne), []].map((facts) => filled(facts, width));
-  // The only server stands in the head of the screen already.
+  // A single server is already named in the screen's header.
   if (isOne) return rows;
   const phase = phaseText(drawing, server);
   const label = sized(server.label, width - phase.text.length - 6, { cut: "middle" });
@@ -88,7 +88,7 @@ function filled(facts: readonly Fact[], width: number): CardRow {
   let used = 3;
   for (const { label, value, tone = "plain", mayBeCut = false } of facts) {
     const text = cut(value, Math.max(0, width - used - label.length - 3));
-    // Half a number says nothing, or something wrong.
+    // A truncated number would mislead, so leave it out.
     if (text === "" || (!mayBeCut && text !== clean(value))) break;
     spans.push(span(`${label} `, "faint"), span(text, tone), span("  "));
     used += label.length + 3 + cellWidth(text);
@@ -165,7 +165,7 @@ function leasesPart(drawing: Drawing, rows: number): readonly Line[] {
   const { look, windows } = focused(state);
   const filter = state.filters.keys.trim();
   const offset = windows.at(-1)?.offset ?? 0;
-  // The keys screen chose what the server was asked for.
+  // These leases follow the order, page and filter of the keys screen, so say so.
   const title = [
     state.order === "expiry" ? "leases that end first" : "leases by name",
     ...(offset > 0 ? [`from number ${grouped(offset + 1)} on`] : []),

@@ -31,7 +31,7 @@ export function spokenLines(state: DashboardState): readonly string[] {
 
 const selectedSign = "Selected: ";
 
-/** What to say after a change: a row that the eye has left was heard already. */
+/** The sentences to read after a change. A row that was only deselected is not read again. */
 export function newSentences(before: readonly string[], now: readonly string[]): readonly string[] {
   const heard = new Set(before);
   for (const sentence of before) {

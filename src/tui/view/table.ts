@@ -1,19 +1,19 @@
-/** Tables: columns that share the width of the window, the least important ones leaving first. */
+/** Tables whose columns share the window's width; narrow windows drop the least important ones. */
 import { sized } from "../../cli/output/cells.ts";
 import { type Line, line, type Span, span } from "./line.ts";
 
 export interface Column<Row> {
   readonly title: string;
-  /** Cells; with `grow` the least it needs. */
+  /** In cells; the minimum width if `grow` is set. */
   readonly width: number;
   /** Share of the cells that are left over. */
   readonly grow?: number;
   /** A growing column does not get wider than this. */
   readonly widthMax?: number;
   readonly align?: "right";
-  /** Where a text that is too long loses its characters. */
+  /** Where overlong text is truncated; by default at the end. */
   readonly cut?: "middle";
-  /** Shown from this window width on; absent: always. */
+  /** The column is hidden in windows narrower than this. */
   readonly from?: number;
   readonly cell: (row: Row, width: number) => Span | string | readonly Span[];
 }
