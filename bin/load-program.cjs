@@ -1,7 +1,7 @@
-// Loads dist/launch.cjs with the bytecode of an earlier run, which halves the time lockd itself
-// takes to start. Node's own cache keeps only what is compiled at the beginning; this one is made
-// at the end of a run and has every function that the command used. Without a place to keep it,
-// or with anything wrong about it, the program is simply compiled.
+// Loads dist/launch.cjs with cached bytecode from an earlier run, which halves lockd's own start-up
+// time. Node's compile cache holds only what is compiled at load time; this cache is written at the
+// end of a run and has every function the command used. If there is no cache directory, or anything
+// is wrong with the cache, the program is simply compiled.
 const { Buffer } = require("node:buffer");
 const fs = require("node:fs");
 const module_ = require("node:module");
@@ -9,32 +9,32 @@ const path = require("node:path");
 const process = require("node:process");
 const vm = require("node:vm");
 
-/** Files kept, of 0.1 to 0.8 MB; one for each use of each build and version of Node. */
+/** Cache files are 0.1 to 0.8 MB each, one per combination of usage, build and Node version. */
 const cacheFilesMax = 64;
 
-/** Permissions that let others write. */
+/** The group and world write bits. */
 const writableByOthers = 0o022;
 
-/** As far as anybody writes them. */
+/** The usual spellings of the flags that name a server. */
 const serverFlag = /^(-s|--server|--island)(=|$)/;
 
 /** What Node puts around a CommonJS module. */
 const [head, tail] = ["(function (exports, require, module, __filename, __dirname) { ", "\n});"];
 
-/** The line that the build puts at the end of the program: 16 digits of its own checksum. */
+/** The last line of the built program, with 16 hex digits of its checksum. */
 const buildLine = /\/\/# lockd-build ([0-9a-f]{16})\n$/;
 
-/** Where this user's programs keep what can be made again; undefined when there is no such place. */
+/** The user's cache directory for bytecode; undefined when there is none. */
 function cacheDirectory() {
   const { XDG_CACHE_HOME, HOME, NODE_DISABLE_COMPILE_CACHE } = process.env;
-  // On a system without user ids nobody can tell whose file it is.
+  // Without user ids, the owner of a cache file cannot be checked.
   if (process.getuid === undefined || NODE_DISABLE_COMPILE_CACHE) return undefined;
   if (XDG_CACHE_HOME && path.isAbsolute(XDG_CACHE_HOME))
     return path.join(XDG_CACHE_HOME, "lockd", "code");
   return HOME && path.isAbsolute(HOME) ? path.join(HOME, ".cache", "lockd", "code") : undefined;
 }
 
-/** True when only this user can have written it: bytecode is run as it is. */
+/** True when only this user can have written the file; bytecode is run without verification. */
 function isOurs(stats) {
   return stats.uid === process.getuid() && (stats.mode & writableByOthers) === 0;
 }
@@ -52,9 +52,9 @@ function readCache(file) {
 }
 
 /**
- * True when the directory is there or could be made, with what is above it. Not by Node's own
- * `recursive`: below a directory that exists and yet says ENOENT to whoever makes one in it (/proc
- * does), that tries again and again for ever, and so does `enableCompileCache`.
+ * Creates the directory and its parents if needed; returns whether it exists. Node's `recursive`
+ * option is not used: it loops forever below a directory that exists but fails mkdir with ENOENT
+ * (such as /proc), and so does `enableCompileCache`.
  */
 function isThere(directory) {
   if (isDirectory(directory)) return true;
@@ -64,7 +64,7 @@ function isThere(directory) {
     fs.mkdirSync(directory, { mode: 0o700 });
     return true;
   } catch {
-    // Another start was faster, or there can be none.
+    // Another process created it first, or it cannot be created.
     return isDirectory(directory);
   }
 }
@@ -77,7 +77,7 @@ function isDirectory(name) {
   }
 }
 
-/** Whole or not at all, also after a power cut: half a cache would not always be noticed. */
+/** Writes atomically, even across a power failure: V8 does not always detect a truncated cache. */
 function writeCache(file, bytes) {
   const directory = path.dirname(file);
   const fresh = `${file}.${process.pid}`;
@@ -90,7 +90,7 @@ function writeCache(file, bytes) {
     fs.writeFileSync(fresh, bytes, { mode: 0o600, flag: "wx", flush: true });
     fs.renameSync(fresh, file);
   } catch {
-    // A full disk or a home that cannot be written: the next start takes as long as this one.
+    // The disk is full or the directory is read-only; the next start just goes without a cache.
     removeQuietly(fresh);
   }
 }
@@ -99,13 +99,13 @@ function removeQuietly(file) {
   try {
     fs.rmSync(file, { force: true });
   } catch {
-    // It was never there, or whatever kept us from writing keeps us from removing.
+    // The file was never created, or the error that prevented writing also prevents removal.
   }
 }
 
 /**
- * The file as a function. The build writes ASCII alone, so that no letter has to be looked at; and
- * read into its place between head and tail, the text needs no second copy.
+ * Reads the file wrapped as a CommonJS function. The build emits only ASCII, so it needs no UTF-8
+ * decoding, and reading it directly between head and tail avoids a second copy.
  */
 function readWrapped(filename) {
   const fd = fs.openSync(filename, "r");
@@ -124,8 +124,8 @@ function readWrapped(filename) {
 }
 
 /**
- * What a run will use of the program, as far as its words tell: help is not the command, and with a
- * server a command is another one than without. A wrong guess costs a little time, no more.
+ * Guesses from the arguments which code a run will use: help differs from the command itself, and a
+ * command with a server differs from one without. A wrong guess only costs a little time.
  */
 function usageOf(words) {
   const end = words.indexOf("--");
@@ -138,7 +138,7 @@ function usageOf(words) {
   return hasServer ? `${command}-server` : command;
 }
 
-/** Names the build, the version of Node, and the use: each has other functions. */
+/** The cache file for this build, Node version and usage, each of which has different bytecode. */
 function cacheFile(directory, source, words) {
   const build = buildLine.exec(source.slice(-64, -tail.length))?.[1];
   if (directory === undefined || build === undefined) return undefined;
@@ -146,10 +146,10 @@ function cacheFile(directory, source, words) {
   return path.join(directory, `${build}-${process.version}-${process.arch}-${usage}`);
 }
 
-/** The program's exports, and `keep`, to be called when the command is over. */
+/** Returns the program's exports, and `keep`, which saves the cache after the command has run. */
 exports.loadProgram = (root, words) => {
   const directory = cacheDirectory();
-  // For the packages that are not part of the program.
+  // Node's own compile cache covers the packages that are not bundled.
   const ofPackages = directory === undefined ? undefined : path.join(directory, "node");
   if (ofPackages !== undefined && isThere(ofPackages)) module_.enableCompileCache?.(ofPackages);
   const filename = path.join(root, "dist", "launch.cjs");

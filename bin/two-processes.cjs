@@ -1,20 +1,20 @@
 /**
- * `node bin/lockd.js` by too old a Node.js, which cannot become another program: the right one runs
- * as its child, and both behave as one process. Signals reach lockd exactly once, whether they were
- * sent to the parent alone or, as Ctrl-C is, to both; lockd dies with its parent, and the parent
- * ends as lockd did. Any Node.js must be able to read this file.
+ * Handles `node bin/lockd.js` under an outdated Node.js, which cannot exec. A suitable Node.js runs
+ * as a child, and the two behave as one process: a signal reaches lockd exactly once, whether sent
+ * to the parent alone or to both (as Ctrl-C is); lockd dies with its parent; and the parent exits
+ * the way lockd did. This file must parse in any version of Node.js.
  */
 const childProcess = require("child_process");
 const os = require("os");
 
 const signals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"];
 
-/** How far apart one signal may reach the two: supervisors send it to one after the other. */
+/** Longest gap between a signal reaching the two processes; supervisors signal them in turn. */
 const signalApartSecondsMax = 0.25;
 
-/** The parent. Whatever ends it closes the channel to the child. */
+/** Runs in the parent. However it exits, the IPC channel to the child closes. */
 exports.startNewer = (program) => {
-  // The start script has looked for another one already, and asked each for its version.
+  // The start script has already searched for a newer Node.js and checked each version.
   if (process.env.LOCKD_STARTED_BY) return fail();
   process.env.LOCKD_STARTED_BY = process.version;
   const child = childProcess.spawn("/bin/sh", [program].concat(process.argv.slice(2)), {
@@ -32,7 +32,7 @@ exports.startNewer = (program) => {
       process.removeAllListeners(name);
     });
     process.kill(process.pid, signal);
-    // Still here: whoever started us has it ignored.
+    // Still alive, so the signal was set to be ignored by whoever started us.
     setTimeout(process.exit, 1000, 128 + os.constants.signals[signal]);
   });
 };
@@ -43,12 +43,12 @@ function fail() {
   process.exit(1);
 }
 
-/** The child. */
+/** Runs in the child. */
 exports.followParent = () => {
   delete process.env.LOCKD_STARTED_BY;
   if (process.channel === undefined) return;
   const receivedAt = {};
-  // Not by listeners: with one, a signal would no longer end a command that has none of its own.
+  // Wraps `emit` because adding a listener would disable the signal's default action.
   const emit = process.emit;
   process.emit = (name, ...details) => {
     if (signals.indexOf(name) !== -1) receivedAt[name] = process.uptime();

@@ -34,14 +34,14 @@ const requireBanner =
   "const require = lockdCreateRequire(import.meta.url);";
 
 /**
- * The same for what other programs import. A bundler may put it into a CommonJS file, where
- * `import.meta.url` is undefined; for Node's own modules any place will do.
+ * The banner for the library. A user's bundler may put it into a CommonJS file, where
+ * `import.meta.url` is undefined; any path will do for requiring Node's own modules.
  */
 const libraryBanner = requireBanner.replace("import.meta.url", "process.execPath");
 
 /**
- * A static import would load the database with the library, also for whoever only talks to servers:
- * he may have bundled it away.
+ * Loads SQLite lazily. A static import would load it with the library, even for users who only talk
+ * to servers and may have left it out of their bundle.
  */
 const databaseWhenUsed: Plugin = {
   name: "database-when-used",
@@ -55,7 +55,7 @@ const databaseWhenUsed: Plugin = {
   },
 };
 
-/** What is imported or started as a process or thread of its own. */
+/** Entry points: the library, and everything that starts as a separate process or thread. */
 const programs = {
   index: "src/index.ts",
   "watchdog-main": "src/cli/run/watchdog-main.ts",
@@ -65,7 +65,7 @@ const programs = {
   "extending-main": "src/local/extending-main.ts",
 };
 
-/** The commands by themselves, for oclif: its manifest, its help and its plugins. */
+/** One entry point per command, for oclif's manifest, help and plugins. */
 function commandEntries(): Record<string, string> {
   const entries: Record<string, string> = {};
   for (const file of globSync("src/commands/**/*.ts", { cwd: root })) {
@@ -84,7 +84,7 @@ const common: BuildOptions = {
   target: "node22",
   external,
   banner: { js: requireBanner },
-  // Names stay, so that a stack trace in a report can be read; the rest is start-up time.
+  // Identifiers are kept so that stack traces stay readable; minifying the rest speeds up start-up.
   minifyWhitespace: true,
   minifySyntax: true,
   legalComments: "none",
@@ -92,7 +92,7 @@ const common: BuildOptions = {
 };
 
 async function bundle(): Promise<void> {
-  // Node.js shows the line of an error that nobody caught.
+  // Node.js prints the source line of an uncaught error, so keep lines short.
   const lineLimit = 200;
   const banner = { js: libraryBanner };
   const plugins = [loadedByOldNode, databaseWhenUsed];
@@ -116,8 +116,8 @@ async function bundle(): Promise<void> {
     chunkNames: "commands/chunks/[hash]",
     plugins: [dashboardApart("../dashboard.js")],
   });
-  // Ink and React: an ES module of its own, which only the dashboard loads. Theirs is the one code
-  // that looks at NODE_ENV; the development build of React would be loaded without it.
+  // Ink and React go into a separate ES module that only the dashboard loads. Only they read
+  // NODE_ENV; without the define, React's development build would be used.
   await build({
     ...common,
     entryPoints: { dashboard: "src/tui/main.tsx" },
@@ -152,14 +152,14 @@ async function commandLine(): Promise<void> {
   writeFileSync(path.join(root, "dist", "launch.cjs"), linkProgram(chunks, "launch.js"));
 }
 
-/** The last source of a chunk: all others in it are there for its sake. */
+/** The last input of a chunk, which names it: the other inputs are its dependencies. */
 function lastSource({ outputs }: Metafile, file: string): string {
   const inputs = outputs[path.relative(root, file)]?.inputs ?? {};
   // Wherever the packages are.
   return (Object.keys(inputs).at(-1) ?? path.basename(file)).replace(/^.*node_modules\//, "");
 }
 
-/** Ends the program with a name for its bytes, under which its bytecode is kept. */
+/** Appends the program's checksum, which is the key of its bytecode cache. */
 function nameBuild(): void {
   const file = path.join(root, "dist", "launch.cjs");
   const source = readFileSync(file);
@@ -167,7 +167,7 @@ function nameBuild(): void {
   appendFileSync(file, `//# lockd-build ${sum.slice(0, 16)}\n`);
 }
 
-/** The types of the library, and of nothing that programs cannot import. */
+/** Emits the type declarations, and deletes those that the library's entry does not reach. */
 function declarations(): void {
   const tsc = path.join(root, "node_modules", "typescript", "bin", "tsc");
   const options = ["--emitDeclarationOnly", "--outDir", "dist"];
@@ -193,7 +193,7 @@ function declarations(): void {
 function manifest(): void {
   const oclif = path.join(root, "node_modules", "oclif", "bin", "run.js");
   execFileSync(process.execPath, [oclif, "manifest"], { cwd: root, stdio: "ignore" });
-  // In one order whatever the file system's is, so that two builds of one source are equal.
+  // Sorted, so that builds are reproducible whatever order the file system lists files in.
   const file = path.join(root, "oclif.manifest.json");
   const { commands, ...rest } = JSON.parse(readFileSync(file, "utf8")) as { commands: object };
   const sorted = Object.entries(commands).sort(([one], [other]) => (one < other ? -1 : 1));

@@ -1,6 +1,6 @@
 /**
- * Writes docs/cli/: a page for each command or topic and one that leads to them, all from oclif's
- * manifest. `npm run build` first when commands changed, then `npm run docs`.
+ * Writes docs/cli/ from oclif's manifest: a page per command or topic, and an index. After changing
+ * commands, run `npm run build` and then `npm run docs`.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -18,7 +18,7 @@ export const cliDocsFolder = path.join(import.meta.dirname, "..", "docs", "cli")
 
 const madeFrom = "<!-- Made by `npm run docs` from oclif.manifest.json; do not edit. -->";
 
-/** Pages that say more. */
+/** The guides that each page links to. */
 const guides: Readonly<Record<string, readonly string[]>> = {
   run: ["run.md"],
   work: ["work.md"],

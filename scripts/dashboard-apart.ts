@@ -1,9 +1,9 @@
 import type { Plugin } from "esbuild";
 
-/** Where the dashboard begins; what it imports stays out of every other file. */
+/** The dashboard's entry point; its imports stay out of every other bundle. */
 const entry = /\/tui\/main\.tsx$/;
 
-/** Lets a bundle load the built dashboard from a file of its own, when it is asked for. */
+/** Makes a bundle load the built dashboard on demand from a separate file. */
 export function dashboardApart(file: string): Plugin {
   return {
     name: "dashboard-apart",
@@ -17,12 +17,12 @@ export function dashboardApart(file: string): Plugin {
   };
 }
 
-/** The program with kept bytecode cannot `import()`; this small file does it in its place. */
+/** Code loaded with cached bytecode cannot use `import()`, so this small file does it instead. */
 export const loadDashboard = `exports.runDashboard = async (...words) =>
   (await import("./dashboard.js")).runDashboard(...words);
 `;
 
-/** Ink can be inspected with a package that is not installed and that no user needs. */
+/** Stubs out react-devtools-core, which Ink imports but is neither installed nor needed. */
 export const withoutDevtools: Plugin = {
   name: "without-devtools",
   setup({ onResolve, onLoad }) {

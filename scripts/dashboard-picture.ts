@@ -1,6 +1,5 @@
 /**
- * Writes docs/dashboard.svg: `npm run docs`. What it shows is made up, how it shows it is what the
- * program does.
+ * Writes docs/dashboard.svg (`npm run docs`): sample data, drawn by the real dashboard code.
  */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
@@ -103,7 +102,7 @@ const colours: Readonly<Record<Tone, string>> = {
   bad: "#f778ba",
 };
 
-/** The frame in the colours of a dark terminal. Every piece is as wide as its cells in any font. */
+/** The frame in dark terminal colours. `textLength` aligns each span to its cells in any font. */
 export function dashboardSvg(): string {
   const lines = liveFrame();
   const width = 100 * cell.width + 2 * margin;

@@ -3,14 +3,14 @@ import type { Plugin } from "esbuild";
 
 const builtin = createRequire(import.meta.url);
 
-/** Node's own modules whose functions load them when they are called; the time of loading each. */
+/** Built-in modules that are loaded on the first call, each with the load time this saves. */
 const late = new Map<string, () => string>([
   // 3 ms
   ["node:crypto", () => lateFunctions("node:crypto")],
   // 1 ms
   ["node:fs/promises", () => lateFunctions("node:fs/promises")],
   ["node:timers/promises", () => lateFunctions("node:timers/promises")],
-  // 1 ms. Threads have programs of their own, so this one runs in the main thread.
+  // 1 ms. Worker threads have their own bundles, so this one always runs in the main thread.
   [
     "node:worker_threads",
     () =>
@@ -20,7 +20,7 @@ const late = new Map<string, () => string>([
   ],
 ]);
 
-/** Whatever is no function, classes included, is missing: the build fails where it is imported. */
+/** Exports only plain functions, not classes or values; importing one of those fails the build. */
 function lateFunctions(name: string): string {
   const members = Object.entries(builtin(name) as Record<string, unknown>);
   const names = members.flatMap(([member, value]) =>
@@ -34,13 +34,13 @@ function lateFunctions(name: string): string {
 }
 
 /**
- * What the packages below the command line load at their start and hardly ever use. A module is
- * replaced by one with the same members that loads the real one when it is called.
+ * Modules that the command line's dependencies load at start-up but rarely use. Each is replaced by
+ * a stub with the same members, which loads the real module when called.
  */
 const deferred: readonly {
-  /** Who loads it. */
+  /** The importing file. */
   readonly from: RegExp;
-  /** As it is written there. */
+  /** The import specifier, as written there. */
   readonly name: string;
   readonly contents: string;
 }[] = [
@@ -53,7 +53,7 @@ const deferred: readonly {
   {
     from: /@oclif\/core\/lib\/logger\.js$/,
     name: "debug",
-    // Asked for with the variable that the package itself listens to.
+    // Loaded only if DEBUG is set, the variable that the package itself reads.
     contents:
       'module.exports = process.env.DEBUG ? require("debug/src/index.js") ' +
       ": () => Object.assign(() => {}, { enabled: false });",
@@ -107,16 +107,16 @@ const deferred: readonly {
   },
 ];
 
-/** Loaded from node_modules in the rare case; they would be most of the bundle. */
+/** Rarely needed, so loaded from node_modules; they would make up most of the bundle. */
 const rare = /^(@oclif\/core(\/(handle|help|ux))?|undici\/lib\/dispatcher\/pool\.js)$/;
 
-/** Keeps out of a command's start what no ordinary command needs. */
+/** Keeps modules that ordinary commands do not need out of the start-up path. */
 export const deferredModules: Plugin = {
   name: "deferred-modules",
   setup({ onResolve, onLoad, onEnd }) {
     onResolve({ filter: rare }, ({ path }) => ({ path, external: true }));
     onResolve({ filter: /^node:/ }, ({ path, kind }) =>
-      // What `require` answers is taken apart at once: lateness would have to be per package.
+      // Not for `require`: its result is destructured at once, so each package would need a stub.
       kind === "import-statement" && late.has(path) ? { path, namespace: "late" } : undefined,
     );
     onLoad({ filter: /.*/, namespace: "late" }, ({ path }) => ({
@@ -142,8 +142,8 @@ export const deferredModules: Plugin = {
 };
 
 /**
- * An ES module that imports by name what an old Node.js does not have is not even loaded there: the
- * library could not say that it needs a newer one.
+ * An old Node.js refuses to load an ES module that imports a name it lacks. Deferring these imports
+ * lets the library load and report that it needs a newer version.
  */
 export const loadedByOldNode: Plugin = {
   name: "loaded-by-old-node",

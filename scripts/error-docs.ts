@@ -24,7 +24,7 @@ export const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {
   terminated: "ended by SIGTERM",
 };
 
-/** A row of a table; pages that a text names become links. */
+/** A table row; references to pages in docs/ become links. */
 function row(...cells: readonly (string | number)[]): string {
   const texts = cells.map((cell) =>
     String(cell)
@@ -34,7 +34,7 @@ function row(...cells: readonly (string | number)[]): string {
   return `| ${texts.join(" | ")} |`;
 }
 
-/** What each exit code means; the last two are those of shells. */
+/** The meaning of each exit code; 126 and 127 follow the shell convention. */
 const meanings: Readonly<Record<number, string>> = {
   ...Object.fromEntries(
     Object.entries(exitCodes).map(([name, code]) => {
@@ -60,7 +60,7 @@ function failures(entries: Entries): readonly string[] {
   return ["| code | meaning | what to do |", "|---|---|---|", ...rows];
 }
 
-/** These codes say themselves what is wrong; the table says what would be right. */
+/** These codes are self-explanatory, so the table only says what to do. */
 function refusals(entries: Entries): readonly string[] {
   const isMissing = ([code]: Entries[number]) => code.startsWith("missing_");
   const missing = entries.filter(isMissing).map(([code]) => `\`${code}\``);
@@ -76,7 +76,7 @@ function refusals(entries: Entries): readonly string[] {
   ];
 }
 
-/** The code with its marks. */
+/** The code, with `*` if it is retryable and with its HTTP status unless that is 400. */
 function nameOf([code, { status, retryable }]: Entries[number]): string {
   const answer = status === 0 || status === 400 ? "" : ` (${status})`;
   return `\`${code}\`${retryable ? "\\*" : ""}${answer}`;

@@ -1,8 +1,8 @@
 /**
- * Makes one CommonJS file of the chunks of a split bundle. Each chunk is a function that runs when
- * something of it is first imported: what a command does not use is then neither compiled, nor
- * evaluated, nor part of its kept bytecode. In one scope for all of it, as a plain CommonJS bundle
- * is, every function of the program is a part of every command's bytecode.
+ * Links the chunks of a split bundle into one CommonJS file. Each chunk becomes a function that
+ * runs on first import, so code that a command does not use is not compiled, evaluated or cached.
+ * In a plain CommonJS bundle, with its single scope, every function of the program would be part of
+ * every command's bytecode.
  */
 import path from "node:path";
 import ts from "typescript";
@@ -10,25 +10,25 @@ import ts from "typescript";
 export interface Chunk {
   /** Its file name, by which others import it. */
   readonly name: string;
-  /** The source it is made for: what it is called in the program and its stack traces. */
+  /** The source file it was built for, which names it in the program and in stack traces. */
   readonly source: string;
   readonly text: string;
 }
 
-/** A stretch of a chunk's text, and what stands there instead. */
+/** A range of a chunk's text and its replacement. */
 interface Edit {
   readonly from: number;
   readonly to: number;
   readonly text: string;
 }
 
-/** The source of the chunk behind an import; undefined for a package. */
+/** The source name of an imported chunk; undefined for a package. */
 type SourceOf = (specifier: string) => string | undefined;
 
 /**
- * `lockdImport` is `import()`, of a chunk by its source, else of a package, whose default is all of
- * it. A chunk counts as loaded when it has run: sources that import each other in a circle, which
- * the house has not, would never get that far.
+ * `lockdImport` replaces `import()`: it loads a chunk by source name, or else a package, whose
+ * default export is the whole module. A chunk counts as loaded only after it has run, so circular
+ * imports would never finish; the lint rules forbid them.
  */
 const runtime = `"use strict";
 const lockdModuleUrl=require("node:url").pathToFileURL(__filename).href;
@@ -52,7 +52,7 @@ export function linkProgram(chunks: readonly Chunk[], entry: string): string {
   return inAscii(`${runtime}${table}module.exports=lockdChunk(${JSON.stringify(start)});\n`);
 }
 
-/** One byte a character can be read, and kept in memory, without a look at any of them. */
+/** Escapes non-ASCII characters, so the program loads as a one-byte string without decoding. */
 function inAscii(text: string): string {
   const escaped = /.{0,20}\\[^\0-\x7f].{0,20}/.exec(text);
   if (escaped !== null) throw new Error(`a letter of another script is escaped: ${escaped[0]}`);
@@ -84,14 +84,14 @@ function linkedChunk({ name, source, text }: Chunk, sourceOf: SourceOf): string 
     }
   }
   const visit = (node: ts.Node): void => {
-    // `new.target` is the other one.
+    // The only other meta property, `new.target`, is fine.
     if (ts.isMetaProperty(node) && node.keywordToken === ts.SyntaxKind.ImportKeyword) {
       throw new Error(`${name} asks for import.meta`);
     }
     if (node.kind === ts.SyntaxKind.ImportKeyword && ts.isCallExpression(node.parent)) {
       replace(node, "lockdImport");
       const [specifier] = node.parent.arguments;
-      // Not of a chunk when its name is made at run time.
+      // A specifier that is computed at run time never refers to a chunk.
       if (specifier !== undefined && ts.isStringLiteral(specifier)) {
         replace(specifier, JSON.stringify(sourceOf(specifier.text) ?? specifier.text));
       }
@@ -102,7 +102,7 @@ function linkedChunk({ name, source, text }: Chunk, sourceOf: SourceOf): string 
   refuseChanging(tree, new Set(members.values()));
   const answer = [...members].map(([as, local]) => `${as}:${local}`).join(",");
   const body = `${head.join("")}${edited(text, edits)}\nreturn{${answer}}`;
-  // A method: what V8 notes of it in passing is of use when it runs, which an arrow has not.
+  // A method, because V8 reuses its preparse data when it runs; for an arrow function it does not.
   return `${JSON.stringify(source)}(){${body}}`;
 }
 
@@ -143,7 +143,7 @@ function exportedNames(statement: ts.ExportDeclaration): [as: string, local: str
   return clause.elements.map(({ name, propertyName }) => [name.text, (propertyName ?? name).text]);
 }
 
-/** Importers get a value, not a variable: one that changes would be old in their hands. */
+/** Importers get a copy, not a live binding, so an export that is reassigned would go stale. */
 function refuseChanging(tree: ts.SourceFile, exported: ReadonlySet<string>): void {
   const visit = (node: ts.Node): void => {
     if (ts.isIdentifier(node) && exported.has(node.text) && isChanged(node)) {
@@ -154,7 +154,7 @@ function refuseChanging(tree: ts.SourceFile, exported: ReadonlySet<string>): voi
   visit(tree);
 }
 
-/** True of a name, or a pattern with names in it, that is given another value where it stands. */
+/** True when the identifier, or a pattern containing it, is the target of an assignment. */
 function isChanged(node: ts.Node): boolean {
   const { parent } = node;
   if (ts.isPrefixUnaryExpression(parent) || ts.isPostfixUnaryExpression(parent)) {
@@ -172,7 +172,7 @@ function isChanged(node: ts.Node): boolean {
   return isInPattern(node) && isChanged(parent);
 }
 
-/** True when what is around it decides, as in `({a: [node]} = it)`. */
+/** True when the node may be part of a destructuring target, as in `({a: [node]} = it)`. */
 function isInPattern(node: ts.Node): boolean {
   const { parent } = node;
   if (ts.isPropertyAssignment(parent)) return parent.initializer === node;

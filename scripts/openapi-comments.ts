@@ -1,4 +1,4 @@
-/** What the comments of src/api say about the calls of the operation table. */
+/** Extracts the doc comments in src/api for the calls of the operation table. */
 import path from "node:path";
 import ts from "typescript";
 
@@ -39,7 +39,7 @@ export class Comments {
     this.#checker = this.#program.getTypeChecker();
   }
 
-  /** What its method says, and the codes it may fail with. */
+  /** The doc comment of a call's method, and the error codes from its `@throws` tags. */
   call(face: Face, name: string): { readonly text: string; readonly codes: readonly string[] } {
     const { file, methods } = face;
     const api = methods === "Lockd" ? "lockd" : file;
@@ -56,13 +56,13 @@ export class Comments {
     };
   }
 
-  /** The comment of each member of a request or an answer. */
+  /** The type of a call's request or response, whose members carry the comments. */
   members({ file, table }: Face, name: string, part: "request" | "answer"): ts.Type | undefined {
     const call = this.#member(this.#exported(`src/api/operations/${file}.ts`, table), name);
     return this.#member(call, part);
   }
 
-  /** What the table itself says of a call. */
+  /** The comment on the call's entry in the operation table. */
   entry({ file, table }: Face, name: string): string | undefined {
     return this.of(this.#exported(`src/api/operations/${file}.ts`, table), name);
   }
@@ -93,7 +93,7 @@ export class Comments {
   }
 }
 
-/** Links within comments lead into the source: only their text counts here. */
+/** Flattens a comment to plain text, replacing links with their target's name. */
 function displayed(parts: readonly ts.SymbolDisplayPart[] = []): string {
   const text = ts.displayPartsToString([...parts]);
   return text

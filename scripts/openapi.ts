@@ -1,6 +1,6 @@
 /**
- * Writes docs/openapi.json from the operation table: `npm run docs`. What stands there in words are
- * the comments of the interfaces in src/api, found through the compiler.
+ * Writes docs/openapi.json from the operation table: `npm run docs`. The descriptions are the doc
+ * comments of the interfaces in src/api, read with the TypeScript compiler.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -92,7 +92,7 @@ function inBody({ header, inQuery, orBody }: Field<unknown>): boolean {
   return header === undefined && (!inQuery || orBody === true);
 }
 
-/** A schema for JSON, and what else is sent in its place or beside it. */
+/** The OpenAPI content object for a JSON schema sent with the given media type. */
 function content(schema: Json, type = "application/json"): Json {
   switch (type) {
     case "application/octet-stream":
@@ -195,7 +195,7 @@ function answerContent(name: string, { answers }: AnyOperation, answer: readonly
   return content(schema, answers);
 }
 
-/** The failures that its method names, and whatever else there may be. */
+/** The error responses for the codes that a method documents, plus the default one. */
 function errorsOf(codes: readonly string[]): Json {
   const known = codes.filter((code) => Object.hasOwn(errorRegistry, code));
   const entries = known.map((code) => ({
@@ -245,7 +245,7 @@ const correlationId = {
   description: "names the call in logs on both sides; made by the server when it is absent",
 };
 
-/** The members of every failed answer. */
+/** The body of every error response. */
 const errorSchema = {
   type: "object",
   required: ["error"],
@@ -259,7 +259,7 @@ const errorSchema = {
   },
 };
 
-/** The document as it stands in the file. */
+/** The content of docs/openapi.json. */
 export function openApiText(): string {
   const { version, license } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
   const document = {

@@ -8,7 +8,7 @@ import { recordSession } from "./recording/shell-session.ts";
 
 export const quickstartFile = path.join(import.meta.dirname, "..", "docs", "quickstart.md");
 
-/** A block, and below it what it printed. */
+/** A shell block followed by its output. */
 const recorded = /```sh\n((?:(?!```).*\n)*)```\n```text\n((?:(?!```).*\n)*)```/g;
 
 /** The shell blocks that are recorded, in their order. */
@@ -18,7 +18,7 @@ export function recordedBlocks(
   return [...page.matchAll(recorded)].map(([, block = "", output = ""]) => ({ block, output }));
 }
 
-/** The page with what its blocks print now. */
+/** Reruns the page's blocks and returns it with their current output. */
 export function recordQuickstart(page: string): string {
   const outputs = recordSession(recordedBlocks(page).map(({ block }) => block));
   let at = 0;

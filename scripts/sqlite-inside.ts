@@ -5,7 +5,7 @@ import type { Plugin } from "esbuild";
 const packageFile = createRequire(import.meta.url).resolve("better-sqlite3/package.json");
 const { version } = JSON.parse(readFileSync(packageFile, "utf8")) as { readonly version: string };
 
-/** All of the package as it is installed, if that is another version than the one built with. */
+/** Uses the bundled copy, unless the installed package is of another version than the build's. */
 const whole = `
 const installed = require.resolve("better-sqlite3/package.json");
 const { version } = JSON.parse(require("node:fs").readFileSync(installed, "utf8"));
@@ -14,7 +14,7 @@ module.exports = version === ${JSON.stringify(version)}
   : require(require.resolve("better-sqlite3"));
 `;
 
-/** The part that looks for the native code, from where the package is. */
+/** Loads the native binding from the installed package. */
 const binding = `
 const path = require("node:path");
 const directory = path.dirname(require.resolve("better-sqlite3/package.json"));
@@ -22,8 +22,8 @@ exports.getBinding = require(path.join(directory, "lib", "binding.js")).getBindi
 `;
 
 /**
- * Puts the JavaScript of better-sqlite3 into the program: a dozen files that an inline command need
- * not find, 3 ms. The native code stays where it is installed.
+ * Bundles the JavaScript of better-sqlite3, which saves inline commands 3 ms of resolving a dozen
+ * files. The native code stays where it is installed.
  */
 export const sqliteInside: Plugin = {
   name: "sqlite-inside",

@@ -1,8 +1,8 @@
-/** What a page says of one command. */
+/** Renders the documentation of one command. */
 import { exitNotes } from "./exit-notes.ts";
 import { type ManifestCommand, type ManifestFlag, typed } from "./manifest.ts";
 
-/** Flags of this group stand on the first page only. */
+/** Flags of this group are listed only on the index page. */
 export const globalGroup = "GLOBAL";
 
 /** `<%= config.bin %>` as the reader types it. */
@@ -43,7 +43,7 @@ function flagText(flag: ManifestFlag): string {
   return cell(parts.filter((part) => part !== "").join("; "));
 }
 
-/** Booleans are off unless said otherwise; that needs no words. */
+/** Booleans default to off, which is not shown. */
 function defaultText({ type, default: value }: ManifestFlag): string {
   if (value === undefined || (type === "boolean" && value !== true)) return "";
   return type === "boolean" ? "on" : `\`${cell(String(value))}\``;

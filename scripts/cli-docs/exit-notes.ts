@@ -6,10 +6,10 @@ import { exitMeanings } from "../error-docs.ts";
 /** Every command. */
 const always = [0, 1, 2];
 
-/** Commands that reach a store or a server; all but `offline`. */
+/** Added for commands that use a store or a server, which is all but `offline`. */
 const reaching = [8, 9, 10, 12];
 
-/** Pages and commands that reach neither. */
+/** Pages and commands that use neither. */
 const offline = new Set([
   "edit",
   "version",
@@ -26,7 +26,7 @@ const condition = "`--if-version` or `--if-etag` does not hold";
 const notThisDelivery = "the message is not in this delivery any more";
 const interrupted = { 130: "interrupted by SIGINT", 143: "ended by SIGTERM" } as const;
 
-/** Probes have the exit codes of monitoring, whatever happens. */
+/** `lockd check` always exits with the codes of a monitoring plugin. */
 const probes = [
   { code: 0, meaning: "OK" },
   { code: 1, meaning: "WARNING" },
@@ -36,7 +36,7 @@ const probes = [
 
 type Notes = Readonly<Record<number, string>>;
 
-/** What a command has beyond that, or means by it. */
+/** Additional exit codes, and more specific meanings, by command. */
 const particular: Readonly<Record<string, Notes>> = {
   acquire: {
     4: "`--if-not-exists` and the key has a state, or the transaction is decided already",
@@ -109,7 +109,7 @@ function meaning(code: number): string {
   return exitMeanings[name as keyof typeof exitMeanings] ?? "";
 }
 
-/** Codes with their meaning, ascending. A command nobody described has those of its kind. */
+/** A command's exit codes with their meanings, ascending: the common ones plus its own. */
 export function exitNotes(id: string): { readonly code: number; readonly meaning: string }[] {
   if (id.startsWith("check:")) return probes;
   const own = particular[id] ?? {};

@@ -1,4 +1,4 @@
-/** The commands as oclif's manifest lists them; what `npm run build` wrote last. */
+/** Reads the commands from the oclif manifest that the last `npm run build` wrote. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 
@@ -38,7 +38,7 @@ export interface ManifestCommand {
   readonly hiddenAliases: readonly string[];
   readonly aliases: readonly string[];
   readonly hidden?: boolean;
-  /** False when it takes more words than `args` names. */
+  /** False when the command takes more arguments than `args` names. */
   readonly strict: boolean;
 }
 
@@ -49,7 +49,7 @@ export function readManifest(): ManifestCommand[] {
   return Object.values(commands).sort((one, other) => (one.id < other.id ? -1 : 1));
 }
 
-/** What a topic is about, from package.json; undefined for topics that nobody described. */
+/** A topic's description from package.json, if it has one. */
 export function topicDescription(topic: string): string | undefined {
   const text = readFileSync(path.join(root, "package.json"), "utf8");
   const { oclif } = JSON.parse(text) as {

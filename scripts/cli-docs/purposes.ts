@@ -1,4 +1,4 @@
-/** What people come for, and the pages that serve it. A page that stands nowhere comes last. */
+/** A section of the command index. Pages that no section lists come last. */
 export interface Purpose {
   readonly title: string;
   /** Pages: the first word of each command. */
@@ -32,7 +32,7 @@ export const purposes: readonly Purpose[] = [
 
 const others = "More";
 
-/** The purposes with those of the given pages that exist; nothing is left out. */
+/** Groups the given pages by purpose, omitting empty groups; every page appears. */
 export function sortedByPurpose(pages: readonly string[]): Purpose[] {
   const known = new Set(purposes.flatMap((purpose) => purpose.pages));
   const rest = { title: others, pages: pages.filter((page) => !known.has(page)) };

@@ -8,7 +8,7 @@ import { recordSession } from "./shell-session.ts";
 
 export const jsonFormsFile = path.join(import.meta.dirname, "json-forms.json");
 
-/** Longer answers are shown by their beginning. */
+/** Longer output is truncated. */
 const linesMax = 40;
 
 /** Commands in their order; those with an id are shown on its page. */

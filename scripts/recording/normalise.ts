@@ -1,7 +1,7 @@
 /**
- * Makes two recordings of one session equal: ids become stable ones in the order in which they
- * appear, times one instant, and this machine a machine of nobody. What lockd decides (versions,
- * tokens, etags, words) stays as it was.
+ * Makes recordings of a session reproducible: ids are renumbered in order of appearance, times
+ * become one fixed instant, and host names and paths become generic. Values that lockd determines
+ * (versions, tokens, etags, messages) are left as they are.
  */
 import { hostname } from "node:os";
 import path from "node:path";
@@ -11,7 +11,7 @@ const instant = { iso: "2026-11-24T12:00:00Z", unixSeconds: "1795521600" };
 
 const uuid = /\b[0-9a-f]{8}-[0-9a-f]{4}-[47][0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}\b/g;
 const xid = /\b(?=[0-9a-v]*[0-9])[0-9a-v]{19}[0g]\b/g;
-/** A store is named by its first path, and each session has a home of its own. */
+/** A store's hash comes from its original path, and each session has a different home. */
 const storeHash = /(?<="backend_hash": ?")[0-9a-f]{64}/g;
 const isoTime = /\b20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 const clockTime = /\b\d\d:\d\d:\d\d(\.\d{3})?(?=Z|\b)/g;
@@ -29,7 +29,7 @@ const lastColumn = /( {2,})\d+s$/gm;
 /** A store whose path had to be shortened to the width of a column. */
 const shortenedStore = /disk:\/\/[^\s…]*…\/\.lockd\/store/g;
 
-/** Each distinct match becomes the text made of its number. */
+/** Replaces each distinct match with `make(n)`, numbered in order of appearance. */
 function numbered(text: string, pattern: RegExp, make: (number: number) => string): string {
   const known = new Map<string, string>();
   return text.replace(pattern, (found) => {
@@ -43,7 +43,7 @@ function padded(number: number, length: number): string {
   return String(number).padStart(length, "0");
 }
 
-/** The text without what differs from run to run; `home` is where the session lived. */
+/** Normalises whatever differs from run to run; `home` is the session's home directory. */
 export function normalised(text: string, home: string): string {
   const host = hostname().replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
   const placed = text

@@ -1,7 +1,7 @@
 /**
- * A terminal session in a home directory of its own: shell blocks run one after the other in one
- * shell, and what each printed is kept apart. Docs show what was recorded here, so they cannot say
- * anything that lockd does not do.
+ * Records a terminal session in a temporary home directory: the blocks run in order in one shell,
+ * and each block's output is captured separately. The docs show these recordings, so their examples
+ * always match what lockd does.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -14,10 +14,10 @@ const root = path.join(import.meta.dirname, "..", "..");
 /** Many short processes; a machine under full load needs a minute and more. */
 export const sessionMsMax = 180_000;
 
-/** Stands in front of each block's output; no program of ours prints it. */
+/** Printed before each block's output; lockd never prints this character. */
 const separator = "\x1e";
 
-/** Where `lockd` is the built program, for scripts that call it by its name. */
+/** Creates a `lockd` command in `directory` that runs the built program. */
 export function placeLockd(directory: string): void {
   const program = path.join(root, "bin", "lockd.js");
   if (!existsSync(path.join(root, "dist", "launch.cjs"))) {
@@ -28,7 +28,7 @@ export function placeLockd(directory: string): void {
   writeFileSync(path.join(directory, "lockd"), script, { mode: 0o755 });
 }
 
-/** Nothing of the caller's lockd, and its own bytecode cache so that starts stay quick. */
+/** Drops the caller's lockd settings, but keeps the caller's bytecode cache for fast starts. */
 export function ownEnvironment(home: string): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => !/^(LOCKD_|NO_COLOR)/.test(name));
   return {
@@ -44,7 +44,7 @@ export function ownEnvironment(home: string): NodeJS.ProcessEnv {
   };
 }
 
-/** What each block printed, standard output and error together, with volatile parts made alike. */
+/** Each block's output, with stdout and stderr merged and volatile parts normalised. */
 export function recordSession(blocks: readonly string[]): string[] {
   const home = mkdtempSync(path.join(existsSync("/tmp") ? "/tmp" : tmpdir(), "lockd-session-"));
   try {
