@@ -1,4 +1,4 @@
-/** Bytecode kept between runs: used when it is ours and fits, harmless otherwise. */
+/** The bytecode cache: used when it is ours and matches, and harmless otherwise. */
 import { spawnSync } from "node:child_process";
 import {
   chmodSync,
@@ -45,7 +45,7 @@ function run(words: readonly string[], cache = path.join(place, "cache")): strin
   return (stdout + stderr).trim();
 }
 
-/** A place where no cache can be: the program runs all the same, says nothing of it, and ends. */
+/** Runs the program with this environment; returns its output and any signal that killed it. */
 function runIn(env: Readonly<Record<string, string>>): string {
   const { stdout, stderr, signal } = spawnSync(process.execPath, ["-e", script, "--", "get"], {
     encoding: "utf8",
@@ -67,14 +67,14 @@ function kept(): string[] {
 
 const only = (): string => path.join(place, "cache", "lockd", "code", kept()[0] ?? "none");
 
-test("the second run of a command takes what the first one kept", () => {
+test("the second run of a command uses the cache that the first one wrote", () => {
   build("one", "00000000000000a1");
   expect(run(["get", "k"])).toBe("one / get k");
   expect(kept()).toEqual([expect.stringMatching(/^00000000000000a1-v.*-get$/)]);
   const { ino, mode } = statSync(only());
   expect(mode & 0o777).toBe(0o600);
   expect(run(["get", "other"])).toBe("one / get other");
-  // Refused, it would have been written anew.
+  // A rejected cache would have been rewritten.
   expect(statSync(only()).ino).toBe(ino);
 });
 
@@ -102,7 +102,7 @@ test.each([
   expect(Math.abs(after.size - size)).toBeLessThan(size / 2);
 });
 
-test("a failed command and a place that cannot be written keep nothing", () => {
+test("no cache is written after a failed command or in an unwritable directory", () => {
   build("one", "00000000000000a1");
   expect(run(["get", "fail"])).toBe("one / get fail");
   expect(kept()).toEqual([]);
@@ -113,7 +113,7 @@ test("a failed command and a place that cannot be written keep nothing", () => {
   expect(readdirSync(place).sort()).toEqual(["cache", "dist", "file"]);
 });
 
-test.each(["HOME", "XDG_CACHE_HOME"])("%s may be anything at all", (variable) => {
+test.each(["HOME", "XDG_CACHE_HOME"])("the program runs whatever %s is set to", (variable) => {
   build("one", "00000000000000a1");
   writeFileSync(path.join(place, "file"), "");
   mkdirSync(path.join(place, "read-only"), { mode: 0o555 });
@@ -126,7 +126,7 @@ test.each(["HOME", "XDG_CACHE_HOME"])("%s may be anything at all", (variable) =>
   }
 });
 
-test("help, and a command with a server, do not decide what is kept of the command", () => {
+test("help and commands with a server do not share the plain command's cache", () => {
   build("one", "00000000000000a1");
   const uses: readonly [readonly string[], string][] = [
     [["get", "k", "--help"], "help"],
@@ -146,7 +146,7 @@ test("help, and a command with a server, do not decide what is kept of the comma
   }
 });
 
-test("odd words share a file, and old files go when there are too many", () => {
+test("odd arguments share a cache file, and a full cache is cleared", () => {
   build("one", "00000000000000a1");
   run(["../get"]);
   run(["--version"]);

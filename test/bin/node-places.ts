@@ -14,7 +14,7 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 
-/** Stands for the built program: says what it is, ends as it is told to, or counts signals. */
+/** Stands in for the built program: reports on itself, exits as instructed, or counts signals. */
 const program = `
 exports.launch = async ([what, value]) => {
   const { pid, execPath, argv, env } = process;
@@ -37,7 +37,7 @@ Object.defineProperty(process, "version", { value: "v20.20.2" });
 `;
 
 export interface Start {
-  /** Where programs are looked for, beside the tools that the start script needs. */
+  /** The PATH, in addition to the tools that the start script needs. */
   readonly folders?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -63,7 +63,7 @@ export class NodePlaces {
     writeFileSync(path.join(this.directory, "old.cjs"), pretendOld);
   }
 
-  /** A copy of lockd in this folder; answers its start script. */
+  /** Installs a copy of lockd in this folder; returns its start script. */
   install(folder: string): string {
     const root = path.join(this.directory, folder);
     cpSync(path.join(import.meta.dirname, "../../bin"), path.join(root, "bin"), {
@@ -74,7 +74,7 @@ export class NodePlaces {
     return path.join(root, "bin/lockd.js");
   }
 
-  /** A folder with a `node`, which notes each time it is asked for its version. */
+  /** A folder with a `node` that logs each time it is asked for its version. */
   node(name: string, age: "old" | "new"): string {
     const folder = this.#folder(`${name}/bin`);
     const old = age === "old" ? `-r "${this.directory}/old.cjs"` : "";
@@ -89,7 +89,7 @@ export class NodePlaces {
     return folder;
   }
 
-  /** The one that runs this, as it is. */
+  /** The real Node.js that runs the tests. */
   thisNode(name: string): string {
     const folder = this.#folder(`${name}/bin`);
     symlinkSync(process.execPath, path.join(folder, "node"));
@@ -105,7 +105,7 @@ export class NodePlaces {
     writeFileSync(path.join(headers, "node_version.h"), [...lines, ...more].join("\n"));
   }
 
-  /** Names of those that were asked, in turn. */
+  /** The names of the Node.js copies that were asked for their version, in order. */
   asked(): readonly string[] {
     const file = path.join(this.directory, "asked");
     return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n") : [];
@@ -116,7 +116,7 @@ export class NodePlaces {
     return spawnSync(file, words, { encoding: "utf8", env: all, cwd: this.directory });
   }
 
-  /** What the program says of itself, and the process that was started. */
+  /** The program's report on itself, and the process that was started. */
   tell(command: readonly string[], start: Start = {}): Told & { readonly startedPid: number } {
     const { stdout, stderr, pid } = this.run(command, start);
     if (!stdout.startsWith("{")) throw new Error(`nothing was told: ${stdout}${stderr}`);

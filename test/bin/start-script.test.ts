@@ -1,4 +1,4 @@
-/** `bin/lockd.js` becomes the right Node.js wherever and however it is started. */
+/** `bin/lockd.js` execs the right Node.js wherever and however it is started. */
 import { once } from "node:events";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -16,7 +16,7 @@ afterEach(() => places.remove());
 
 const needed = "lockd needs Node.js >= 22.19, ";
 
-test("every place that names the oldest Node.js names the same", () => {
+test("the minimum Node.js version is the same everywhere it is stated", () => {
   const root = path.join(import.meta.dirname, "../..");
   const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
   expect(JSON.parse(read("package.json")).engines).toEqual({ node: ">=22.19.0" });
@@ -38,7 +38,7 @@ describe("which Node.js", () => {
     expect(places.asked()).toEqual([]);
   });
 
-  test("else the first on the PATH that is new enough, asked only where no header tells", () => {
+  test("else the first new enough one on the PATH, run only if it has no version header", () => {
     const script = places.install("lockd");
     const [old, silent, other] = [
       places.node("old", "old"),
@@ -55,21 +55,21 @@ describe("which Node.js", () => {
     expect(places.asked()).toEqual(["old", "silent"]);
   });
 
-  test("an old one beside newer headers is found out", () => {
+  test("an old one next to newer headers is detected", () => {
     const script = places.install("lockd");
     const folders = [places.node("old", "old"), places.node("new", "new")];
     places.header(folders[0] ?? "", 24);
     expect(places.tell([script, "tell"], { folders }).words).toEqual(["tell"]);
   });
 
-  test("the one beside the link that was called, when cron knows no other", () => {
+  test("the one next to the called link is found when the PATH has none, as in cron", () => {
     const script = places.install("lib/node_modules/lockd");
     const link = path.join(places.node("home", "new"), "lockd");
     symlinkSync(script, link);
     expect(places.tell([link, "tell"]).words).toEqual(["tell"]);
   });
 
-  test("the one that npm installs when told what the message says", () => {
+  test("the one that the error message's npm command installs is found", () => {
     const script = places.install("lockd");
     const old = places.node("prefix", "old");
     const words = [script, "exit", "0"];
@@ -77,12 +77,12 @@ describe("which Node.js", () => {
     expect([status, stdout]).toEqual([1, ""]);
     const command = "next: npm install --global --no-bin-links --allow-scripts=node node@24\n";
     expect(stderr).toBe(`${needed}this is v20.20.2\n${command}`);
-    // That is where it puts the package; the old one stays what `node` means.
+    // npm puts the package there; `node` on the PATH is still the old one.
     places.node("prefix/lib/node_modules/node", "new");
     expect(places.run(words, { folders: [old] }).status).toBe(0);
   });
 
-  test("none at all", () => {
+  test("without any, lockd fails with a message", () => {
     const script = places.install("lockd");
     const { status, stderr } = places.run([script]);
     expect([status, stderr]).toEqual([1, expect.stringContaining(`${needed}there is none`)]);
@@ -104,7 +104,7 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     places.node(`${odd}/node_modules/node`, "new");
     const links = path.join(places.directory, "links");
     mkdirSync(links);
-    // As of `npm link`: a link to a link, relative, over a folder that is a link, too.
+    // As after `npm link`: a relative link to a link, through a folder that is a link too.
     symlinkSync(path.join(places.directory, odd, "lockd"), path.join(links, "package"));
     symlinkSync("package/bin/lockd.js", path.join(links, "first"));
     symlinkSync("first", path.join(links, "lockd"));
@@ -122,13 +122,13 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const start = { env: { ...odd, ...given } };
     const { env: kept } = places.tell([...sh(script), "run", "k"], start);
     expect(kept).toMatchObject({ ...odd, OWN: "1" });
-    // Whoever runs the tests may have opened something.
+    // The test runner may have passed on open descriptors.
     const own = /^lockd_(?!descriptors$)/i;
     expect(Object.keys(kept).filter((name) => own.test(name))).toEqual([]);
   });
 });
 
-test("options for Node.js are for lockd, not for the question how old it is", () => {
+test("NODE_OPTIONS applies to lockd, not to the version check", () => {
   const script = places.install("lockd");
   const folders = [places.node("new", "new")];
   writeFileSync(path.join(places.directory, "loud.cjs"), 'console.error("loaded");');
@@ -144,14 +144,14 @@ test("SIGUSR1 opens no debugger", async () => {
   });
   await until(() => output().includes("ready"));
   child.kill("SIGUSR1");
-  // Time to open one, and say so.
+  // Give it time to open one and print its banner.
   await sleep(1_000);
   child.kill("SIGTERM");
   expect(await once(child, "close")).toEqual([null, "SIGTERM"]);
   expect(output()).toBe(`ready ${child.pid}\n`);
 });
 
-test("a command that nothing can finish any more is a failure", () => {
+test("a command fails if the event loop runs empty before it finishes", () => {
   const script = places.install("lockd");
   writeFileSync(
     path.join(script, "../../dist/launch.cjs"),

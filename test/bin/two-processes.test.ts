@@ -1,4 +1,4 @@
-/** `node bin/lockd.js` by too old a Node.js: two processes that behave as one. */
+/** `node bin/lockd.js` under an outdated Node.js: two processes that behave as one. */
 import { once } from "node:events";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -36,7 +36,7 @@ function isRunning(pid: number): boolean {
   }
 }
 
-test("words, variables and the exit code are those of lockd", () => {
+test("arguments, variables and the exit code pass through the parent", () => {
   const { words, env } = places.tell([...command, "tell", "a b", ""], { folders });
   expect(words).toEqual(["tell", "a b", ""]);
   expect(Object.keys(env).filter((name) => /LOCKD|CHANNEL/.test(name))).toEqual([]);
@@ -68,21 +68,21 @@ test("a signal to the parent alone is passed on", async () => {
   await until(() => received().length === "SIGTERM\nSIGUSR1\n".length);
 });
 
-test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s ends both, and is how", async (name) => {
+test.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("%s ends both by that signal", async (name) => {
   const { child, pid, lockd } = await waiting();
   process.kill(pid, name);
   expect(await once(child, "close")).toEqual([null, name]);
   expect(isRunning(lockd)).toBe(false);
 });
 
-test("lockd killed is the parent killed, and the other way round", async () => {
+test("killing either process ends the other", async () => {
   expect(places.run([...command, "die", "SIGKILL"], { folders }).signal).toBe("SIGKILL");
   const { pid, lockd } = await waiting();
   process.kill(pid, "SIGKILL");
   await until(() => !isRunning(lockd));
 });
 
-test("without a newer one it says so", () => {
+test("without a newer Node.js, lockd fails with a message", () => {
   const { status, stderr } = places.run([...command, "exit", "0"], {
     folders: folders.slice(0, 1),
   });

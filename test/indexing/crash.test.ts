@@ -1,4 +1,4 @@
-/** Whatever happens to a process or to the files of an index: after a publication all is found. */
+/** After any crash or damage to the index files, a publication makes everything findable. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -123,7 +123,7 @@ describe("an index file that is", () => {
     gone: (file) => rmSync(file),
   };
   for (const [name, damage] of Object.entries(damages)) {
-    test(`${name}: queries stay right, and it is made anew`, async () => {
+    test(`${name}: queries stay correct, and it is rebuilt`, async () => {
       await prepared();
       for (const file of indexFiles()) damage(file);
       const indexed = await reopened("shared");
@@ -162,12 +162,12 @@ async function expectNothingMissed(indexed: IndexedStore): Promise<void> {
   expect(found).toEqual(expect.arrayContaining(expected.map((n) => `key-${n}`)));
 }
 
-describe("an index that is of another store", () => {
-  test("the directory was copied and the copy went its own way", async () => {
+describe("an index that belongs to another store", () => {
+  test("is rebuilt when the directory was copied and the copy diverged", async () => {
     await prepared();
     const copy = `${directory}-copy`;
     cpSync(directory, copy, { recursive: true });
-    // The original goes on, the copy's store is set back to the time of the copy.
+    // The original continues; the copy's store is reset to the time of the copy.
     const original = await reopened("shared");
     for (let n = 0; n < 20; n += 1) await original.put(`default:new-${n}`, '{"round":5}');
     await original.index.flush("default");
@@ -187,7 +187,7 @@ describe("an index that is of another store", () => {
     }
   });
 
-  test("the store's file was set back under its index", async () => {
+  test("is rebuilt when the store's file was rolled back under it", async () => {
     await prepared();
     const saved = path.join(directory, "saved.db");
     cpSync(path.join(directory, "lockd.db"), saved);

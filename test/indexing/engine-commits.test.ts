@@ -1,4 +1,4 @@
-/** An engine tells its index what it commits, and nothing else. */
+/** An engine notifies its index of commits, and of nothing else. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";

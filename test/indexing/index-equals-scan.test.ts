@@ -1,4 +1,4 @@
-/** The index may find too much, never too little: on every kind of index. */
+/** Every kind of index may return false positives, but never misses a match. */
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { compileSelector } from "../../src/lql/match/compile-selector.ts";
@@ -11,7 +11,7 @@ const kinds = {
   "disk://, shared gear": () => IndexedStore.onDisk("shared"),
 };
 
-/** Judged as a query judges; macros mean what they mean at the clock's time. */
+/** Matches as a query does, resolving macros with the given clock. */
 function matches(selector: unknown, document: string, nowMs: number): boolean {
   return compileSelector(checkSelector(selector), { nowMs }).matches(Buffer.from(document));
 }
@@ -62,10 +62,10 @@ for (const [name, open] of Object.entries(kinds)) {
             }
           },
         ),
-        // A page of many documents costs more to shrink than its key and selector to read.
+        // Shrinking a case with many documents costs more than reading its key and selector.
         { numRuns: 4, endOnFailure: true },
       );
-      // Else it would be no index, and the selectors no test.
+      // Guards against an index that never narrows, and against selectors that test nothing.
       expect(seen.candidates).toBeLessThan(seen.documents * 0.75);
       expect(seen.matching).toBeGreaterThan(1_000);
     });
@@ -97,7 +97,7 @@ for (const [name, open] of Object.entries(kinds)) {
               for (const json of chosen) {
                 const selector = checkSelector(json);
                 const found = await indexed.candidates(namespace, selector);
-                // Nothing of what is gone or hidden, and all of what matches.
+                // No removed or hidden document, and every one that matches.
                 expect(found.filter((key) => !now.has(key))).toEqual([]);
                 for (const [key, text] of now) {
                   if (!matches(json, text, nowMs)) continue;
@@ -113,7 +113,7 @@ for (const [name, open] of Object.entries(kinds)) {
       );
     });
 
-    test("what changed after the flush is still found by what it was", async () => {
+    test("a document changed after the flush is still found by its old values", async () => {
       await indexed.put("late:one", '{"a":"old"}');
       await indexed.index.flush("late");
       await indexed.put("late:one", '{"a":"new"}');

@@ -1,6 +1,6 @@
 /**
- * A process that commits documents and publishes them until it is killed: directory, gear, name,
- * rounds. Says after each publication how far it came.
+ * A process that commits and publishes documents until it is killed. Arguments: directory, gear,
+ * name, rounds. Reports its progress after each publication.
  */
 
 import type { Gear } from "../../src/storage/open.ts";

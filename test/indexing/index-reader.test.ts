@@ -1,4 +1,4 @@
-/** Lookups in an index file beside a writer of it. */
+/** Lookups in an index file while another connection writes to it. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -40,7 +40,7 @@ function addTerm(kind: number, value: number | string, doc: number): void {
   writer.prepare("INSERT INTO terms VALUES(?, ?, ?, ?)").run(path_, kind, value, doc);
 }
 
-/** The database with something that happens once, after the first page of rows was read. */
+/** Wraps the database so that a callback runs once, after the first rows were read. */
 function interrupted(db: Database.Database, happens: () => void): Database.Database {
   let over = false;
   const statement = (made: Database.Statement): Database.Statement =>
@@ -80,7 +80,7 @@ async function find(happens: (db: Database.Database) => void) {
 }
 
 test("a document that moves between two lookups of one query is found", async () => {
-  // 7 became "7": behind the lookup of texts, before that of numbers.
+  // 7 becomes "7" after the lookup of texts and before the lookup of numbers.
   const found = await find(() => {
     writer.transaction(() => {
       writer.exec("DELETE FROM terms WHERE doc = 1; UPDATE namespaces SET seq = 2");
@@ -93,17 +93,17 @@ test("a document that moves between two lookups of one query is found", async ()
   ]);
 });
 
-test("so is one whose new document could not be taken apart", async () => {
+test("a document that becomes unindexable during a query is found", async () => {
   const found = await find(() => {
     writer.exec("UPDATE docs SET loose = 1 WHERE id = 1; DELETE FROM terms WHERE doc = 1");
   });
   expect(found).toMatchObject([{ keys: ["moves", "stays"] }, { keys: ["moves", "stays"] }]);
 });
 
-test("a disk that cannot be read is told of as such", async () => {
+test("an I/O error during a lookup is reported unchanged", async () => {
   const unreadable = Object.assign(new Error("disk I/O error"), { code: "SQLITE_IOERR_READ" });
   const finding = find((db) => {
-    // SQLite itself does so.
+    // SQLite rolls back by itself after such an error.
     db.exec("ROLLBACK");
     throw unreadable;
   });

@@ -35,7 +35,7 @@ async function scanned({ store }: IndexedStore): Promise<Map<string, Buffer>> {
   return found;
 }
 
-/** The index is up to date: it finds whatever a scan finds, and narrows. Answers the documents. */
+/** Asserts that the index finds what a scan finds, and narrows. Returns the documents. */
 export async function expectIndexEqualsScan(indexed: IndexedStore): Promise<number> {
   const documents = await scanned(indexed);
   let candidates = 0;

@@ -1,4 +1,4 @@
-/** A store with an index, written to as the engine does but without one: records, one by one. */
+/** A store with an index but no engine; tests write records directly, as an engine would. */
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -15,7 +15,7 @@ import { ManualClock } from "../support/manual-clock.ts";
 
 export interface PutOptions {
   readonly hidden?: boolean;
-  /** The state is an object of its own, as large ones are. */
+  /** Stores the state as a separate object, as for large states. */
   readonly apart?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** What is beyond a limit is found by every query, and keeps nothing else out of the index. */
+/** A document beyond a limit is a candidate for every query and does not affect the others. */
 import { afterEach, describe, expect, test } from "vitest";
 import { recordName } from "../../src/engine/record/key-record.ts";
 import {
@@ -51,14 +51,14 @@ describe("an index on disk", () => {
     expect(await indexed.candidates("default", selector("/status=open"))).toEqual(["small"]);
   });
 
-  test.each(Object.entries(within))("%s: a candidate of its own only", async (_name, document) => {
+  test.each(Object.entries(within))("%s: indexed normally", async (_name, document) => {
     indexed = await IndexedStore.onDisk("shared");
     await indexed.put("default:large", document);
     await indexed.index.flush("default");
     expect(await indexed.candidates("default", selector("/status=held"))).toEqual([]);
   });
 
-  test("texts that are too long are candidates of every part, not of every value", async () => {
+  test("a document with too much text is a candidate for every substring search", async () => {
     indexed = await IndexedStore.onDisk("shared");
     const pad = "x".repeat(partsUnitsMax + 1);
     await indexed.put("default:large", JSON.stringify({ pad, a: 1 }), { apart: true });
@@ -67,7 +67,7 @@ describe("an index on disk", () => {
     expect(part).toEqual(["large"]);
   });
 
-  test("a state or record that cannot be read keeps nothing else out", async () => {
+  test("an unreadable state or record does not keep others out of the index", async () => {
     indexed = await IndexedStore.onDisk("shared");
     await indexed.put("default:fine", '{"a":1}');
     await indexed.put("default:lost", '{"a":2}', { apart: true });
@@ -104,7 +104,7 @@ describe("an index on disk", () => {
     }
   });
 
-  test("one value of more documents than are found at once, and of fewer", async () => {
+  test("an equality lookup works above and below the fast path's key limit", async () => {
     indexed = await IndexedStore.onDisk("shared");
     const keys = Array.from({ length: 131 }, (_, n) => `k${n}`);
     for (const [n, key] of keys.entries()) {
@@ -132,7 +132,7 @@ describe("an index on disk", () => {
     }
   });
 
-  test("a rebuild leaves the same answers, before, meanwhile and after", async () => {
+  test("queries give the same results before, during and after a rebuild", async () => {
     indexed = await IndexedStore.onDisk("shared");
     for (let n = 0; n < 30; n += 1) {
       await indexed.put(`default:k${n}`, JSON.stringify({ n, even: n % 2 === 0 }));

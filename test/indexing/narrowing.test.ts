@@ -22,7 +22,7 @@ const document = JSON.stringify({
   long: `${"x".repeat(100)}needle${"y".repeat(100)}`,
 }).replace("{", '{"big":9007199254740993,');
 
-/** Found although it takes more than equal texts. */
+/** Selectors that match by more than plain text equality. */
 const found = [
   "/n=1e1",
   "/n='10'",
@@ -53,7 +53,7 @@ const found = [
   "contains{f=/...}",
 ];
 
-/** Refused without a look at the document: the index narrows. */
+/** Selectors that the index rules out without reading the document. */
 const refused = [
   "/s=closed",
   "/n=11",
@@ -78,14 +78,14 @@ beforeAll(async () => {
 });
 afterAll(() => indexed.close());
 
-test.each(found)("found: %s", async (text) => {
+test.each(found)("a candidate for %s", async (text) => {
   const selector = checkSelector(parseSelector(text));
   const nowMs = indexed.clock.wallMs();
   expect(compileSelector(selector, { nowMs }).matches(Buffer.from(document))).toBe(true);
   expect(await indexed.candidates("default", selector)).toEqual(["k"]);
 });
 
-test.each(refused)("refused: %s", async (text) => {
+test.each(refused)("not a candidate for %s", async (text) => {
   const selector = checkSelector(parseSelector(text));
   expect(await indexed.candidates("default", selector)).toEqual([]);
 });

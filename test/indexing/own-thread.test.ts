@@ -1,4 +1,4 @@
-/** Programs that were bundled into one file: their own thread writes the index. */
+/** Programs bundled into one file have no worker: the main thread writes the index. */
 import { expect, test, vi } from "vitest";
 import { IndexedStore } from "./indexed-store.ts";
 
@@ -6,7 +6,7 @@ vi.mock("../../src/storage/asked-thread.ts", async (original) => {
   return { ...(await original<object>()), findProgram: () => undefined };
 });
 
-test("indexes in one thread that publish at once do not wait asleep", async () => {
+test("indexes that publish concurrently in one thread do not block it", async () => {
   const indexed = await IndexedStore.onDisk("shared");
   for (let n = 0; n < 20; n += 1) {
     await indexed.put(`default:${n}`, `{"n":${n}}`, { apart: true });

@@ -1,4 +1,4 @@
-/** Random selectors and documents that often have to do with each other. */
+/** Random selectors and documents, drawn so that they often match. */
 import fc from "fast-check";
 import type { Selector } from "../../src/lql/selector/selector.ts";
 

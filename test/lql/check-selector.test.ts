@@ -95,7 +95,7 @@ describe("selector JSON", () => {
     expect(checkSelector(parseSelector(printSelector(selector)))).toEqual(selector);
   });
 
-  it("names the end of a long way only", () => {
+  it("shows only the end of a long member location in errors", () => {
     let json: unknown = eq("a", 1);
     for (let level = 0; level < 900; level += 1) json = { and: [json] };
     expect(failureOf(() => checkSelector(json)).detail.length).toBeLessThan(300);

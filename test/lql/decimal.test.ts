@@ -51,7 +51,7 @@ describe("exact decimals", () => {
     ["123e99999", "1.23e+100001"],
     ["-12e-5000", "-1.2e-4999"],
     ["1e99999999999999999999", "1e+99999999999999999999"],
-  ])("%s is plainly %s", (written, plain) => {
+  ])("%s has the canonical form %s", (written, plain) => {
     expect(canonicalNumber(written)).toBe(plain);
     expect(canonicalNumber(plain)).toBe(plain);
   });

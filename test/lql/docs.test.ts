@@ -26,7 +26,7 @@ function rows(text: string): string[][] {
 
 const code = (cell: string): string => /^`(.*)`$/.exec(cell)?.[1] ?? "";
 
-/** The texts in code of a cell. */
+/** The code spans of a cell. */
 function codes(cell = ""): string[] {
   return [...cell.matchAll(/`([^`]+)`/g)].map(([, text = ""]) => text);
 }
@@ -36,7 +36,7 @@ const [, forms = "", examples = ""] = selectors.split(/^\|---.*$/m);
 describe("the table of forms", () => {
   const entries = rows(forms);
 
-  it("is there", () => {
+  it("is found in the page", () => {
     expect(entries.length).toBeGreaterThanOrEqual(15);
   });
 

@@ -8,7 +8,7 @@ import { documentD, matchingCases, tableOfD } from "./matching-tables.ts";
 const matches = (text: string, document: string, now = 0): boolean =>
   matchSelector(parseSelector(text), document, { now });
 
-test.each(tableOfD)("%j on the contract's document is %s", (text, expected) => {
+test.each(tableOfD)("%j on the sample document is %s", (text, expected) => {
   expect(matches(text, documentD)).toBe(expected);
 });
 
@@ -16,7 +16,7 @@ test.each(matchingCases)("case %i: %j on %s is %s", (_case, text, document, expe
   expect(matches(text, document)).toBe(expected);
 });
 
-test("since=now is the clock that was handed in", () => {
+test("since=now uses the clock that was passed in", () => {
   const now = Date.UTC(2025, 2, 1, 12);
   expect(matches("date{f=/t,since=now}", '{"t":"2025-03-01T13:00:00Z"}', now)).toBe(true);
   expect(matches("date{f=/t,since=now}", '{"t":"2025-03-01T11:00:00Z"}', now)).toBe(false);
@@ -25,7 +25,7 @@ test("since=now is the clock that was handed in", () => {
   expect(matches("date{f=/t,since=Yesterday}", '{"t":"2025-02-28"}', now)).toBe(true);
 });
 
-test("only the empty selector matches what is no object", () => {
+test("only the empty selector matches a document that is not an object", () => {
   for (const document of ["[1,2]", "null", "5", '"x"']) {
     expect(matches("", document)).toBe(true);
     for (const text of ["/0=1", "/x!=1", "not.exists{/a}", "contains{f=/}", "exists{/}"]) {
@@ -114,7 +114,7 @@ describe("bytes", () => {
     expect(matches('/s="x"', '{"a":"\\"","b\\"":"\\\\","s":"x"}')).toBe(true);
   });
 
-  it("counts both values of a member that is there twice", () => {
+  it("counts both values of a duplicate member", () => {
     expect(matches("/a=1", '{"a":1,"a":2}')).toBe(true);
     expect(matches("/a=2", '{"a":1,"a":2}')).toBe(true);
     expect(matches("/a!=1", '{"a":1,"a":2}')).toBe(false);
@@ -126,7 +126,7 @@ describe("bytes", () => {
     expect(matchSelector(selector, '{"s":"\\ud800"}')).toBe(true);
   });
 
-  it("takes white space, which texts of programs may have", () => {
+  it("accepts documents with white space", () => {
     expect(matches("/a/b=1,/c[]=2", ' { "a" : { "b" : 1 } ,\n "c" : [ 3 , 2 ] } ')).toBe(true);
   });
 

@@ -1,4 +1,4 @@
-/** The contract's tables of what matches what. */
+/** Tables of which selectors match which documents. */
 
 export const documentD =
   '{"s":"Open","n":10,"big":9007199254740993,"b":true,"z":null,"e":"","tags":["red","Blue"],' +
@@ -38,7 +38,7 @@ export const tableOfD: readonly (readonly [string, boolean])[] = [
   ["/big=9007199254740993", true],
 ];
 
-/** Selector, document, answer, by the number of the case. */
+/** Group number, selector, document, expected result. */
 export const matchingCases: readonly (readonly [number, string, string, boolean])[] = [
   [9, "/a=1,or.eq{f=/b,v=1},or.eq{f=/b,v=2}", '{"a":1,"b":1}', true],
   [9, "/a=1,or.eq{f=/b,v=1},or.eq{f=/b,v=2}", '{"a":1,"b":3}', false],

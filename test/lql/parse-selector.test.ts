@@ -91,7 +91,7 @@ const moreForms: readonly (readonly [string, unknown])[] = [
 ];
 
 describe("selector text", () => {
-  test.each(examples)("%j as the contract's table says", (text, json) => {
+  test.each(examples)("%j parses to its JSON form", (text, json) => {
     expect(parseSelector(text)).toEqual(json);
   });
 

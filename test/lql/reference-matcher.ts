@@ -1,6 +1,6 @@
 /**
- * The matching rules once more, in the plainest way: over parsed values, with recursion, without
- * any code of the matcher. Slow, and only for tests.
+ * A plain reference implementation of the matching rules: recursive, over parsed values, sharing no
+ * code with the matcher. Slow, and only for tests.
  */
 import type { Clause, SelectorNode } from "../../src/lql/selector/selector.ts";
 

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest";
 import { decodeString, foldCase } from "../../src/lql/json/decode-string.ts";
 import { closingQuoteFrom, stringCut, ValueSkip } from "../../src/lql/json/scan-json.ts";
 
-/** The same byte by byte. */
+/** A byte-by-byte reference implementation. */
 function closingQuote(bytes: Uint8Array, from: number, end: number): number {
   let at = from;
   while (at < end && bytes[at] !== 0x22) at += bytes[at] === 0x5c ? 2 : 1;

@@ -8,7 +8,7 @@ import { selectorOfParameters } from "../../src/lql/selector/selector-parameters
 import { printSelector } from "../support/print-selector.ts";
 import { documents, selectors } from "./arbitrary-selectors.ts";
 
-/** Runs to an end, or to a failure that is part of the contract. */
+/** Passes if `run` returns or throws one of lockd's own errors. */
 function settles(run: () => unknown): void {
   try {
     run();
@@ -33,8 +33,8 @@ const pieces = fc.constantFrom(
   "2025-03-01",
 );
 
-describe("crashes", () => {
-  it("fails on selector texts only as the contract says", () => {
+describe("arbitrary input", () => {
+  it("fails on selector texts only with lockd's own errors", () => {
     const texts = fc.oneof(
       fc.array(pieces, { maxLength: 14 }).map((parts) => parts.join("")),
       fc.string({ unit: "binary" }),
@@ -48,7 +48,7 @@ describe("crashes", () => {
     );
   });
 
-  it("fails on any JSON value only as the contract says", () => {
+  it("fails on any JSON value only with lockd's own errors", () => {
     const key = fc.constantFrom("and", "or", "not", "eq", "in", "range", "field", "any", "value");
     const json = fc.object({ key, maxDepth: 5, withNullPrototype: true });
     fc.assert(
@@ -96,7 +96,7 @@ describe("crashes", () => {
     '{"a":"',
     '{"a":"\\',
     '{"a":tru',
-  ])("%j is no document and matches nothing", (document) => {
+  ])("%j is not a JSON object and matches nothing", (document) => {
     for (const text of ["/a=1", "/a!=1", "exists{/a/b}"]) {
       const known = text === "/a=1" && document.startsWith('{"a":1');
       const matcher = compileSelector(checkSelector(parseSelector(text)), { nowMs: 0 });
@@ -114,8 +114,8 @@ function processorMs(run: () => unknown): number {
 }
 
 /**
- * Sixteen times the input takes about sixteen times as long, not 256. Short times say little: the
- * milliseconds added to both are for them. What is linear gets several chances to show it.
+ * Sixteen times the input must take about sixteen times as long, not 256. A few milliseconds are
+ * added to both times because short ones are noisy, and the measurement gets several attempts.
  */
 function expectLinear(run: (size: number) => () => unknown, size: number): void {
   const small = run(size);
@@ -154,7 +154,7 @@ const repeatedTexts: readonly (readonly [string, (n: number) => string])[] = [
   ["clauses", (n) => Array.from({ length: n / 16 }, (_, i) => `or.eq{f=/a${i},v=1}`).join()],
 ];
 
-describe("time grows with the input", () => {
+describe("time grows linearly with the size", () => {
   test.each(repeatedTexts)("of selector texts: %s", (_name, text) => {
     expectLinear((size) => {
       const input = text(size);
@@ -196,7 +196,7 @@ describe("time grows with the input", () => {
   });
 });
 
-it("answers with paths that have more places than are kept", () => {
+it("stays correct when the cache of places overflows", () => {
   const text = `/.../a${"/*".repeat(18)}=1`;
   const matcher = compileSelector(checkSelector(parseSelector(text)), { nowMs: 0 });
   const others = manyShapes(1_500);

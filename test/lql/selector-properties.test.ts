@@ -14,7 +14,7 @@ const nowMs = Date.UTC(2025, 2, 2, 4, 30, 0, 500);
 const matches = (selector: CheckedSelector, document: string): boolean =>
   compileSelector(selector, { nowMs }).matches(Buffer.from(document));
 
-it("answers like the reference on every selector and document", () => {
+it("agrees with the reference on every selector and document", () => {
   const seen = { yes: 0, no: 0 };
   fc.assert(
     fc.property(selectors, documents, (json, document) => {
@@ -29,7 +29,7 @@ it("answers like the reference on every selector and document", () => {
   expect(Math.min(seen.yes, seen.no)).toBeGreaterThan(300);
 });
 
-it("prints what reads back to the same meaning and the same print", () => {
+it("printing and reparsing preserves both the meaning and the printed form", () => {
   fc.assert(
     fc.property(selectors, documents, (json, document) => {
       const selector = checkSelector(json);
@@ -92,7 +92,7 @@ function braceParameter({ address, json }: Addressed): Parameter[] {
   return [[`${address}{${members.join(",")}}`, ""]];
 }
 
-it("answers the same however a document is cut", () => {
+it("gives the same result however a document is split", () => {
   const pieces = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 20 });
   fc.assert(
     fc.property(selectors, documents, pieces, (json, document, sizes) => {
@@ -102,7 +102,7 @@ it("answers the same however a document is cut", () => {
       let at = 0;
       for (let i = 0; at < bytes.length; i += 1) {
         const to = at + (sizes[i % sizes.length] ?? 1);
-        // A copy: a piece may not be looked at after the call.
+        // Pass a copy: the matcher must not read a chunk after the call.
         const piece = Uint8Array.from(bytes.subarray(at, to));
         streamed.push(piece);
         piece.fill(0x7b);

@@ -6,7 +6,7 @@ import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 const compile = (text: string): Matcher =>
   compileSelector(checkSelector(parseSelector(text)), { nowMs: 0 });
 
-/** Far above what is held of one token. */
+/** Far above the size up to which a token is buffered. */
 const long = 300_000;
 
 function streamed(matcher: Matcher, document: string, pieceLength: number): boolean {
@@ -18,7 +18,7 @@ function streamed(matcher: Matcher, document: string, pieceLength: number): bool
   return match.end();
 }
 
-/** Asked whole and in pieces of several sizes. */
+/** Matches the document whole and in chunks of several sizes. */
 function expectAnswer(text: string, document: string, expected: boolean): void {
   const matcher = compile(text);
   expect(matcher.matches(Buffer.from(document)), "whole").toBe(expected);
@@ -69,7 +69,7 @@ describe("long tokens", () => {
     }
   });
 
-  it("compares with texts that are as long", () => {
+  it("compares long strings with equally long selector texts", () => {
     const value = `${filling}ä"\\`;
     const selector = checkSelector({ eq: { field: "/s", value } });
     const matcher = compileSelector(selector, { nowMs: 0 });
@@ -78,7 +78,7 @@ describe("long tokens", () => {
     expect(matcher.matches(Buffer.from(JSON.stringify({ s: `${value}x` })))).toBe(false);
   });
 
-  it("passes over long names, numbers and values that nothing asks for", () => {
+  it("skips long names, numbers and values that no clause needs", () => {
     const digits = "7".repeat(long);
     const unasked = `"${filling}":[${digits},"${filling}\\""],"a":${digits}.5`;
     const document = `{${unasked},"n":${digits},"s":1}`;
@@ -97,19 +97,19 @@ describe("early answers", () => {
     expect(match.end()).toBe(true);
   });
 
-  it("knows a negation as soon as what it denies is there", () => {
+  it("decides a negation as soon as the negated clause is true", () => {
     const match = compile("/a!=1,/b=2").start();
     expect(match.push(Buffer.from('{"a":1,'))).toBe(true);
     expect(match.end()).toBe(false);
   });
 
-  it("takes the empty selector as known from the start", () => {
+  it("decides the empty selector before any input", () => {
     const match = compile("").start();
     expect(match.push(Buffer.from("["))).toBe(true);
     expect(match.end()).toBe(true);
   });
 
-  it("keeps matches apart that are under way at once", () => {
+  it("keeps concurrent matches separate", () => {
     const matcher = compile("/a=1");
     const one = matcher.start();
     const other = matcher.start();

@@ -41,7 +41,7 @@ describe("temporal literals", () => {
     "now",
     " 2025-01-01",
     "٢٠٢٥-01-01",
-  ])("%j is none", (text) => {
+  ])("%j is not a literal", (text) => {
     expect(parseTemporal(text)).toBeUndefined();
   });
 
@@ -88,7 +88,7 @@ describe("temporal literals", () => {
     expect(temporalsEqual(time(b), time(a))).toBe(equal);
   });
 
-  it("turns macros into literals of the clock that is handed in", () => {
+  it("resolves macros with the clock that is passed in", () => {
     const nowMs = Date.UTC(2025, 0, 1, 5, 0, 0, 250);
     expect(temporalOfMacro("now", nowMs)).toEqual(time("2025-01-01T05:00:00.25Z"));
     expect(temporalOfMacro("today", nowMs)).toEqual(time("2025-01-01"));

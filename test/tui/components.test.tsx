@@ -1,4 +1,4 @@
-/** The components draw the frame as it is, and hand on what is pressed. */
+/** The components draw the frame unchanged and dispatch key presses. */
 import { cleanup, render } from "ink-testing-library";
 import { afterEach, expect, test } from "vitest";
 import { DashboardScreen, KeyListener, SpokenScreen } from "../../src/tui/components.tsx";
@@ -51,7 +51,7 @@ test.each(screenNames)("%s is drawn line for line", async (screen) => {
   await until(() => made.state.screen === screen && plain(lastFrame()).trimEnd() === expected());
 });
 
-/** Something to type into, and what comes of it. */
+/** Renders a key listener to type into, and collects its events. */
 async function listening() {
   const events: DashboardEvent[] = [];
   const { stdin } = render(<KeyListener dispatch={(event) => events.push(event)} />);
@@ -100,7 +100,7 @@ test("pasted text comes as a whole, and none of it as keys", async () => {
   expect(events).toEqual([{ kind: "pasted", text: "orders\rqueue\r" }]);
 });
 
-test("of the sentences for screen readers only new ones are written", async () => {
+test("screen-reader mode writes only new sentences", async () => {
   const made = dashboard();
   const { frames } = render(<SpokenScreen dashboard={made} />);
   const press = (text: string): void =>

@@ -3,7 +3,7 @@ import { Dashboard, framesPerSecondMax } from "../../src/tui/dashboard.ts";
 import { initialState } from "../../src/tui/view-model/state.ts";
 import { madeUpNowMs } from "./support/made-up.ts";
 
-test("a storm of changes makes no more frames than a person can see", async () => {
+test("a burst of changes does not exceed the frame rate", async () => {
   const size = { columns: 80, rows: 23 };
   const options = { labels: ["one"], writable: false, refreshMs: 2_000, size };
   const made = new Dashboard(initialState({ ...options, nowMs: madeUpNowMs }), () => {});

@@ -1,6 +1,6 @@
 /**
- * The dashboard in a real terminal. The screens are kept as files under `screens/` and compared as
- * they are; `UPDATE_SCREENS=1` writes them anew, to be looked at before they are kept.
+ * The dashboard in a real terminal. Screens are compared verbatim with the snapshots in `screens/`;
+ * `UPDATE_SCREENS=1` rewrites them, to be reviewed before they are committed.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -27,7 +27,7 @@ afterEach(() => {
 afterAll(() => program.remove());
 
 function started(scenario: string, size: TerminalSize = small): Terminal {
-  // What is left on the screen when the dashboard has gone can be looked at.
+  // Keeps the window open, so that the screen can be inspected after the dashboard exits.
   const command = `${program.command(scenario)}; echo "ended with $?"; cat`;
   const terminal = new Terminal(command, size);
   open.push(terminal);
@@ -69,7 +69,7 @@ describe("in a terminal", () => {
     compared("several-80x24", await terminal.shows("every 300ms"));
   });
 
-  test("help, a detail with hostile text, and a question", async () => {
+  test("help, a detail with hostile text, and a confirmation prompt", async () => {
     const terminal = started("writable");
     await terminal.shows("worker-1");
     terminal.press("?");
@@ -91,19 +91,19 @@ describe("in a terminal", () => {
     compared("filter-80x24", await terminal.shows("/order-00000▏"));
   });
 
-  test("a part that could not be had, the others beside it", async () => {
+  test("a part that failed to load is shown beside the others", async () => {
     const terminal = started("degraded");
     await terminal.shows("worker-1");
     terminal.press("3");
     compared("degraded-80x24", await terminal.shows("store_unavailable"));
   });
 
-  test("what is lost is said, with its age", async () => {
+  test("an unreachable server is shown with the age of its data", async () => {
     const terminal = started("lost");
     compared("lost-80x24", await terminal.shows("not reachable"));
   });
 
-  test("100,000 keys: the end of one window leads into the next", async () => {
+  test("100,000 keys: scrolling past the end of a page loads the next", async () => {
     const terminal = started("large");
     await terminal.shows("100,000");
     terminal.press("2", "G");
@@ -128,7 +128,7 @@ describe("in a terminal", () => {
     expect(terminal.screen()).toBe(before);
   });
 
-  test("one column less, again and again, is as if started so", async () => {
+  test("shrinking column by column ends with the same screen as starting small", async () => {
     const terminal = started("ordinary", { columns: 82, rows: 24 });
     await terminal.shows("worker-1");
     terminal.resize({ columns: 81, rows: 24 });
@@ -139,7 +139,7 @@ describe("in a terminal", () => {
     });
   });
 
-  test("Ctrl-L, and going on after a stop, remove what others wrote", async () => {
+  test("Ctrl-L and resuming after a stop both clear foreign output", async () => {
     const terminal = started("ordinary");
     const before = await terminal.shows("worker-1");
     const foreign = "\r\nreboot in five minutes\r\n";
@@ -186,7 +186,7 @@ describe("in a terminal", () => {
     expect(coloured.colouredScreen()).toMatch(/\u001b\[[0-9;]*(3[0-8]|9[0-7])m/);
   });
 
-  test("sentences for screen readers, without a screen of their own", async () => {
+  test("screen-reader mode prints sentences, without the alternate screen", async () => {
     const terminal = started("ordinary --spoken");
     await terminal.shows("12 keys held.");
     expect(terminal.flag("alternate_on")).toBe("0");
@@ -196,13 +196,13 @@ describe("in a terminal", () => {
   });
 });
 
-describe("the terminal is put back", () => {
+describe("the terminal is restored", () => {
   async function restored(terminal: Terminal, code: number): Promise<string> {
     const screen = await terminal.shows(`ended with ${code}`);
     expect(terminal.flag("alternate_on")).toBe("0");
     expect(terminal.flag("cursor_flag")).toBe("1");
     terminal.type("typed and seen");
-    // Echo is on again, and lines are lines again.
+    // Echo and canonical mode are on again.
     await terminal.shows("typed and seen");
     return screen;
   }
@@ -229,7 +229,7 @@ describe("the terminal is put back", () => {
     await restored(terminal, code);
   });
 
-  test("a window that is closed ends it, also where SIGHUP is ignored", async () => {
+  test("closing the window ends the dashboard, even if SIGHUP is ignored", async () => {
     const file = path.join(mkdtempSync(path.join(tmpdir(), "lockd-tui-")), "ended");
     const command = `trap "" HUP; ${program.command("ordinary")}; echo $? >${file}`;
     const terminal = new Terminal(command, small);
@@ -239,7 +239,7 @@ describe("the terminal is put back", () => {
     rmSync(path.dirname(file), { recursive: true });
   });
 
-  test("after a crash, which is told", async () => {
+  test("after a crash, which is reported", async () => {
     const terminal = started("crash");
     const screen = await restored(terminal, 1);
     expect(screen).toContain("made to crash");

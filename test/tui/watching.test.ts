@@ -1,4 +1,4 @@
-/** Made-up lockds that fail, hang and storm are watched. */
+/** Watches fake lockds that fail, hang or flood events. */
 import { afterEach, expect, test } from "vitest";
 import { Dashboard } from "../../src/tui/dashboard.ts";
 import { runEffect } from "../../src/tui/effects.ts";
@@ -30,7 +30,7 @@ function watched(source: DashboardSource, made: Dashboard) {
   return { wake, stop };
 }
 
-test("looks again and again, also after failures, and comes back", async () => {
+test("keeps polling through failures, and recovers", async () => {
   const made = dashboard();
   let isDown = false;
   const good = new MadeUpSource();
@@ -50,7 +50,7 @@ test("looks again and again, also after failures, and comes back", async () => {
   await until(() => focused(made.state).phase === "live");
 });
 
-test("a pause stops looking; waking looks once", async () => {
+test("a pause stops polling; waking polls once", async () => {
   const made = dashboard();
   const source = new MadeUpSource();
   const { wake } = watched(source, made);
@@ -61,7 +61,7 @@ test("a pause stops looking; waking looks once", async () => {
   await until(() => source.looks === looks + 1);
 });
 
-test("stops while a look hangs", async () => {
+test("stops while a poll hangs", async () => {
   const made = dashboard();
   let isAborted = false;
   const hanging: DashboardSource = Object.assign(Object.create(new MadeUpSource()), {
@@ -79,8 +79,8 @@ test("stops while a look hangs", async () => {
   expect(focused(made.state).phase).toBe("connecting");
 });
 
-test("a storm of events comes in few batches, the newest kept, all counted", async () => {
-  // Each look begins to count anew.
+test("a burst of events arrives in few batches, the newest kept, all counted", async () => {
+  // Each poll resets the counts.
   const made = dashboard(60_000);
   let batches = 0;
   made.subscribe(() => {
@@ -94,13 +94,13 @@ test("a storm of events comes in few batches, the newest kept, all counted", asy
   expect(batches).toBeLessThan(100);
 });
 
-test("a server that tells nothing is asked once, and it is said", async () => {
+test("a server without an event stream is asked once and marked so", async () => {
   const made = dashboard();
   watched(new MadeUpSource({ tells: false }), made);
   await until(() => focused(made.state).following === "unavailable");
 });
 
-test("effects report back, failures too", async () => {
+test("effects dispatch their results and their failures", async () => {
   const made = dashboard();
   const source = new MadeUpSource();
   const written: string[] = [];

@@ -1,4 +1,4 @@
-/** Compaction against `JSON.parse` and a slow reference, under every cut. */
+/** Compares compaction with `JSON.parse` and a slow reference, however the input is split. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../src/lql/json/compact.ts";
@@ -90,7 +90,7 @@ describe("agrees with JSON.parse and the reference", () => {
   });
 });
 
-describe("the contract's table", () => {
+describe("examples", () => {
   test.each([
     ['{ "a" : 1 }', '{"a":1}'],
     [

@@ -1,4 +1,4 @@
-/** The applier: the contract's tables, the plain reference, and how it treats bytes. */
+/** Applying mutations: examples, comparison with the reference, and handling of bytes. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { LockdApiError } from "../../../src/api/errors.ts";
@@ -138,7 +138,7 @@ describe("rules", () => {
     [["/big=+1"], '{"big":9223372036854775807}'],
     [["/big=+1"], '{"big":123456789012345678901234567890}'],
     [["/t/0=9", "rm:/t/0", "/t/0++"], '{"t":[1]}'],
-  ])("%j on %s is refused, whatever would come later", (expressions, document) => {
+  ])("%j on %s is refused, whatever mutations follow", (expressions, document) => {
     expect(() => applied(document, ...expressions)).toThrow(
       expect.objectContaining({ code: "invalid_body" }),
     );
@@ -216,7 +216,7 @@ function outcome(run: () => string): string {
 }
 
 describe("bounds", () => {
-  test("wildcards that make every value a case of its own are refused in time", () => {
+  test("wildcards that need a new plan state for every value hit the work limit", () => {
     const tree = (depth: number): string =>
       depth === 0 ? "1" : `{"a":${tree(depth - 1)},"b":${tree(depth - 1)}}`;
     const wild = Array.from({ length: 30 }, (_, i) => `/.../a${"/*".repeat(12)}/z${i}=2`);
@@ -226,7 +226,7 @@ describe("bounds", () => {
     expect(applied(tree(12), "/.../a/*/*/*/a=2").length).toBeGreaterThan(1_000);
   });
 
-  test("what grows beyond the limit stops there, in memory and streamed", async () => {
+  test("a result that grows beyond the limit fails, in memory and streamed", async () => {
     const document = `{"list":[${"0,".repeat(20_000)}0]}`;
     const mutations = parsed(`/list[]="${"x".repeat(1_000_000)}"`);
     const refused = expect.objectContaining({ code: "document_too_large" });
@@ -255,7 +255,7 @@ describe("bounds", () => {
 });
 
 describe("properties", () => {
-  test("one walk gives what one mutation after the other gives", () => {
+  test("one pass gives the same result as applying the mutations in turn", () => {
     fc.assert(
       fc.property(documentJson, fc.array(mutation, { maxLength: 6 }), (document, mutations) => {
         const one = outcome(() =>
@@ -289,7 +289,7 @@ describe("properties", () => {
     );
   });
 
-  test("damaged documents are refused or passed, never worse", async () => {
+  test("damaged documents are refused or passed through, but never crash", async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.oneof(

@@ -127,7 +127,7 @@ describe("mistakes", () => {
     expect(error.position).toBe(position);
   });
 
-  test("in an array the expression is named", () => {
+  test("an error in an array names the expression", () => {
     expect(mistake(["/a=1", "/b"]).message).toMatch(/^expression 2: no operator/);
   });
 
@@ -138,7 +138,7 @@ describe("mistakes", () => {
     },
   );
 
-  test("limits", () => {
+  test("too many expressions, wildcards, blocks or segments are refused", () => {
     expect(mistake(Array.from({ length: 10_001 }, () => "/a=1")).message).toMatch(/10000/);
     const wild = Array.from({ length: wildcardSegmentsMax / 2 + 1 }, () => "/*/a=1");
     expect(mistake(wild).message).toMatch(/wildcards/);

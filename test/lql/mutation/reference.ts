@@ -1,7 +1,7 @@
 /**
- * The rules of mutations written down plainly: a document as a tree that keeps every spelling,
- * and mutations carried out one after the other, each on the whole tree. Of duplicate members a
- * path means all.
+ * A plain reference implementation of mutations. The document is a tree that keeps every spelling,
+ * and each mutation is applied to the whole tree in turn. A path refers to all of a member's
+ * duplicates.
  */
 import type { Mutation } from "../../../src/lql/mutation/mutation.ts";
 import type { PathSegment } from "../../../src/lql/path.ts";
@@ -123,7 +123,7 @@ function changeLiteral(
   return object;
 }
 
-/** All places first, then the changes: what lies inside a place that was taken is gone with it. */
+/** Finds all targets first, then changes them; a target inside a replaced one goes with it. */
 function changeFound(root: Tree, mutation: Mutation): Tree {
   const visit = (value: Tree, trails: readonly (readonly PathSegment[])[], isRoot: boolean) => {
     const open = new Set<readonly PathSegment[]>();

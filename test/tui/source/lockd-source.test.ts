@@ -29,13 +29,13 @@ const everything = {
   filter: "",
 } as const;
 
-test("a look says who answers, and what it could not have", async () => {
+test("a snapshot identifies the lockd and lists the parts that failed", async () => {
   const { source } = made();
   const look = await source.look(everything, signal);
   expect(look).toMatchObject({ version: "9.9.9", tc: { mode: "local" }, draining: false });
 });
 
-test("a key: its holder, its token, and its state laid out", async () => {
+test("a key's detail has its holder, its token and its pretty-printed state", async () => {
   const { engine, source } = made();
   const lease = await engine.acquire({ key: "orders", owner: "web-7" });
   await engine.update({ ...lease, release: "commit" }, Buffer.from('{"a":[1,{"b":1e400}]}'));
@@ -48,7 +48,7 @@ test("a key: its holder, its token, and its state laid out", async () => {
   expect(lines).toContain('      "b": 1e400');
 });
 
-test("a state that is too long is shown as far as it is read", async () => {
+test("a state that is too long is shown truncated", async () => {
   const { engine, source } = made();
   const lease = await engine.acquire({ key: "large", owner: "web-7" });
   const body = Buffer.from(JSON.stringify("x".repeat(600_000)));
@@ -59,7 +59,7 @@ test("a state that is too long is shown as far as it is read", async () => {
   expect(lines.join("")).toHaveLength(262_144);
 });
 
-test("a key nobody ever had", async () => {
+test("the detail of a key that was never acquired", async () => {
   const { source } = made();
   const subject = { kind: "key", namespace: "", key: "never" } as const;
   const { facts, heading, lines } = await source.detail(subject, signal);
@@ -119,7 +119,7 @@ test("against a server without cursors, letters are put back until none is left"
   expect(left).toEqual([7]);
 });
 
-/** The engine with an overview of its own, or with what old servers answer in its place. */
+/** Wraps the engine with a fake overview, or with the error that old servers return for it. */
 function observed(overview: () => Promise<Look>) {
   const { engine, clock } = made();
   const changes = () => Promise.reject(failure("not_found", "there is no /v1/x/events here"));
@@ -139,7 +139,7 @@ test("an overview is shown as it is", async () => {
   expect(await source.look(everything, signal)).toEqual(madeUpLook({ mode: "server" }));
 });
 
-test("a server without an overview: what queries and descriptions tell", async () => {
+test("without an overview, the snapshot is built from queries and descriptions", async () => {
   const none = () => Promise.reject(failure("not_found", "there is no /v1/x/overview here"));
   const { engine, source } = observed(none);
   for (const key of ["b", "a", "free", "c"]) {
@@ -163,7 +163,7 @@ test("a server without an overview: what queries and descriptions tell", async (
   expect(await source.follow(undefined, signal)).toBeUndefined();
 });
 
-test("any other failure of an overview is a failure of the look", async () => {
+test("any other failure of the overview fails the poll", async () => {
   const { source } = observed(() => Promise.reject(failure("shutdown_draining", "ends")));
   await expect(source.look(everything, signal)).rejects.toMatchObject({
     code: "shutdown_draining",

@@ -1,4 +1,4 @@
-/** The dashboard over made-up lockds, to be run in a terminal: `demo-main SCENARIO`. */
+/** The dashboard over fake lockds, to be run in a terminal: `demo-main SCENARIO`. */
 import { runDashboard } from "../../../src/tui/main.tsx";
 import { terminalLooks } from "../../../src/tui/terminal.ts";
 import { type MadeUpOptions, MadeUpSource, madeUpNowMs } from "./made-up.ts";
@@ -26,7 +26,7 @@ if (scenario.crashAfterMs !== undefined) {
     throw new Error("made to crash");
   }, scenario.crashAfterMs);
 }
-// The screens are compared with those that are kept.
+// The screens are compared with saved snapshots.
 Date.now = () => madeUpNowMs;
 const names = ["http://lock-1.example:9341", "http://lock-2.example:9341", "island west"];
 process.exitCode = await runDashboard({

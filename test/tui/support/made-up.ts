@@ -1,4 +1,4 @@
-/** Lockds that are made up: the same every time, as large as wanted, and failing when told to. */
+/** Fake lockds: deterministic, of any size, and failing on request. */
 import { failure } from "../../../src/api/errors.ts";
 import type { OverviewLease } from "../../../src/api/observation.ts";
 import type { QueueSummary } from "../../../src/api/queues.ts";
@@ -125,11 +125,11 @@ export function madeUpLook(more: Partial<Look> = {}): Look {
 export interface MadeUpOptions {
   /** Keys held. */
   readonly keys?: number;
-  /** Looks that succeed before all others fail. */
+  /** Polls that succeed before all later ones fail. */
   readonly goodLooks?: number;
   readonly events?: number;
   readonly tells?: boolean;
-  /** Its queues cannot be had. */
+  /** Listing its queues fails. */
   readonly withoutQueues?: boolean;
 }
 

@@ -40,12 +40,12 @@ export class Terminal {
     this.#tmux("resize-window", "-x", String(columns), "-y", String(rows));
   }
 
-  /** What stands on the screen. */
+  /** The text on the screen. */
   screen(): string {
     return this.#tmux("capture-pane", "-p");
   }
 
-  /** With the escape sequences of its looks. */
+  /** The screen with its style escape sequences. */
   colouredScreen(): string {
     return this.#tmux("capture-pane", "-p", "-e");
   }
@@ -61,7 +61,7 @@ export class Terminal {
     return Number(readFileSync(`/proc/${shell}/task/${shell}/children`, "utf8").trim());
   }
 
-  /** The screen once it has the texts and has stood still. */
+  /** The screen, once it shows the texts and has stopped changing. */
   async shows(...texts: readonly string[]): Promise<string> {
     return await until(async () => {
       const before = this.screen();

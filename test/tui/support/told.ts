@@ -11,7 +11,7 @@ import {
 } from "../../../src/tui/view-model/state.ts";
 import { madeUpLease, madeUpLook, madeUpNowMs } from "./made-up.ts";
 
-/** A dashboard that is told events one after the other and remembers what it asked for. */
+/** Feeds events to the reducer one at a time and records the effects. */
 export class Told {
   state: DashboardState;
   effects: Effect[] = [];
@@ -48,7 +48,7 @@ export class Told {
     return this.tell({ kind: "looked", server: 0, look: madeUpLook(more), question, nowMs });
   }
 
-  /** Effects since the last time they were asked for. */
+  /** The effects since the last call. */
   asked(): readonly Effect[] {
     return this.effects.splice(0);
   }
@@ -59,6 +59,6 @@ export class Told {
   }
 }
 
-/** So many leases, from the given one on. */
+/** A run of consecutive leases. */
 export const leases = (count: number, from = 0): OverviewLease[] =>
   Array.from({ length: count }, (_, at) => madeUpLease(from + at));

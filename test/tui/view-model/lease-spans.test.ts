@@ -17,7 +17,7 @@ test("until a renewal is seen, a lease is taken to run from its grant", () => {
   expect(wholeMs(leaseSpans(first, look(5_000, 15_000)))).toBe(30_000);
 });
 
-test("a renewal shows how long the lease is given for; of several the longest", () => {
+test("a renewal reveals the TTL; of several renewals the longest counts", () => {
   const first = leaseSpans(new Map(), look(0, 2_000));
   const renewed = leaseSpans(first, look(3_000, 28_000));
   expect(wholeMs(renewed)).toBe(28_000);
@@ -26,21 +26,21 @@ test("a renewal shows how long the lease is given for; of several the longest", 
   expect(wholeMs(leaseSpans(again, look(23_000, 25_000)))).toBe(29_500);
 });
 
-test("what the server says is taken at its word, from the first look on", () => {
+test("a TTL that the server reports is used from the first poll on", () => {
   const told = (remainingMs: number, ttlMs: number) =>
     madeUpLook({ leases: [madeUpLease(0, { remainingMs, ttlMs })] });
   const first = leaseSpans(new Map(), told(4_000, 60_000));
   expect(wholeMs(first)).toBe(60_000);
-  // A renewal for another time shows at once.
+  // A renewal with a different TTL shows immediately.
   expect(wholeMs(leaseSpans(first, told(15_000, 15_000)))).toBe(15_000);
 });
 
-test("a lease older than any that is given has been renewed before it was seen", () => {
+test("a lease older than the maximum TTL is assumed to have been renewed", () => {
   const acquiredAtUnix = madeUpNowMs / 1000 - 7_200;
   const leases = [madeUpLease(0, { remainingMs: 20_000, acquiredAtUnix })];
   expect(wholeMs(leaseSpans(new Map(), madeUpLook({ leases })))).toBe(20_000);
 });
 
-test("leases that are not in the window are forgotten", () => {
+test("leases that are not on the current page are forgotten", () => {
   expect(leaseSpans(leaseSpans(new Map(), look(0, 1)), madeUpLook({ leases: [] })).size).toBe(0);
 });

@@ -31,7 +31,7 @@ describe("details", () => {
     expect(told.press("home").state.overlay).toMatchObject({ top: 0 });
   });
 
-  test("an event has its detail at once", () => {
+  test("an event's detail opens without a request", () => {
     const told = new Told();
     const events = madeUpEvents(3);
     told.tell({ kind: "happened", server: 0, events, tally: new Map(), skipped: 0 });
@@ -89,7 +89,7 @@ describe("changes", () => {
     }
   });
 
-  test("only the whole word and Enter do it", () => {
+  test("only the whole word and Enter confirm an action", () => {
     for (const typed of ["", "y", "no", "yess", "ye s"]) {
       const told = new Told({ writable: true }).look().type("2R").type(typed).press("enter");
       expect(told.asked().filter(({ kind }) => kind === "act")).toEqual([]);
@@ -101,7 +101,7 @@ describe("changes", () => {
     expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
   });
 
-  test("what is asked about stays the same when the list changes meanwhile", () => {
+  test("the action to confirm stays the same when the list changes meanwhile", () => {
     const told = new Told({ writable: true }).look({ leases: leases(3) }).type("2R");
     told
       .look({ leases: leases(3, 1) })
@@ -128,7 +128,7 @@ describe("changes", () => {
     expect(told.state.notice?.text).toContain("does not answer");
   });
 
-  test("its end is told, and it is looked again", () => {
+  test("a finished action shows a notice, and success triggers a poll", () => {
     const told = new Told({ writable: true }).tell({ kind: "acted", text: "released a" });
     expect(told.state.notice).toMatchObject({ text: "released a", tone: "good" });
     expect(told.asked()).toEqual([{ kind: "refresh" }]);
@@ -171,7 +171,7 @@ describe("time", () => {
     expect(focused(told.state).events.at(-1)?.id).toBe("999");
   });
 
-  test("on the newest event the eye follows, elsewhere it stays", () => {
+  test("a selection on the newest event follows new ones; elsewhere it stays", () => {
     const happened = (count: number, from: number): DashboardEvent => ({
       kind: "happened",
       server: 0,
@@ -185,7 +185,7 @@ describe("time", () => {
     expect(told.state.places.events).toMatchObject({ index: 5, selectedId: "7" });
   });
 
-  test("rates are what happened between two looks, for each second", () => {
+  test("rates are the events between two polls, per second", () => {
     const told = new Told().look();
     const tally = new Map([["default/emails", { in: 10, out: 4 }]]);
     told.tell({ kind: "happened", server: 0, events: [], tally, skipped: 0 });
@@ -205,7 +205,7 @@ describe("time", () => {
 });
 
 describe("several servers", () => {
-  test("Tab goes round, and lists begin anew", () => {
+  test("Tab cycles through the servers and resets the lists", () => {
     const told = new Told({ labels: ["a", "b", "c"] }).look({ leases: leases(30) }).type("2");
     told.press("pageDown", "tab");
     expect(told.state.focus).toBe(1);

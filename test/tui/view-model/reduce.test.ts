@@ -5,7 +5,7 @@ import { madeUpLease, madeUpLook, madeUpNowMs } from "../support/made-up.ts";
 import { leases, Told } from "../support/told.ts";
 
 describe("screens", () => {
-  test("numbers and arrows choose a screen, around the ends", () => {
+  test("numbers and arrows choose a screen, wrapping around", () => {
     const told = new Told();
     screenNames.forEach((name, at) => {
       expect(told.type(String(at + 1)).state.screen).toBe(name);
@@ -15,7 +15,7 @@ describe("screens", () => {
     expect(told.type("7").state.screen).toBe("events");
   });
 
-  test("q and Ctrl-C quit, Ctrl-C also out of an input line and a question", () => {
+  test("q and Ctrl-C quit, Ctrl-C also from an input line and a prompt", () => {
     expect(new Told().type("q").asked()).toEqual([{ kind: "quit" }]);
     expect(new Told().type("/").press("interrupt").asked()).toContainEqual({ kind: "quit" });
     const asking = new Told({ writable: true }).look().type("2R");
@@ -68,7 +68,7 @@ describe("lists", () => {
     }
   });
 
-  test("the eye stays on its key when others come and go", () => {
+  test("the selection stays on its key when others come and go", () => {
     const told = new Told().look({ leases: leases(40) }).type("2");
     told.press("pageDown", "pageDown", "up");
     const before = told.selected;
@@ -78,7 +78,7 @@ describe("lists", () => {
     expect(told.state.places.keys).toMatchObject({ index: index - 3, top: top - 3 });
   });
 
-  test("when the key is gone, the eye is on what took its place", () => {
+  test("when the selected key is gone, the row in its place is selected", () => {
     const told = new Told()
       .look({ leases: leases(4) })
       .type("2")
@@ -90,7 +90,7 @@ describe("lists", () => {
     expect(told.state.places.keys.index).toBe(0);
   });
 
-  test("over the end of a window the next one is asked for, over its start the one before", () => {
+  test("moving past either end of a page requests the next or the previous one", () => {
     const told = new Told().look({ leases: leases(200), cursor: "200" }).type("2");
     told.press("end");
     expect(told.asked()).toEqual([]);
@@ -106,7 +106,7 @@ describe("lists", () => {
     expect(told.selected).toBe(madeUpLease(199).key);
   });
 
-  test("an answer to an older question is dropped", () => {
+  test("a response to an outdated request is dropped", () => {
     const told = new Told().look({ leases: leases(3) });
     const question = questionOf(lookRequest(told.state, 0));
     told.type("2o");
@@ -115,7 +115,7 @@ describe("lists", () => {
     expect(focused(told.state).look?.leases).toHaveLength(3);
   });
 
-  test("a window that has become empty is left", () => {
+  test("a page that has become empty falls back to the previous one", () => {
     const told = new Told().look({ leases: leases(200), cursor: "200" }).type("2");
     told.press("end", "down").look({ leases: [] });
     expect(lookRequest(told.state, 0).after).toBeUndefined();
@@ -169,7 +169,7 @@ describe("filter and commands", () => {
     if (text === "qu") expect(told.state.notice?.text).toContain("one of queues, quit");
   });
 
-  test(":q quits, nonsense is told, and what a command misses is told", () => {
+  test(":q quits; unknown commands and missing arguments show a warning", () => {
     expect(new Told().type(":q").press("enter").asked()).toEqual([{ kind: "quit" }]);
     const notice = (text: string) =>
       new Told().type(":").type(text).press("enter").state.notice?.text ?? "";
@@ -179,7 +179,7 @@ describe("filter and commands", () => {
     expect(notice("server 9")).toContain("there are 1 servers");
   });
 
-  test(":key opens any key, in the namespace that is said", () => {
+  test(":key opens any key, in the given namespace", () => {
     const told = new Told().type(":key billing:a/b").press("enter");
     const subject = { kind: "key", namespace: "billing", key: "a/b" };
     expect(told.asked()).toEqual([{ kind: "detail", server: 0, subject }]);

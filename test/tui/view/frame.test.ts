@@ -84,7 +84,7 @@ describe("every frame", () => {
     }
   });
 
-  test("holds rows that fit only, of however many there are", () => {
+  test("draws only the rows that fit, however many there are", () => {
     let rows = 0;
     const leases = Array.from({ length: 1_000 }, (_, at) => madeUpLease(at)).map((lease) =>
       Object.defineProperty({ ...lease }, "owner", {
@@ -112,7 +112,7 @@ test("the selected row is marked, also where no styles are shown", () => {
   }
 });
 
-describe("nothing is cut off for good", () => {
+describe("truncated text is available in full somewhere", () => {
   const cause = `connection refused (connect ENOENT ${"/a/long/way".repeat(12)}/lockd.sock)`;
 
   test("the first screen has the whole error of a server", () => {
@@ -137,7 +137,7 @@ describe("nothing is cut off for good", () => {
     }
   });
 
-  test("the overview tells which leases the keys screen has chosen", () => {
+  test("the overview names the order and filter chosen on the keys screen", () => {
     const state = made();
     expect(text(state)).toContain("leases that end first\n");
     const filtered = { ...state, filters: { ...state.filters, keys: "later" } };
@@ -145,7 +145,7 @@ describe("nothing is cut off for good", () => {
   });
 });
 
-describe("what is said", () => {
+describe("status texts", () => {
   test("before the first answer, without rows, and with a filter that fits nothing", () => {
     const fresh = initialState({
       labels: ["one"],
@@ -163,14 +163,14 @@ describe("what is said", () => {
     expect(text({ ...none, screen: "keys", filters })).toContain("that fits the filter");
   });
 
-  test("a part that could not be had, with the others shown", () => {
+  test("a part that failed to load, with the others shown", () => {
     const trouble = [{ part: "queues", code: "queue_disabled", detail: "no queues here" }] as const;
     const state = made({ look: { trouble, queues: [] } });
     expect(text({ ...state, screen: "queues" })).toContain("queue_disabled: no queues here");
     expect(text({ ...state, screen: "keys" })).toContain("worker-1-4711");
   });
 
-  test("trouble that lasts hides neither that it is paused nor the filter", () => {
+  test("a persistent error hides neither the pause nor the filter", () => {
     const trouble = [{ part: "transactions", code: "store_corrupt", detail: "one of 3" }] as const;
     const state = { ...made({ look: { trouble } }), screen: "transactions" } as const;
     const foot = (one: DashboardState): string => text(one).split("\n").slice(-3).join("\n");
@@ -189,7 +189,7 @@ describe("what is said", () => {
     expect(text({ ...state, screen: "keys" })).toContain("ended");
   });
 
-  test("time left counts down between two looks, and the bar with it", () => {
+  test("time left and its bar count down between two polls", () => {
     const leases = [madeUpLease(1, { remainingMs: 10_000, acquiredAtUnix: madeUpNowMs / 1000 })];
     const state = { ...made({ look: { leases } }), screen: "keys" } as const;
     expect(text(state)).toContain("━━━━━ 10s");
@@ -215,13 +215,13 @@ describe("what is said", () => {
     expect(seen("unavailable")).toMatch(/default\/emails .* - +-\n/);
   });
 
-  test("letters only for terminals that know no others", () => {
+  test("terminals without Unicode get ASCII only", () => {
     const state = { ...made(), screen: "keys" } as const;
     const lines = frameLines({ state, glyphs: asciiGlyphs }).map(lineText).join("\n");
     expect(lines).toMatch(/^[\x20-\x7e\n]*$/);
   });
 
-  test("sentences for screen readers name what the eye is on", () => {
+  test("sentences for screen readers name the selected row", () => {
     const state = { ...made(), screen: "queues" } as const;
     const sentences = spokenLines(state);
     expect(sentences).toContain("Row 1 of 4.");

@@ -91,7 +91,7 @@ test("numbers and times", () => {
   ]);
 });
 
-test("bars show at least something of anything", () => {
+test("bars show at least one cell for any value above zero", () => {
   expect(sparkline([0, 1, 50, 100], 6, unicodeGlyphs)).toBe("  ▁▂▅█");
   expect(sparkline([0, 0], 2, asciiGlyphs)).toBe("__");
   expect(sparkline([1, 2, 3, 4], 2, unicodeGlyphs)).toBe("▆█");
