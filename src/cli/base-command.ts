@@ -15,7 +15,7 @@ type ParserInput = Interfaces.Input<
   Interfaces.OutputArgs<Interfaces.ArgInput>
 >;
 
-/** Flags that may be repeated are lists also when they come from the environment, as one text. */
+/** Wraps a repeatable flag's value in a list: from the environment it arrives as one string. */
 function withLists(
   parsed: Readonly<Record<string, unknown>>,
   defined: Readonly<Record<string, object>>,
@@ -28,13 +28,13 @@ function withLists(
   return Object.fromEntries(entries);
 }
 
-/** Commands whose leases are to keep others out. */
+/** Commands that rely on their leases being exclusive. */
 const excluding: ReadonlySet<string> = new Set(["acquire", "dequeue", "run", "subscribe", "work"]);
 
-/** Commands that may wait long, and write little, to where others of their kind write. */
+/** Long-running commands that write little, often to a pipe they share; see `waitForReader`. */
 const sharing: ReadonlySet<string> = new Set(["run", "work"]);
 
-/** On a network file system they may not, which must not go unseen. */
+/** Warns when the store is on a network file system, where leases may not be exclusive. */
 async function noteUnreliable(mode: Mode): Promise<void> {
   if (mode.kind !== "inline") return;
   const { whyUnreliable } = await import("./store/verified-store.ts");
@@ -43,18 +43,17 @@ async function noteUnreliable(mode: Mode): Promise<void> {
   note(`warning: ${reason}; keep the store on a local disk, and reach it with lockd serve`);
 }
 
-/** What a command knows of the program it is part of. */
 export interface CommandContext {
   readonly id: string;
   readonly version: string;
-  /** Called in the long form of the old program, `lockd client ...`. */
+  /** Invoked in the legacy long form, `lockd client ...`. */
   readonly longForm: boolean;
 }
 
 /**
- * What every command shares: the global flags, reaching a key, and ending with an error. Has the
- * shape of an oclif command, so that oclif's parser, help and manifest work on it, without loading
- * the rest of oclif for every run.
+ * Base of every command: global flags, connecting and error reporting. Has the shape of an oclif
+ * command, so that oclif's parser, help and manifest work on it without loading the rest of oclif
+ * on every run.
  */
 export abstract class BaseCommand {
   static baseFlags = globalFlags;
@@ -68,7 +67,7 @@ export abstract class BaseCommand {
   static strict = true;
   protected readonly argv: string[];
   protected readonly context: CommandContext;
-  /** What the command line and the environment say of where to go; known once it is parsed. */
+  /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
   #connection: Connection | undefined;
 
@@ -77,14 +76,14 @@ export abstract class BaseCommand {
     this.context = context;
   }
 
-  /** Only names the shape: commands are started by `launch`. */
+  /** Only here to match oclif's command type: commands are started by `launch`. */
   static async run(): Promise<void> {
     throw new Error("commands are started by launch");
   }
 
   protected abstract run(): Promise<void>;
 
-  /** Runs the command; a failure is told on stderr and in the exit code. Never rejects. */
+  /** Runs the command; a failure is reported on stderr and in the exit code. Never rejects. */
   async execute(): Promise<void> {
     if (!sharing.has(this.context.id)) waitForReader(false);
     const isForShell = isEvaluated(this.context.id, this.argv);
@@ -102,7 +101,7 @@ export abstract class BaseCommand {
     }
   }
 
-  /** Says what went wrong, and sets the exit code. */
+  /** Prints the error and sets the exit code. */
   protected async tell(error: unknown): Promise<void> {
     const report = failureReport(parseFailure(error, this.context.id));
     const asJson = this.argv.includes("--json");
@@ -119,7 +118,7 @@ export abstract class BaseCommand {
     argv: readonly string[] = this.argv,
   ): Promise<Interfaces.ParserOutput<F, B, A> & { argv: string[] }> {
     const defined = { ...options.baseFlags, ...options.flags };
-    // By name: what a command has from the class above it is not spread.
+    // Read explicitly: a spread does not copy static members inherited from a base class.
     const { args, strict } = options;
     const input = { context: this, ...options, args, strict, flags: defined };
     const parsed = await parse([...argv], input as unknown as ParserInput);
@@ -129,25 +128,25 @@ export abstract class BaseCommand {
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 
-  /** Reaches the keys the way the flags say, until the command has ended. */
+  /** Connects to the store or server that the flags select; closed when the command ends. */
   protected async connect(input: ConnectInput = this.input): Promise<Connection> {
     this.#connection = await connect(input);
     if (excluding.has(this.context.id)) await noteUnreliable(this.#connection.mode);
     return this.#connection;
   }
 
-  /** One id for all requests of a command; the server's log and ours can be matched by it. */
+  /** One id for all requests of a command, to find them in the server's log. */
   protected get correlationId(): string | undefined {
     const given = process.env.LOCKD_CLIENT_CORRELATION_ID?.trim() ?? "";
     return /^[\x20-\x7e]{1,128}$/.test(given) ? given : undefined;
   }
 
-  /** What goes with each request of a command that a signal ends at once. */
+  /** Call options for a command that a signal may kill at once. */
   protected get call(): { readonly correlationId: string | undefined } {
     return { correlationId: this.correlationId };
   }
 
-  /** The same for one that waits, and ends its waiting cleanly. */
+  /** Call options for a command that waits: SIGINT and SIGTERM abort the call cleanly. */
   protected interruptibleCall() {
     return { signal: this.interruptible(), correlationId: this.correlationId };
   }

@@ -4,17 +4,17 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { parseTimeLimit } from "./values.ts";
 
-/** All of oclif that a running command needs: the whole takes longer to load than most run. */
+/** The only parts of oclif that commands need; all of it loads slower than most commands run. */
 export { Args, Flags };
 
-/** What the parser makes of these flags. */
+/** The parsed values of these flag definitions. */
 export type Given<Defined> = Partial<Omit<Interfaces.InferredFlags<Defined>, "json">>;
 
-/** The forms of a result; the first one is the usual one. */
+/** The `--output` flag; the first format is the default. */
 export const outputIn = (...forms: readonly string[]) =>
   Flags.string({ char: "o", options: [...forms], default: forms[0] ?? "" });
 
-/** A duration that some timer keeps; checked wherever it is typed, used or not. */
+/** A timeout flag; validated while parsing, even if the command does not use it. */
 const timeLimit = (name: string, options: { readonly env: string; readonly description: string }) =>
   Flags.string({
     ...options,
@@ -91,10 +91,9 @@ function inGlobalGroup<Defined extends Record<string, { helpGroup?: string }>>(f
   return flags;
 }
 
-/** The key itself is mostly the first word. */
+/** Most commands take the key as their first argument. */
 export const keyArgs = { key: Args.string({ description: "the key", ignoreStdin: true }) };
 
-/** Which key, and where. */
 export const keyFlags = {
   key: Flags.string({
     char: "k",
@@ -107,7 +106,7 @@ export const keyFlags = {
   }),
 } as const;
 
-/** Proof of a lease; acquire prints these. */
+/** Identify a lease; `acquire` exports these values. */
 export const leaseFlags = {
   ...keyFlags,
   lease: Flags.string({ description: "lease id, an xid [env: LOCKD_CLIENT_LEASE]" }),
@@ -117,27 +116,23 @@ export const leaseFlags = {
   "txn-id": Flags.string({ description: "transaction id, an xid [env: LOCKD_CLIENT_TXN_ID]" }),
 } as const;
 
-/** The same where arguments are something else than keys. */
+/** `leaseFlags` for commands whose arguments are not keys. */
 export const leaseOnlyFlags = {
   ...leaseFlags,
   key: Flags.string({ char: "k", description: "the key [env: LOCKD_CLIENT_KEY]" }),
 } as const;
 
-/** Conditions on the state a change is made to. */
+/** Compare-and-swap conditions on the current state. */
 export const casFlags = {
   "if-version": Flags.string({ description: "only when the state has this version" }),
   "if-etag": Flags.string({ description: "only when the state has this etag" }),
 } as const;
 
-/** Changes nothing. */
 export const dryRunFlag = Flags.boolean({
   description: "tell exactly what would happen, and change nothing",
 });
 
-/**
- * These commands never ask. `--yes` is taken all the same, so that a script can say it to
- * everything that destroys.
- */
+/** These commands never prompt, but accept `--yes` so that scripts can pass it everywhere. */
 export const destructiveFlags = {
   "dry-run": dryRunFlag,
   yes: Flags.boolean({ char: "y", description: "nothing is asked here; for scripts that say it" }),

@@ -2,18 +2,17 @@ import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { exitCodes } from "../api/error-registry.ts";
 
-/** Columns of a page. */
 const pageWidth = 100;
 
-/** Where the pages are that were made with the build. */
+/** Directory of the help pages that the build renders in advance. */
 const builtPages = path.join("dist", "help");
 
-/** The file of one page, below the root of the program; a start reads no other. */
+/** Path of a prebuilt page, relative to the program root; one file each, so help reads only one. */
 export function helpFile(id: string): string {
   return `${path.join(builtPages, ...(id === "" ? ["lockd"] : id.split(":")))}.txt`;
 }
 
-/** Where somebody begins who knows nothing yet. */
+/** The getting-started section of the top-level help. */
 const beginning = `BEGIN WITH
   $ lockd run nightly -- ./backup.sh   run a command that never overlaps with itself
   $ lockd status nightly               see who holds a key
@@ -22,14 +21,14 @@ const beginning = `BEGIN WITH
 
   docs/quickstart.md: all of it in five minutes. Nothing has to be set up first.`;
 
-/** The help of a command, a topic, or (for the empty id) of everything. */
+/** The help of a command, a topic, or (for the empty id) the whole program. */
 export async function helpPage(root: string, id: string): Promise<string> {
   const file = path.join(root, helpFile(id));
   if (existsSync(file)) return readFileSync(file, "utf8");
   return renderedHelp(root, id);
 }
 
-/** The same page made by oclif now. */
+/** Renders a page with oclif. */
 export async function renderedHelp(root: string, id: string): Promise<string> {
   const { Config, Help } = await import("@oclif/core");
   const lines: string[] = [];
@@ -42,13 +41,13 @@ export async function renderedHelp(root: string, id: string): Promise<string> {
   const help = new CapturedHelp(config, { stripAnsi: true, maxWidth: pageWidth });
   await help.showHelp(id === "" ? [] : [id]);
   const command = config.findCommand(id);
-  // Which machine built lockd is nobody's business: `lockd version` tells what runs.
+  // This section names the build machine's platform; `lockd version` shows what is running.
   const page = lines
     .join("\n")
     .replace(/VERSION\n.*\n\n/, "")
-    // Beside `completion`, which knows the names too, it only asks to be mistaken for it.
+    // Hidden to avoid confusion with `completion`, which also completes live names.
     .replace(/^ +autocomplete .*\n/m, "")
-    // A command; `namespace set` makes oclif take it for a topic too.
+    // `set` is a command; oclif also lists it as a topic because of `namespace set`.
     .replace(/(\nTOPICS\n(?: .*\n)*?) +set .*\n/, "$1")
     .trimEnd();
   const sections = id === "" ? [beginning] : [];
@@ -56,14 +55,13 @@ export async function renderedHelp(root: string, id: string): Promise<string> {
   return `${[page, ...sections].join("\n\n")}\n`;
 }
 
-/** What oclif knows of a command's flags. */
 interface FlagsOfCommand {
   readonly flags: Readonly<
     Record<string, { env?: string; description?: string; summary?: string }>
   >;
 }
 
-/** Variables that count for every command. */
+/** Variables that apply to every command. */
 const everywhere = ["LOCKD_CONFIG_DIR", "LOCKD_CLIENT_CORRELATION_ID"];
 
 function environmentSection({ flags }: FlagsOfCommand): string {
@@ -84,7 +82,7 @@ function exitCodeSection(id: string): string {
   return section("EXIT CODES", `${text} (docs/errors.md)`);
 }
 
-/** In lines of the page's width, indented as the other sections are. */
+/** Wraps the text to the page width, indented like oclif's sections. */
 function section(title: string, text: string): string {
   const lines = [title];
   let line = " ";

@@ -1,4 +1,4 @@
-/** From the words of the command line to a running command. */
+/** Finds the command that a command line names, and runs it. */
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
@@ -34,7 +34,7 @@ export async function launch(words: readonly string[], root: string): Promise<vo
 async function dispatch(words: readonly string[], program: Program): Promise<void> {
   if (words[0] === "--version") return runCommand(program, "version", { words: [] });
   if (words[0] === "autocomplete") {
-    // What only oclif can do: its plugins' commands.
+    // Plugin commands need the full oclif runtime.
     const { execute } = await import("@oclif/core");
     await execute({ args: [...words], loadOptions: { root: program.root } });
     return;
@@ -48,7 +48,7 @@ async function dispatch(words: readonly string[], program: Program): Promise<voi
   await runCommand(program, id, arranged);
 }
 
-/** Not a command: nothing of what commands need is loaded while a shell waits. */
+/** Bypasses the command machinery, so that none of it is loaded while the shell waits. */
 async function answerCompletion(program: Program, words: readonly string[]): Promise<void> {
   const { answerShell } = await import("./completion/answer-shell.ts");
   const { oclif } = JSON.parse(readFileSync(path.join(program.root, "package.json"), "utf8")) as {
@@ -67,7 +67,7 @@ async function runCommand(
   await new Command(words, { id, version: program.version, longForm }).execute();
 }
 
-/** A package of oclif asks for the home directory while it loads, and fails where there is none. */
+/** An oclif dependency looks up the home directory on import, and throws when there is none. */
 async function withHome<T>(load: () => Promise<T>): Promise<T> {
   const { env } = process;
   if (env.HOME !== undefined || homeDirectory(env) !== undefined) return await load();
@@ -79,13 +79,12 @@ async function withHome<T>(load: () => Promise<T>): Promise<T> {
   }
 }
 
-/** The page of a command or topic: the one made with the build, else made now. */
 async function showHelp(program: Program, id: string): Promise<void> {
   const { helpPage } = await import("./help-page.ts");
   await writeOut(await helpPage(program.root, id));
 }
 
-/** No words at all: a server when a store is configured, as container images rely on; else help. */
+/** No arguments: serve if a store is configured (container images rely on this), else show help. */
 async function startOrHelp(program: Program): Promise<void> {
   const file = await loadConfig(undefined, process.env);
   const store = process.env.LOCKD_STORE ?? serverValue(file, "store") ?? "";
@@ -113,7 +112,7 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
 }
 
 interface Arranged {
-  /** Of the command; undefined when none was named. */
+  /** The command's id; undefined when none was named. */
   readonly id: string | undefined;
   readonly words: readonly string[];
   /** Spelled `lockd client ...`. */
@@ -123,9 +122,8 @@ interface Arranged {
 const helpWords = new Set(["--help", "-h"]);
 
 /**
- * Brings the words of a command line into the order the parser wants: global flags in front of the
- * command go behind it, a bare `lockd --store ...` means `serve`, and the long forms of the
- * existing program mean the short ones.
+ * Rearranges a command line for the parser: flags before the command move after it, flags without a
+ * command mean `serve`, and the legacy `lockd client ...` forms map to the short ones.
  */
 export function arrangeWords(
   words: readonly string[],
@@ -144,7 +142,7 @@ export function arrangeWords(
   return { id: isHelp ? undefined : "serve", words: leading };
 }
 
-/** `index -n ns flush` means `index flush -n ns`: the old program allowed it after a topic. */
+/** Supports the legacy order `index -n ns flush` by rewriting it to `index flush -n ns`. */
 function namespaceBehind(words: readonly string[]): readonly string[] {
   const [topic = "", flag = "", ...behind] = words;
   if (topic.startsWith("-")) return words;
@@ -154,7 +152,7 @@ function namespaceBehind(words: readonly string[]): readonly string[] {
   return isFlag && value !== undefined ? [topic, ...verb, flag, value] : words;
 }
 
-/** Everything before the first word that is no flag or value of one. @throws UsageError */
+/** Splits off the flags, with their values, that precede the command. @throws UsageError */
 function splitLeading(
   words: readonly string[],
   leadingFlags: readonly FlagShape[],

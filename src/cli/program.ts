@@ -1,10 +1,10 @@
-/** What is known of the commands before one is loaded. */
+/** The index of commands, available before any of them is loaded. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import type { BaseCommand, CommandContext } from "./base-command.ts";
 import type { CommandOutline } from "./completion/plan.ts";
 
-/** A flag, as far as the order of words needs it. */
+/** The parts of a flag needed to find the command name on a command line. */
 export interface FlagShape {
   readonly name: string;
   readonly char?: string | undefined;
@@ -12,14 +12,14 @@ export interface FlagShape {
   readonly takesValue: boolean;
 }
 
-/** What every start needs of the manifest: a fiftieth of it. */
+/** The part of the manifest that every start needs, about 2 % of its size. */
 export interface ProgramOutline {
   readonly version: string;
   /** The id of a command, such as `verify:store`, by each of its names. */
   readonly ids: Readonly<Record<string, string>>;
   /** Ids of the commands that help does not list. */
   readonly hidden: readonly string[];
-  /** What may stand in front of a command: the global flags, and those of `serve`. */
+  /** Flags allowed before the command name: the global ones and those of `serve`. */
   readonly leadingFlags: readonly FlagShape[];
 }
 
@@ -27,13 +27,13 @@ export interface Program extends ProgramOutline {
   readonly root: string;
 }
 
-/** What oclif wrote down about the commands, so that none has to be loaded to be found. */
+/** oclif's manifest, which describes all commands without loading them. */
 export interface Manifest {
   readonly version: string;
   readonly commands: Readonly<Record<string, CommandOutline>>;
 }
 
-/** Made of the manifest with the build; below the root of the program. */
+/** Generated from the manifest by the build; relative to the program root. */
 export const outlineFile = path.join("dist", "outline.json");
 
 export function readProgram(root: string): Program {
@@ -67,7 +67,7 @@ export function outlineOf({ version, commands }: Manifest): ProgramOutline {
   };
 }
 
-/** Aliases included. */
+/** Maps every command name and alias to the command's id. */
 export function idsByName(commands: Manifest["commands"]): ProgramOutline["ids"] {
   const names = Object.values(commands).flatMap(({ id, aliases = [], hiddenAliases = [] }) =>
     [id, ...aliases, ...hiddenAliases].map((name) => [name, id]),
@@ -92,7 +92,7 @@ export function longestCommand(
 
 type CommandClass = new (argv: readonly string[], context: CommandContext) => BaseCommand;
 
-/** Loads the one command that is to run; the build finds all that the pattern may mean. */
+/** Loads one command; the bundler includes every file that the import pattern can match. */
 export async function loadCommand(id: string): Promise<CommandClass> {
   const { default: Command } = await import(`../commands/${id.replaceAll(":", "/")}.ts`);
   return Command as CommandClass;

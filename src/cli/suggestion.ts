@@ -1,4 +1,4 @@
-/** What other programs call our commands. */
+/** Names that other tools use for lockd's commands. */
 const otherNames: Readonly<Record<string, string>> = {
   acquire: "lock",
   dequeue: "pop pull receive",
@@ -21,14 +21,14 @@ const otherNames: Readonly<Record<string, string>> = {
   work: "consume worker",
 };
 
-/** The command for a word that is none: what others call so, else what is spelled nearly so. */
+/** Suggests a command for an unknown one: by synonym, else by closest spelling. */
 export function commandFor(typed: readonly string[], known: readonly string[]): string | undefined {
   const [first = ""] = typed;
   const entries = Object.entries(otherNames);
   const [meant] = entries.find(([, names]) => names.split(" ").includes(first)) ?? [];
   if (meant !== undefined) return meant;
   const whole = nearest(typed.join(" "), known);
-  // Of a topic only another of its commands can be meant.
+  // After a topic, suggest only commands of that topic.
   const isTopic = known.some((command) => command.startsWith(`${first} `));
   return whole ?? (isTopic ? undefined : nearest(first, known));
 }
@@ -36,12 +36,12 @@ export function commandFor(typed: readonly string[], known: readonly string[]): 
 /** The nearest known word to a mistyped one, or undefined when none is near. */
 export function nearest(word: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
-  // Of three letters, two others make another word.
+  // In a word of three letters, two edits make a different word.
   const distanceMax = word.length <= 3 ? 1 : Math.max(2, Math.floor(word.length / 3));
   let bestDistance = distanceMax + 1;
   for (const candidate of known) {
     const distance = editDistance(word, candidate);
-    // Fingers slip in the middle; what begins differently and has two others is another word.
+    // Typos rarely hit the first letter: with two edits and another initial, it is another word.
     if (distance > 1 && initial(word) !== initial(candidate)) continue;
     if (distance < bestDistance) {
       best = candidate;
@@ -55,7 +55,7 @@ function initial(word: string): string {
   return word.replace(/^-+/, "").slice(0, 1);
 }
 
-/** Insertions, deletions, replacements and swaps of neighbours. */
+/** Counts insertions, deletions, substitutions and transpositions of adjacent characters. */
 function editDistance(a: string, b: string): number {
   const width = b.length + 1;
   const cell = (row: number, column: number): number => table[row * width + column] ?? 0;

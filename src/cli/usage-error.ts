@@ -9,7 +9,7 @@ export class UsageError extends LockdError {
   }
 }
 
-/** Whoever was to write the input has most likely failed, which a shell's pipe does not tell. */
+/** Empty input usually means that its producer failed, which a shell pipeline hides. */
 export function emptyInput(name: string): UsageError {
   return new UsageError(`${name} is empty: nothing was changed`);
 }

@@ -13,10 +13,10 @@ const unitMs: Readonly<Record<string, number>> = {
 
 const durationPart = /(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)/y;
 
-/** Milliseconds. A hundred years; what is longer is a slip of the pen. */
+/** A hundred years; anything longer is a typo. */
 const durationMsMax = 876_000 * 3_600_000;
 
-/** Milliseconds. Longer ones a timer of Node would end at once. */
+/** Node.js timers fire at once for longer delays. */
 const timeLimitMsMax = 2 ** 31 - 1;
 
 /**
@@ -43,7 +43,7 @@ export function parseDuration(text: string, what: string): number {
   return total;
 }
 
-/** Milliseconds of a limit that a timer keeps. @throws UsageError */
+/** Parses a duration that must fit a timer, in milliseconds. @throws UsageError */
 export function parseTimeLimit(text: string, what: string): number {
   const ms = parseDuration(text, what);
   if (ms <= timeLimitMsMax) return ms;
@@ -89,7 +89,7 @@ export function parseSize(text: string, what: string): number {
 const foreverWords = new Set(["", "0", "forever", "wait-forever", "waitforever", "infinite"]);
 const neverWords = new Set(["nowait", "no-wait"]);
 
-/** Seconds to wait as the wire wants it: 0 for ever, -1 not at all (`--block`). */
+/** Parses `--block` into the API's seconds: 0 waits forever, -1 not at all. */
 export function parseBlockSeconds(text: string): number {
   const word = text.trim().toLowerCase();
   if (foreverWords.has(word)) return 0;

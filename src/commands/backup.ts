@@ -24,7 +24,7 @@ export default class Backup extends BaseCommand {
   };
   static override flags = {
     ...progressFlag,
-    // No environment variable: a backup must not be a part of the store unnoticed.
+    // No environment variable: it could silently restrict the backup to one namespace.
     namespace: Flags.string({
       char: "n",
       description: "only this namespace; may be repeated",

@@ -43,7 +43,7 @@ export default class Dequeue extends BaseCommand {
       ...takeInput(flags, args.queue, process.env),
       waitSeconds: parseBlockSeconds(flags.block),
       txnId,
-      // A commit that has lost the message to somebody else is none.
+      // The transaction must roll back if the message's lease is lost before the commit.
       txnBound: txnId === undefined ? undefined : true,
     };
     const file = firstGiven(flags["payload-out"]);

@@ -22,7 +22,7 @@ export default class Dev extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Dev);
     const { refreshMsMin } = await import("../tui/limits.ts");
-    // Here everything is there to be played with.
+    // The data is disposable, so the dashboard is writable by default.
     const write = flags.readonly !== true;
     const options = dashboardSettings({ ...flags, write }, refreshMsMin);
     if (flags.tui) needTerminal("--no-tui");

@@ -3,7 +3,7 @@ import { diagnosisJson, diagnosisText } from "../cli/doctor/finding.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 
-/** Each request of a check; with the usual retries a dead server would be waited for too long. */
+/** Per request; with the default timeout and retries a dead server would stall the checks. */
 const timeoutDefault = "5s";
 
 export default class Doctor extends BaseCommand {

@@ -24,7 +24,7 @@ export default class Query extends BaseCommand {
     const { file, directory, rows } = flags;
     const type = flags.output === "text" && !flags.json ? "text" : "json";
     const { lockd, worksInline } = await this.connect();
-    // Without a server that does it from time to time, nobody else publishes what is committed.
+    // Inline, no server updates the index in the background, so the query has to.
     const refresh = request.refresh ?? (worksInline() ? "wait_for" : undefined);
     const asked = { request: { ...request, refresh }, call };
     const end = documents

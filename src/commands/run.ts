@@ -63,7 +63,7 @@ export default class Run extends BaseCommand {
       main,
       say: (text) => (flags.quiet ? undefined : note(`lockd run: ${text}`)),
     });
-    // A call that hangs below us (a dead network disk) must not keep us from ending.
+    // A hung call (a dead network disk) must not keep the process from exiting.
     setTimeout(() => process.exit(), plan.closeTimeoutMs).unref();
   }
 }

@@ -4,7 +4,7 @@ import { topLoop } from "../cli/observe/top.ts";
 import { UsageError } from "../cli/usage-error.ts";
 import { parseTimeLimit, parseWhole } from "../cli/values.ts";
 
-/** Milliseconds. More often would cost the server more than anybody can read. */
+/** Faster polling would load the server without being readable. */
 const refreshMsMin = 250;
 
 export default class Top extends BaseCommand {

@@ -35,7 +35,7 @@ export default class Tui extends BaseCommand {
     const queue = flags.queue ?? [clientValue(config, "tui.queues") ?? ""];
     const settings = dashboardSettings({ ...flags, queue }, refreshMsMin);
     if (!flags.once) needTerminal("--once");
-    // The dashboard tries again by itself, and shows that it does.
+    // No client retries: the dashboard retries by itself and shows that it does.
     const input = { ...this.input, flags: { ...flags, retries: flags.retries ?? "-1" } };
     const { each = false, "all-islands": allIslands = false } = flags;
     const connections = await connectEach(input, { each, allIslands, max: serversMax });

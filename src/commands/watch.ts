@@ -32,7 +32,7 @@ export default class Watch extends BaseCommand {
     }
     const namespace = flags.namespace ?? process.env.LOCKD_CLIENT_NAMESPACE;
     const plan = watchPlan({ ...flags, namespace }, args.key);
-    // On a terminal, so that a quiet key does not look like a command that hangs.
+    // Confirm the start on a terminal, so that a quiet key does not look like a hang.
     const isTold = flags.verbose || process.stderr.isTTY === true;
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();

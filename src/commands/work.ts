@@ -43,7 +43,7 @@ export default class Work extends BaseCommand {
       env: clientEnvironment(flags, process.env),
       say: (text) => (flags.quiet ? undefined : note(`lockd work: ${text}`)),
     });
-    // A call that hangs below us (a dead network disk) must not keep us from ending.
+    // A hung call (a dead network disk) must not keep the process from exiting.
     setTimeout(() => process.exit(), terms.plan.closeTimeoutMs).unref();
   }
 }

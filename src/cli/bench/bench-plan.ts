@@ -3,14 +3,14 @@ import type { Mode } from "../connection/connect.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
 
-/** What is measured, in this order. */
+/** The measurements, in the order they run. */
 export const measureNames = ["lease", "update", "queue", "txn"] as const;
 export type MeasureName = (typeof measureNames)[number];
 
-/** Seconds of one measure: a bench must end before anybody forgets that it runs. */
+/** Limit per measurement, so that a forgotten benchmark ends soon. */
 const secondsMax = 60;
 
-/** Concurrent clients: each of them keeps one or two keys of the bench for good. */
+/** Limit on concurrent clients: each leaves one or two key records behind permanently. */
 const clientsMax = 256;
 
 export interface BenchPlan {
@@ -42,10 +42,7 @@ export function benchPlan(flags: {
   };
 }
 
-/**
- * A bench is a load: on somebody else's machine it has to be meant.
- * @throws UsageError
- */
+/** A benchmark loads the server, so a remote one needs `--yes`. @throws UsageError */
 export function refuseUnlessMeant(mode: Mode, yes: boolean): void {
   if (mode.kind === "inline" || yes) return;
   const away = mode.endpoints.split(",").find((endpoint) => !isOnThisMachine(endpoint.trim()));
@@ -56,7 +53,7 @@ export function refuseUnlessMeant(mode: Mode, yes: boolean): void {
   );
 }
 
-/** Sockets and loopback addresses. */
+/** True for unix sockets and loopback addresses. */
 export function isOnThisMachine(endpoint: string): boolean {
   if (endpoint.startsWith("unix:")) return true;
   const host = /^(?:[a-z]+:\/\/)?(\[[^\]]*\]|[^:/]*)/i.exec(endpoint)?.[1]?.toLowerCase() ?? "";

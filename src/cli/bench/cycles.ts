@@ -1,16 +1,16 @@
 /**
- * What a client of the bench does again and again, and how it leaves everything as it was. Its keys
- * are `bench/N` and `bench/N/other`, its queue is `bench`.
+ * The cycles that benchmark clients repeat, and the cleanup afterwards. They use the keys `bench/N`
+ * and `bench/N/other` and the queue `bench`.
  */
 import { LockdApiError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { mintTxnId } from "../../sdk/txn/own-txn.ts";
 import type { MeasureName } from "./bench-plan.ts";
 
-/** Seconds; a bench that is killed blocks the next one no longer. */
+/** The longest that a killed benchmark's leases block the next one. */
 const ttlSeconds = 20;
 
-/** Seconds that a client waits for its message, which another one may have taken. */
+/** How long a client waits for a message; another client may have taken its own. */
 const messageWaitSeconds = 10;
 
 const owner = "lockd bench";
@@ -18,7 +18,7 @@ const body = Buffer.from(JSON.stringify({ bench: "x".repeat(287) }));
 
 export interface Cycle {
   readonly once: (client: number) => Promise<void>;
-  /** Requests of one cycle; each is one synced write of the store. */
+  /** Requests per cycle; each is one synced write to the store. */
   readonly calls: number;
 }
 
@@ -69,8 +69,8 @@ export function benchCycles(lockd: Lockd, namespace: string) {
     },
   };
   /**
-   * Removes states and messages. Of each key a small record stays: it keeps the fencing tokens
-   * going up. The next bench uses the same keys.
+   * Removes states and messages. A small record per key remains, to keep fencing tokens increasing;
+   * the next benchmark reuses these keys.
    */
   const cleanUp = async (clients: number): Promise<void> => {
     for (let client = 0; client < clients; client += 1) {
@@ -82,7 +82,7 @@ export function benchCycles(lockd: Lockd, namespace: string) {
       }
     }
     try {
-      // What cycles that failed left behind; each client leaves one message at most.
+      // Drain the messages of failed cycles; each client leaves at most one.
       for (let round = 0; round < clients; round += 1) await take(-1);
     } catch (error) {
       if (!(error instanceof LockdApiError && error.code === "waiting")) throw error;

@@ -1,13 +1,13 @@
-/** Clients that repeat something for a while, and how long each time took. */
+/** Load generator: concurrent clients repeat an operation for a while, and each run is timed. */
 
-/** Times kept of one measure; further ones are only counted. */
+/** Latency samples kept per measurement; further runs are only counted. */
 const samplesMax = 1_000_000;
 
 export interface LoadOptions {
   readonly clients: number;
   readonly ms: number;
   readonly signal: AbortSignal;
-  /** Once; the number is the client's, from 0. */
+  /** Runs the operation once; clients are numbered from 0. */
   readonly once: (client: number) => Promise<void>;
 }
 
@@ -21,8 +21,8 @@ export interface Load {
 }
 
 /**
- * Every client does it once before the time begins. A failure of one ends all; what is under way
- * is finished first, also when the signal comes, so that nothing is left half done.
+ * Each client warms up with one untimed run. A failure or the signal stops all clients, but runs in
+ * progress finish first, so that nothing is left half done.
  * @throws the first failure, or the signal's reason
  */
 export async function load({ clients, ms, signal, once }: LoadOptions): Promise<Load> {

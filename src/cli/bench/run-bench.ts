@@ -1,4 +1,4 @@
-/** One bench: yardsticks and measures in one run, and everything tidied up whatever happens. */
+/** One benchmark run: baselines ("yardsticks"), measurements, and cleanup whatever happens. */
 import type { Connection } from "../connection/connect.ts";
 import { note } from "../output/output.ts";
 import { columns } from "../output/plain-text.ts";
@@ -7,7 +7,7 @@ import { benchCycles } from "./cycles.ts";
 import { type Load, load } from "./load.ts";
 import { bareHttpYardstick, syncedWriteYardstick, type Yardstick } from "./yardsticks.ts";
 
-/** Seconds a bench may take beyond its measures before another one may begin. */
+/** Added to the planned run time for the lease that keeps other benchmarks out. */
 const spareSeconds = 60;
 
 interface Measure {
@@ -24,7 +24,7 @@ interface BenchResult {
   readonly measures: readonly Measure[];
 }
 
-/** @throws waiting when another bench runs there; the signal's reason; what lockd refuses */
+/** @throws waiting when another benchmark is running; the signal's reason; any lockd error */
 export async function runBench(
   connection: Connection,
   plan: BenchPlan,
@@ -78,7 +78,6 @@ async function measureYardsticks(
   return [...found, await bareHttpYardstick({ transport, clients, ms, signal })];
 }
 
-/** What one cycle of each measure is. */
 const cycleTexts: Readonly<Record<Measure["name"], string>> = {
   lease: "acquire, release",
   update: "acquire, update 300 B, release",
@@ -86,7 +85,7 @@ const cycleTexts: Readonly<Record<Measure["name"], string>> = {
   txn: "acquire 2, update 2, commit",
 };
 
-/** Calls a second against what the yardstick does a second. */
+/** Calls per second as a multiple of the yardstick's rate. */
 function ratio({ load, calls }: Measure, yardstick: Yardstick): number {
   return (load.perSecond * calls) / yardstick.load.perSecond;
 }

@@ -1,4 +1,4 @@
-/** What the same machine does without lockd, in the same run. */
+/** Baselines: what the same machine achieves without lockd, measured in the same run. */
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
@@ -13,10 +13,10 @@ export interface Yardstick {
   readonly load: Load;
 }
 
-/** Bytes of a record as a lease writes it. */
+/** About the size of a lease record. */
 const recordBytes = 512;
 
-/** Bytes of request and answer, about those of an acquire. */
+/** About the sizes of an acquire request and its response. */
 const requestBytes = 300;
 const answerBytes = 330;
 
@@ -33,7 +33,7 @@ export async function syncedWriteYardstick(
   return { name: "synced write", load: loadOf(times, times.length, totalMs) };
 }
 
-/** A server of Node's own that reads a body and answers one, in a thread of its own. */
+/** A bare `node:http` server, run in a worker thread, that reads a body and sends one back. */
 const echoProgram = `
   const { createServer } = require("node:http");
   const { parentPort, workerData } = require("node:worker_threads");
@@ -49,14 +49,14 @@ const echoProgram = `
 `;
 
 export interface EchoOptions {
-  /** As lockd is reached: through a unix socket, or TCP on this machine. */
+  /** The transport by which lockd is reached; TCP goes over loopback. */
   readonly transport: "unix" | "tcp";
   readonly clients: number;
   readonly ms: number;
   readonly signal: AbortSignal;
 }
 
-/** The client is the one that commands use, so that only the server differs. */
+/** Uses the same HTTP client as the commands, so that only the server differs. */
 export async function bareHttpYardstick(options: EchoOptions): Promise<Yardstick> {
   const { transport, clients, ms, signal } = options;
   const socketPath = path.join(tmpdir(), `lockd-bench-${randomUUID().slice(0, 8)}.sock`);

@@ -1,4 +1,4 @@
-/** What the probes share: thresholds, one line on stdout, and the exit codes of monitoring. */
+/** Base of the `lockd check` probes: thresholds, one line on stdout, monitoring exit codes. */
 import { exitCodes } from "../../api/error-registry.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { BaseCommand } from "../base-command.ts";
@@ -21,10 +21,10 @@ import {
   type Thresholds,
 } from "./judge.ts";
 
-/** A probe must be over before whoever runs it loses patience (10 s in most installations). */
+/** A probe must finish before the monitoring system times it out (usually after 10 s). */
 const timeoutDefault = "5s";
 
-/** An answer that needed retries is worth knowing. */
+/** No retries: they would hide the failures that a probe should report. */
 const retriesDefault = "-1";
 
 export const thresholdFlags = {
@@ -41,7 +41,7 @@ export const thresholdFlags = {
 
 type ThresholdFlags = Given<typeof thresholdFlags>;
 
-/** A range without a name is of the first metric. */
+/** A range without a metric name applies to the first metric. */
 export function thresholdsOf(flags: ThresholdFlags, metrics: readonly string[]): Thresholds {
   return {
     warning: rangesOf(flags.warning ?? [], "--warning", metrics),
@@ -73,13 +73,13 @@ export interface Probe {
 }
 
 /**
- * A probe. It always says one line on stdout and ends with 0, 1, 2 or 3: what went wrong with the
- * probe itself is UNKNOWN, or CRITICAL where `unreachable` says that reaching it is the question.
+ * Always prints one line on stdout and exits with 0, 1, 2 or 3. A failure of the probe itself is
+ * UNKNOWN; probes that test reachability set `unreachable` to CRITICAL.
  */
 export abstract class CheckCommand extends BaseCommand {
   protected readonly unreachable: CheckStatus = "UNKNOWN";
 
-  /** Loads nothing before the flags are known to be right. */
+  /** Parses the flags first, and only then loads the probe's code. */
   protected abstract plan(): Promise<Probe>;
 
   protected override async run(): Promise<void> {

@@ -1,4 +1,4 @@
-/** What each probe finds out, before it is judged. */
+/** The data that each probe collects; `judge.ts` turns it into a verdict. */
 import { hostname } from "node:os";
 import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
@@ -11,7 +11,7 @@ import type { CheckFacts, Finding, Metric } from "./judge.ts";
 
 const metric = (name: string, value: number, unit: Metric["unit"] = "") => ({ name, value, unit });
 
-/** Only a server knows them. */
+/** Only a server knows the number of waiters. */
 const waitersOf = (waiters: number | undefined): readonly Metric[] =>
   waiters === undefined ? [] : [metric("waiters", waiters)];
 
@@ -21,7 +21,7 @@ export interface KeyProbe {
   readonly namespace: string | undefined;
   readonly key: string;
   readonly expect: string | undefined;
-  /** Who should hold it; a star at the end stands for anything. */
+  /** The expected holder; a trailing `*` is a wildcard. */
   readonly owner: string | undefined;
 }
 
@@ -61,13 +61,13 @@ function wrongHolder({ expect, owner }: KeyProbe, status: StatusResult): string 
 
 export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead"] as const;
 
-/** A queue that has no messages is not listed: all its numbers are 0. */
+/** A queue without messages is not listed; all its metrics are 0. */
 export async function queueFacts(
   lockd: Lockd,
   probe: QueueAddress,
   call: LockdCall,
 ): Promise<CheckFacts> {
-  // Names as lockd has them, and a refusal of impossible ones.
+  // `stats` normalizes the names and rejects invalid ones.
   const { namespace, queue } = await lockd.queues.stats(probe, call);
   const listed = await listedQueues(lockd.queues, { namespace, queue }, call);
   const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
@@ -92,12 +92,12 @@ export async function queueFacts(
 
 export const serverMetrics = ["latency", "held", "waiters"] as const;
 
-/** Whether it answers, how fast, and what it says of itself. */
+/** Whether the server responds, how fast, and which problems it reports. */
 export async function serverFacts(
   lockd: Lockd,
   probe: {
     readonly namespace: string | undefined;
-    /** Also take and give back a lease, so that a store that cannot be written is found. */
+    /** Also acquire and release a lease, to detect a store that cannot be written. */
     readonly write: boolean;
   },
   call: LockdCall,
@@ -108,7 +108,7 @@ export async function serverFacts(
     .replace(/[^a-z0-9._-]/g, "-")
     .slice(0, 64);
   const address = { namespace, key: `lockd-check/${host || "host"}` };
-  // The first request also opens the connection or the store, which is not what is measured.
+  // Warm-up: opening the connection or the store is not part of the latency.
   await lockd.status(address, call);
   const startedAt = performance.now();
   if (write) await takeAndGiveBack(lockd, address, call);
@@ -137,7 +137,7 @@ async function takeAndGiveBack(
   address: { readonly namespace: string | undefined; readonly key: string },
   call: LockdCall,
 ): Promise<void> {
-  // A probe that dies in the middle blocks the next ones for these seconds.
+  // A probe that dies holding the lease blocks later ones until this TTL expires.
   const terms = { owner: "lockd check", ttlSeconds: 5, blockSeconds: 5 };
   const { leaseId, txnId, fencingToken } = await lockd.acquire({ ...address, ...terms }, call);
   await lockd.release({ ...address, leaseId, txnId, fencingToken }, call);
@@ -145,15 +145,15 @@ async function takeAndGiveBack(
 
 export const txnMetrics = ["in-doubt", "pending", "pending-age"] as const;
 
-/** Pages looked through; beyond them the numbers are a lower bound, and far above any threshold. */
+/** Pages read at most; beyond that the counts are a lower bound, far above any threshold. */
 const txnPagesMax = 100;
 
 /**
- * In doubt: pending beyond its deadline, or decided and not applied everywhere. A damaged one is
- * CRITICAL whatever the thresholds: nobody can finish it.
+ * A transaction is in doubt when it is pending past its deadline, or decided but not applied
+ * everywhere. A damaged one cannot be finished, so it is CRITICAL regardless of thresholds.
  */
 export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
-  // Ages by the clock that the times are of.
+  // Compute ages with the server's clock, which the timestamps come from.
   const { nowUnixMs } = await lockd.observation.overview({ limit: 0 }, call);
   const all: TxnSummary[] = [];
   const damaged: DamagedTxn[] = [];

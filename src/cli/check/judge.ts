@@ -1,11 +1,11 @@
-/** The verdict of a probe: worst of all it found, one line, and numbers to be plotted. */
+/** The verdict of a probe: the worst status found, one line of text, and performance data. */
 import { plainText } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 
-/** In the order of the exit codes that monitoring systems expect; a contract of theirs. */
+/** The index is the exit code that monitoring systems expect. */
 const statuses = ["OK", "WARNING", "CRITICAL", "UNKNOWN"] as const;
 
-/** UNKNOWN stands above a warning and below something that is certainly wrong. */
+/** From least to most severe. */
 const severity: readonly CheckStatus[] = ["OK", "WARNING", "UNKNOWN", "CRITICAL"];
 
 export type CheckStatus = (typeof statuses)[number];
@@ -26,19 +26,18 @@ export interface Thresholds {
   readonly critical: ReadonlyMap<string, Range>;
 }
 
-/** A finding beside the thresholds: a key held by the wrong one, a server that drains. */
+/** A problem independent of thresholds, such as a wrong key holder or a draining server. */
 export interface Finding {
   readonly status: CheckStatus;
   readonly text: string;
 }
 
-/** What a probe found out, before it is judged. */
 export interface CheckFacts {
-  /** What was looked at, for example `default/jobs`. */
+  /** What was probed, for example `default/jobs`. */
   readonly subject: string;
   readonly metrics: readonly Metric[];
   readonly findings: readonly Finding[];
-  /** Said in any case, behind what is wrong. */
+  /** Summary that is always printed, after any problems. */
   readonly text: string;
 }
 
@@ -79,12 +78,12 @@ function reasonOf({ name, value, unit, status, warning, critical }: JudgedMetric
   return `${name} ${numberText(value)}${unit} is ${limit}`;
 }
 
-/** At most three digits after the point, and never an exponent. */
+/** Rounded to three decimals. */
 function numberText(value: number): string {
   return String(Math.round(value * 1000) / 1000);
 }
 
-/** One line: verdict, words, and `| name=value;warning;critical;min`. */
+/** One line: status, text, and `| name=value;warning;critical;min`. */
 export function checkLine({ check, status, text, metrics }: CheckResult): string {
   const plain = plainText(text.replace(/[|\r\n]+/g, " "));
   const data = metrics.map(
@@ -108,13 +107,13 @@ export function checkJson({ check, status, text, metrics }: CheckResult) {
   };
 }
 
-/** Values that are good are from `start` to `end`; the other way round when `inside`. */
+/** Values from `start` to `end` are OK and all others alert; `inside` inverts this. */
 export interface Range {
   /** As written, for the performance data. */
   readonly text: string;
   readonly start: number;
   readonly end: number;
-  /** True: alert inside of the range, ends included. */
+  /** Alert on values within the range, ends included. */
   readonly inside: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * `lockd complete SHELL ...`, which the completion scripts call while somebody waits: one line that
- * says what to do, then one line a candidate. Silent about whatever goes wrong.
+ * `lockd complete SHELL ...`, called by the completion scripts. Prints a directive (`words`,
+ * `nospace` or `files`), then one candidate per line. Never reports errors.
  */
 import { parseTimeLimit } from "../values.ts";
 import {
@@ -12,29 +12,29 @@ import {
 } from "./command-line.ts";
 import { type Candidate, type CompletionPlan, type Outline, planCompletion } from "./plan.ts";
 
-/** Milliseconds. A slower answer is of no use to a person who waits for a key to be shown. */
+/** A slower answer is of no use to someone who has just pressed Tab. */
 const liveNamesMsDefault = 150;
 
-/** How long live names may take: `LOCKD_COMPLETION_TIMEOUT`, for far servers, or the default. */
+/** Time limit for looking up names; `LOCKD_COMPLETION_TIMEOUT` raises it for distant servers. */
 function liveNamesMs(env: NodeJS.ProcessEnv): number {
   const text = env.LOCKD_COMPLETION_TIMEOUT ?? "";
   try {
     return text === "" ? liveNamesMsDefault : parseTimeLimit(text, "LOCKD_COMPLETION_TIMEOUT");
   } catch {
-    // Nobody could read a complaint in the middle of a line.
+    // An error message would garble the line being typed.
     return liveNamesMsDefault;
   }
 }
 
-/** Milliseconds that may pass between the start of this process and its look for live names. */
+/** Process startup time that is not counted against the limit. */
 const startMs = 40;
 
-/** Share of their time that live names get however long a busy machine took to start. */
+/** Share of the limit that the lookup always gets, however slow the startup was. */
 const shareMin = 2 / 3;
 
 /**
- * Never rejects. Ends the process by itself, unless names were asked for: the bytecode of a run is
- * kept at its end (bin/load-program.cjs), and it should be that of a run that did everything.
+ * Never rejects. Exits the process unless names were looked up: bin/load-program.cjs caches the
+ * bytecode when a run ends normally, and the cache should include the lookup code.
  */
 export async function answerShell(
   words: readonly string[],
@@ -51,7 +51,7 @@ export async function answerShell(
   const limitMs = liveNamesMs(process.env);
   const leftMs = Math.max(limitMs * shareMin, startMs + limitMs - performance.now());
   const late = setTimeout(() => void write("words\n").then(exit), leftMs);
-  // No server, no store, no permission: there is nothing to offer.
+  // Without a server, a store or permission there is simply nothing to offer.
   const names = await namesOf(plan, line, limitMs).catch(() => []);
   clearTimeout(late);
   await write(answerText(names, line, shell));
@@ -61,7 +61,7 @@ function exit(): void {
   process.exit(0);
 }
 
-/** The line up to the cursor, and readline's idea of where words break. */
+/** bash passes the line up to the cursor and readline's word-break characters. */
 function bashLine([line = "", breaks = ""]: readonly string[]): TypedLine {
   const typed = readLine(line.slice(-lineLengthMax), breaks);
   const isAssignment = (word: string): boolean => /^[A-Za-z_][A-Za-z0-9_]*=/.test(word);
@@ -69,7 +69,7 @@ function bashLine([line = "", breaks = ""]: readonly string[]): TypedLine {
   return { ...typed, words: typed.words.slice(program + 1) };
 }
 
-/** zsh and fish take the words apart themselves, and quote what they insert. */
+/** zsh and fish split the words themselves, and quote what they insert. */
 function typedLine(words: readonly string[]): TypedLine {
   return { words: words.slice(0, -1), current: words.at(-1) ?? "", quote: "", lead: "" };
 }

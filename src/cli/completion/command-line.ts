@@ -1,32 +1,29 @@
-/**
- * The words of a line that is still being typed, as a POSIX shell would see them; and a name as it
- * has to be written into such a line.
- */
+/** Splits a partly typed line into words as a POSIX shell would, and quotes completions. */
 
-/** Characters of a line at most; a longer one gets no completion. */
+/** Of a longer line only this many trailing characters are read. */
 export const lineLengthMax = 65_536;
 
 export interface TypedLine {
-  /** What stands before the word being typed, the program's own name included. */
+  /** The words before the one being typed, including the program name. */
   readonly words: readonly string[];
   /** The word being typed, without quotes. */
   readonly current: string;
-  /** The quote it is in, if any. */
+  /** The quote that is open at the cursor, if any. */
   readonly quote: "" | "'" | '"';
-  /** What of `current` stands before the part that the shell replaces. */
+  /** The prefix of `current` that the shell keeps when it inserts a completion. */
   readonly lead: string;
 }
 
 interface Draft {
   text: string;
-  /** Length of `text` behind the last unquoted character the shell breaks words at. */
+  /** Length of `text` up to and including its last unquoted word-break character. */
   leadLength: number;
   started: boolean;
 }
 
 const freshDraft = (): Draft => ({ text: "", leadLength: 0, started: false });
 
-/** @param breaks characters at which the shell starts a new part to be replaced (readline) */
+/** @param breaks readline's word-break characters; it replaces only the text after the last one */
 export function readLine(line: string, breaks: string): TypedLine {
   const words: string[] = [];
   let draft = freshDraft();
@@ -63,7 +60,7 @@ export function readLine(line: string, breaks: string): TypedLine {
   return { words, current: draft.text, quote, lead: draft.text.slice(0, draft.leadLength) };
 }
 
-/** The rest of a word as it has to stand in the line, behind what is there already. */
+/** The part of `word` after `lead`, escaped for the open quote. */
 export function writtenRest(word: string, { quote, lead }: Pick<TypedLine, "quote" | "lead">) {
   const rest = word.slice(lead.length);
   if (quote === "'") return rest.replaceAll("'", "'\\''");
@@ -72,9 +69,8 @@ export function writtenRest(word: string, { quote, lead }: Pick<TypedLine, "quot
 }
 
 /**
- * True when a name, which anybody may have chosen, can stand in the line as nothing but a name: not
- * as a flag, not as what a shell's history puts for `!` between double quotes, and without
- * characters that a terminal acts on.
+ * True when an untrusted name is safe to insert: it cannot be mistaken for a flag, trigger history
+ * expansion (`!` inside double quotes) or send control characters to the terminal.
  */
 export function isOfferable(name: string, { current, quote }: TypedLine): boolean {
   if (/\p{Cc}/u.test(name) || (quote === '"' && name.includes("!"))) return false;

@@ -1,4 +1,4 @@
-/** Names that a server, the store on this machine or a file knows, for a completion. */
+/** Looks up names to complete, from a server, the local store or the configuration. */
 import type { Lockd } from "../../api/lockd.ts";
 import {
   type ConnectInput,
@@ -12,12 +12,12 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { storeIsMade } from "../store/verified-store.ts";
 import type { CompletionPlan, TypedWords } from "./plan.ts";
 
-/** Names offered at most: what a person can look at. */
+/** More candidates than this are too many to read. */
 const candidatesMax = 100;
 
 type NameQuestion = CompletionPlan & { readonly kind: "names" };
 
-/** All that are known; the caller keeps those that start with the prefix. */
+/** The result may include names that do not match; the caller filters by prefix. */
 export async function liveNames(
   question: NameQuestion,
   env: NodeJS.ProcessEnv,
@@ -29,7 +29,7 @@ export async function liveNames(
   const config = await clientConfig(input);
   if (source === "island") return islandNames(config);
   const mode = selectMode(input, config);
-  // Looking must not make a store.
+  // Completion must not create a store.
   if (mode.kind === "inline" && !(await storeIsMade(mode.storeUrl))) return [];
   const { lockd } = await connect(input);
   try {
@@ -47,7 +47,7 @@ function connectInput(
   const context = flags.get("context");
   useContextNamespace(context === undefined ? [] : ["--context", context], env);
   const typed = new Set(flags.keys());
-  // Of `serve` the store is its own, not one that other commands use.
+  // For `serve`, `--store` is the store to serve, not one to connect to.
   const isServer = command === "serve";
   return {
     flags: {

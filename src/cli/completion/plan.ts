@@ -1,4 +1,4 @@
-/** What could stand where the cursor is; pure, from the manifest and the words before it. */
+/** Decides what to complete at the cursor; a pure function of the manifest and the typed words. */
 import { idsByName, longestCommand } from "../program.ts";
 
 export interface FlagOutline {
@@ -34,7 +34,7 @@ export interface Candidate {
   readonly about?: string | undefined;
 }
 
-/** Names that only a server, a store or a file of the user knows. */
+/** Kinds of names that must be looked up in a server, a store or the user's configuration. */
 export type NameSource =
   | "key"
   | "queue"
@@ -50,9 +50,9 @@ export type CompletionPlan =
   | {
       readonly kind: "names";
       readonly source: NameSource;
-      /** How far the name is typed. */
+      /** The part of the name typed so far. */
       readonly prefix: string;
-      /** What stands in front of it in the same word: `--key=`. */
+      /** Text before the name in the same word, such as `--key=`. */
       readonly lead: string;
       readonly typed: TypedWords;
     }
@@ -93,7 +93,7 @@ const fileFlags = new Set(
 const fileArgs = new Set(["input"]);
 const nothing: CompletionPlan = { kind: "words", candidates: [] };
 
-/** `words`: what stands before `current`, without the program's name. */
+/** `words` are those before `current`, without the program name. */
 export function planCompletion(
   words: readonly string[],
   current: string,
@@ -106,7 +106,7 @@ export function planCompletion(
   const found = longestCommand(spelled, idsByName(outline.commands));
   const command = outline.commands[found?.id ?? ""];
   if (found === undefined || command === undefined) {
-    // Something is typed that is no beginning of a command, or a flag still waits for its value.
+    // No complete command yet: offer a flag's value, a global flag or the next command word.
     const { waiting, ...typed } = readTyped(leading, globals);
     if (waiting !== undefined) return valuePlan(waiting, current, "", { ...typed, command: "" });
     if (current.startsWith("-")) return flagPlan(globals, new Map(), current);
@@ -132,8 +132,8 @@ function matching(candidates: readonly Candidate[], current: string): Completion
 }
 
 /**
- * The flags and arguments. `waiting` is the flag whose value comes next; `ended`: a `--` was typed,
- * and what follows is another program's.
+ * Splits words into flags and arguments. `waiting` is the flag whose value comes next; `ended`
+ * means that `--` was typed, so the rest belongs to another program.
  */
 function readTyped(words: readonly string[], known: readonly FlagOutline[]) {
   const flags = new Map<string, string>();
@@ -173,7 +173,7 @@ function splitLeading(words: readonly string[], globals: readonly FlagOutline[])
   return { leading: words.slice(0, at), rest: words.slice(at) };
 }
 
-/** The words that may follow the beginning of a command. */
+/** The words that can follow a partial command such as `queue dlq`. */
 function nextWords(words: readonly string[], { commands, topics }: Outline): Candidate[] {
   const beginning = words.map((word) => `${word}:`).join("");
   const found = new Map<string, Candidate>();
@@ -223,7 +223,7 @@ function argPlan(command: CommandOutline, current: string, typed: TypedWords): C
   const names = Object.keys(command.args ?? {});
   const last = command.strict === false ? names.length - 1 : Number.POSITIVE_INFINITY;
   const name = names[Math.min(typed.args.length, last)];
-  // Dead letters are named behind their queue, any number of them.
+  // Any number of dead letter ids may follow the queue name.
   const isLetter = command.id.startsWith("queue:dlq:") && typed.args.length > 0;
   if (isLetter && command.id !== "queue:dlq:ls") {
     return { kind: "names", source: "letter", prefix: current, lead: "", typed };

@@ -1,4 +1,4 @@
-/** What a shell has to be told once, so that it asks `lockd complete` for every word. */
+/** The scripts that make a shell call `lockd complete` for every word. */
 
 const bash = `# bash completion for lockd: eval "$(lockd completion bash)" in ~/.bashrc
 _lockd() {

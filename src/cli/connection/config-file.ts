@@ -1,4 +1,4 @@
-/** The configuration file. Read once a command, and only when there is one. */
+/** Finds and reads the optional configuration file. */
 
 import { readFileSync, statSync } from "node:fs";
 import { userInfo } from "node:os";
@@ -9,8 +9,8 @@ import { UsageError } from "../usage-error.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
 
 /**
- * This user's home: `HOME`, or what the system knows when that is unset, empty or relative, as in
- * containers and CI. Undefined for a user id that has no entry there either.
+ * `HOME`, or the user's passwd entry when that is unset, empty or relative, as in containers and
+ * CI. Undefined for a user id without such an entry.
  */
 export function homeDirectory(env: NodeJS.ProcessEnv): string | undefined {
   if (path.isAbsolute(env.HOME ?? "")) return env.HOME;
@@ -30,7 +30,7 @@ export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined
   return home === undefined ? undefined : path.join(home, ".lockd");
 }
 
-/** @throws UsageError when there is no home to have it in */
+/** @throws UsageError when the user has no home directory */
 export function configDirectory(env: NodeJS.ProcessEnv): string {
   return needed(knownConfigDirectory(env));
 }
@@ -42,12 +42,12 @@ function needed(directory: string | undefined): string {
   );
 }
 
-/** A path that starts with `~`, with the home in its place. @throws UsageError without one */
+/** Expands a leading `~`. @throws UsageError when the user has no home directory */
 export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
   return /^~(?=\/|$)/.test(text) ? needed(homeDirectory(env)) + text.slice(1) : text;
 }
 
-/** The same for a store URL: no shell expands the `~` in `disk://~/store`. */
+/** Expands the `~` in `disk://~/store`, which shells leave alone. */
 export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
   const [, scheme, rest] = /^\s*(disk:\/\/)(~(?:\/.*)?)$/is.exec(url) ?? [];
   if (scheme === undefined || rest === undefined) return url;
@@ -58,12 +58,12 @@ export interface LoadedConfig {
   /** Undefined when there is no file. */
   readonly path: string | undefined;
   readonly values: Readonly<Record<string, unknown>>;
-  /** Goes before what the file says of clients. */
+  /** Takes precedence over the file's `client:` section. */
   readonly context?: ActiveContext | undefined;
 }
 
 /**
- * The file given by flag or environment, which must exist, or the default one, which need not.
+ * Loads the file named by flag or environment, which must exist, or else the optional default one.
  * @throws UsageError
  */
 export async function loadConfig(
@@ -85,7 +85,7 @@ function readText(file: string, mustExist: boolean): string | undefined {
   try {
     bytes = readFileSync(file);
   } catch (error) {
-    // Also the default one: who cannot read it would go on with another store than is meant.
+    // Fatal for the default file too: ignoring it could select the wrong store.
     throw new UsageError(`the config file ${file} cannot be read: ${reasonOf(error)}`, error);
   }
   return fileText(bytes, `the config file ${file}`);
@@ -114,12 +114,12 @@ async function parseConfig(file: string, text: string): Promise<Record<string, u
   return parsed as Record<string, unknown>;
 }
 
-/** The first line of an error. */
+/** The first line of an error's message. */
 export function reasonOf(error: unknown): string {
   return error instanceof Error ? (error.message.split("\n")[0] ?? "") : String(error);
 }
 
-/** A setting of the context, else of the file (there with underscores). */
+/** A setting from the context, else from the file, where names have underscores for dashes. */
 export function clientSetting(config: LoadedConfig, flag: ContextSetting): string | undefined {
   return config.context?.settings[flag] ?? clientValue(config, flag.replaceAll("-", "_"));
 }

@@ -24,7 +24,7 @@ export type ConnectFlags = Given<typeof globalFlags>;
 
 export interface ConnectInput {
   readonly flags: ConnectFlags;
-  /** Names of the flags that stood on the command line, not in the environment. */
+  /** Names of the flags given on the command line, as opposed to the environment. */
   readonly typed: ReadonlySet<string>;
   readonly env: NodeJS.ProcessEnv;
 }
@@ -36,17 +36,17 @@ export type Mode =
 export interface Connection {
   readonly lockd: Lockd;
   readonly mode: Mode;
-  /** True while this process works on the store itself. */
+  /** True while this process accesses the store directly, not through a server that owns it. */
   readonly worksInline: () => boolean;
 }
 
-/** The config file with the context in front of it. @throws UsageError */
+/** Loads the config file and the active context. @throws UsageError */
 export async function clientConfig({ flags, typed, env }: ConnectInput): Promise<LoadedConfig> {
   const context = activeContext(typed.has("context") ? flags.context : undefined, env);
   return { ...(await loadConfig(flags.config, env)), context };
 }
 
-/** Opens what the mode says; nothing of the other modes is loaded. */
+/** Opens the store or the server connection, loading only the code of that mode. */
 export async function connect(input: ConnectInput): Promise<Connection> {
   const config = await clientConfig(input);
   const mode = selectMode(input, config);
@@ -54,14 +54,14 @@ export async function connect(input: ConnectInput): Promise<Connection> {
     const place = mode.kind === "inline" ? `store ${mode.storeUrl}` : `endpoints ${mode.endpoints}`;
     note(`client.mode mode=${mode.kind} source=${mode.source} ${place}`);
   }
-  // Also where they are not used: a wrong one shows on the first machine, not on the last.
+  // Validated in inline mode too, so that a bad value fails early.
   const limits = timeLimits(input.flags, config);
   if (mode.kind === "inline") return await openInline(mode);
   const lockd = await openServer(input, config, { endpoints: mode.endpoints, ...limits });
   return { lockd, mode, worksInline: () => false };
 }
 
-/** Milliseconds; undefined: the default, also for 0. @throws UsageError */
+/** In milliseconds; unset or 0 gives undefined, meaning the default. @throws UsageError */
 function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
   const limit = (name: "timeout" | "close-timeout" | "keepalive-timeout"): number | undefined => {
     const text = firstGiven(flags[name], clientSetting(config, name)) ?? "0";
@@ -116,7 +116,7 @@ type PlaceKind = "server" | "island" | "store";
 
 type Candidate = readonly [value: string | undefined, source: string, kind: PlaceKind];
 
-/** Where the context is; at most one of the three. */
+/** The context's server, island and store; at most one of them is set. */
 function contextPlace(context: ActiveContext | undefined): readonly Candidate[] {
   if (context === undefined) return [];
   const source = `${context.source} ${context.name}`;
@@ -125,8 +125,8 @@ function contextPlace(context: ActiveContext | undefined): readonly Candidate[] 
 }
 
 /**
- * The first match wins; a context goes before the config file, and before the environment when it
- * is named on the command line. @throws UsageError
+ * The first candidate that is set wins. A context overrides the config file, and also the
+ * environment when it is named on the command line. @throws UsageError
  */
 export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   const { flags, typed, env } = input;
@@ -135,12 +135,12 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   }
   if (flags.inline === true) return inlineMode(input, config, "--inline");
   const { context } = config;
-  // A store in the environment chooses no mode by itself, but it is where the shell's lease is.
+  // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
   const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
   const candidates: readonly Candidate[] = [
     [typed.has("server") ? flags.server : undefined, "--server", "server"],
     [typed.has("island") ? flags.island : undefined, "--island", "island"],
-    // Without a context a store that is typed chooses no mode.
+    // `--store` overrides a context; without one it does not force inline mode.
     [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
     ...(context?.typed === true ? contextPlace(context) : []),
     [env.LOCKD_CLIENT_SERVER, "LOCKD_CLIENT_SERVER", "server"],
@@ -203,14 +203,14 @@ function defaultStoreUrl(env: NodeJS.ProcessEnv): string {
 }
 
 interface EachOptions {
-  /** Every endpoint by itself, instead of all of them as one. */
+  /** Connect to each endpoint separately, instead of using one client for all. */
   readonly each: boolean;
-  /** Every island of the config file. */
+  /** Connect to every island of the config file. */
   readonly allIslands: boolean;
   readonly max: number;
 }
 
-/** A connection to each of them, with its name; the caller closes them. @throws UsageError */
+/** Opens one labelled connection per target; the caller closes them. @throws UsageError */
 export async function connectEach(input: ConnectInput, options: EachOptions) {
   const config = await clientConfig(input);
   const targets = options.allIslands ? islands(config) : endpoints(input, config, options.each);
@@ -219,7 +219,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   }
   const opened = await Promise.allSettled(
     targets.map(async ([flag, label]) => {
-      // Only the target counts now, whatever else stood on the command line.
+      // The target replaces any `--server` or `--island` on the command line.
       const others = [...input.typed].filter((name) => name !== "server" && name !== "island");
       const typed = new Set([...others, flag]);
       const flags = { ...input.flags, [flag]: label };
@@ -233,7 +233,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   throw failed.reason;
 }
 
-/** What to connect to: the flag that says so, and its value. */
+/** A connection target, as a flag and its value. */
 type Target = readonly [flag: PlaceKind, value: string];
 
 function islands(config: LoadedConfig): readonly Target[] {

@@ -1,4 +1,4 @@
-/** The settings that stood on the command line of `lockd context add`. */
+/** Input and output of the `lockd context` commands. */
 import { parseEndpoints } from "../../http/endpoints.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
@@ -13,7 +13,7 @@ import {
   shownSetting,
 } from "./contexts.ts";
 
-/** Only what was typed: a variable of this shell is no property of a context. @throws UsageError */
+/** Takes only flags from the command line, never environment variables. @throws UsageError */
 export function contextInput(
   flags: Readonly<Record<string, unknown>>,
   typed: ReadonlySet<string>,
@@ -44,7 +44,7 @@ function checkServer(text: string): void {
   }
 }
 
-/** `current` is the one in effect, whoever chose it. */
+/** `current` is the active context, however it was selected. */
 export function contextListText(file: ContextFile, current: string | undefined): string {
   const rows = [...file.contexts].map(([name, context]) => [
     name === current ? "*" : "",
@@ -81,7 +81,7 @@ function placeText({ server, island, store }: Context): string {
   return store === undefined ? "" : shownSetting(store);
 }
 
-/** Variables that say where to go, before the context that was chosen does. */
+/** Variables that override the context selected with `lockd context use`. */
 const variables = [
   "LOCKD_CONTEXT",
   "LOCKD_CLIENT_SERVER",
@@ -89,7 +89,7 @@ const variables = [
   "LOCKD_CLIENT_STORE",
 ] as const;
 
-/** Says so when this shell's environment makes the choice of a context void, as acquire's may. */
+/** Warns when variables of this shell, such as those `acquire` exports, override the context. */
 export function noteWhatGoesBefore(context: string, env: NodeJS.ProcessEnv): void {
   const given = (name: string): string | undefined => firstGiven(env[name]);
   const set = variables.filter((name) => given(name) !== undefined && given(name) !== context);

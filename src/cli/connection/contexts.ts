@@ -1,6 +1,6 @@
 /**
- * Named sets of connection settings, in a file of their own beside the config file: the config file
- * is written by people, with comments that a program would lose.
+ * Contexts are named sets of connection settings. They have their own file beside the config file,
+ * because rewriting that one would lose the user's comments.
  */
 
 import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -13,14 +13,14 @@ import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
 import { configDirectory, knownConfigDirectory } from "./config-file.ts";
 
-/** Contexts of one file; more than anyone can name. */
+/** A sanity limit. */
 const contextsMax = 1_000;
 
-/** Milliseconds to wait for other processes at most, and between two tries on the average. */
+/** Longest wait for the lock file, and the average pause between attempts. */
 const lockWaitMsMax = 15_000;
 const lockRetryMs = 20;
 
-/** Milliseconds; a change takes a few. An older lock was left by a process that was killed. */
+/** A change takes a few milliseconds, so an older lock file was left by a killed process. */
 const lockAgeMsMax = 5_000;
 
 /** Settings a context may hold; spelled as the flags. */
@@ -50,7 +50,7 @@ function contextFilePath(env: NodeJS.ProcessEnv): string {
   return path.join(configDirectory(env), "contexts.json");
 }
 
-/** Empty when there is no file. @throws UsageError when it cannot be understood */
+/** Empty when there is no file. @throws UsageError when it is unreadable or malformed */
 export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   const none = { current: undefined, contexts: new Map() };
   if (knownConfigDirectory(env) === undefined) return none;
@@ -95,9 +95,9 @@ function asObject(value: unknown, what: string): Record<string, unknown> {
 }
 
 /**
- * Reads the file, changes it and writes it whole, as one step: of two contexts that are added at
- * the same moment none is lost. Readable by this user only.
- * @throws file_busy, UsageError, what `change` throws
+ * Reads, changes and rewrites the file under a lock, so that concurrent changes are not lost. The
+ * file is readable by its owner only.
+ * @throws file_busy, UsageError, errors of `change`
  */
 export async function changeContexts(
   env: NodeJS.ProcessEnv,
@@ -126,7 +126,7 @@ export async function changeContexts(
   }
 }
 
-/** Makes the file that only one process at a time can make. @throws file_busy */
+/** Creates the lock file exclusively, waiting for other holders. @throws file_busy */
 async function makeLock(lock: string): Promise<void> {
   const untilMs = performance.now() + lockWaitMsMax;
   while (performance.now() < untilMs) {
@@ -149,7 +149,7 @@ function textOf({ current, contexts }: ContextFile): string {
   return `${JSON.stringify(document, undefined, 2)}\n`;
 }
 
-/** @throws UsageError with the nearest name */
+/** @throws UsageError for an unknown name, suggesting the closest one */
 export function knownContext({ contexts }: ContextFile, name: string): Context {
   const context = contexts.get(name);
   if (context !== undefined) return context;
@@ -166,7 +166,7 @@ export function contextName(text: string): string {
   throw new UsageError(`"${text}" is no name for a context: ${shape}`);
 }
 
-/** A setting as it may be shown: addresses without what could be a password. */
+/** Masks credentials in URLs, for display. */
 export function shownSetting(value: string): string {
   return value.replace(/(:\/\/)[^/@\s,]*@/g, "$1***@");
 }
@@ -176,13 +176,13 @@ export interface ActiveContext {
   readonly settings: Context;
   /** `--context`, `LOCKD_CONTEXT` or `current context`. */
   readonly source: string;
-  /** Named on this very command line: then it goes before the environment. */
+  /** Named with `--context`, in which case it overrides the environment. */
   readonly typed: boolean;
 }
 
 /**
- * The context of `--context`, of `LOCKD_CONTEXT`, or the one that `lockd context use` chose.
- * @throws UsageError when that one is not there
+ * The context named by `--context`, else by `LOCKD_CONTEXT`, else by `lockd context use`.
+ * @throws UsageError when it does not exist
  */
 export function activeContext(
   flag: string | undefined,
@@ -200,8 +200,8 @@ export function activeContext(
 }
 
 /**
- * Gives the context's namespace to every command, by the variable that all of them know. A context
- * that is not there is told by whoever connects, not by commands that need none.
+ * Applies the context's namespace by setting `LOCKD_CLIENT_NAMESPACE`, which all commands read. An
+ * unknown context is reported on connecting, so commands that never connect still work.
  */
 export function useContextNamespace(words: readonly string[], env: NodeJS.ProcessEnv): void {
   let context: ActiveContext | undefined;
@@ -214,7 +214,7 @@ export function useContextNamespace(words: readonly string[], env: NodeJS.Proces
   if (context === undefined || namespace === undefined) return;
   if (context.typed) {
     env.LOCKD_CLIENT_NAMESPACE = namespace;
-    // Of a message taken elsewhere.
+    // Exported by an earlier dequeue; it would override the context.
     delete env.LOCKD_QUEUE_NAMESPACE;
   } else if ((env.LOCKD_CLIENT_NAMESPACE ?? "") === "") env.LOCKD_CLIENT_NAMESPACE = namespace;
 }

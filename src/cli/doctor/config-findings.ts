@@ -1,4 +1,4 @@
-/** The configuration file, and who may read and write what is in its directory. */
+/** Checks the configuration file and the permissions in its directory. */
 
 import { readdirSync, type Stats, statSync } from "node:fs";
 import path from "node:path";
@@ -9,7 +9,7 @@ import { readSettings, serverSettings, unknownKeys } from "../serve/settings.ts"
 import { nearest } from "../suggestion.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
-/** What may stand below `client:`. */
+/** Valid keys under `client:`. */
 const clientKeys = [
   ...["server", "store", "island", "islands", "bundle", "disable_mtls", "timeout"],
   ...["close_timeout", "keepalive_timeout", "drain_aware_shutdown", "log_level", "log_output"],
@@ -19,7 +19,7 @@ const clientKeys = [
 /** Keys of the file whose value is a secret. */
 const secretKeys = ["azure-key", "azure-sas-token"];
 
-/** Bundles looked at in the configuration directory, at most. */
+/** Limit on the `.pem` files checked in the configuration directory. */
 const bundlesMax = 100;
 
 const groupOrOthersWrite = 0o022;
@@ -60,7 +60,7 @@ function unknownFinding(shown: string, key: string, known: readonly string[]): F
   return warned("config", `${shown} means nothing to lockd and is ignored`, fix);
 }
 
-/** What `serve` would refuse. */
+/** Reports values that `serve` would reject. */
 function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] {
   try {
     const settings = readSettings({ flags: {}, env, config });
@@ -87,7 +87,7 @@ function fileFindings(file: string, config: LoadedConfig): Finding[] {
   return [failed("config", text, `chmod go-w ${shellWord(file)}`)];
 }
 
-/** Keys and certificates are nobody else's business. */
+/** The directory must be writable, and its keys and certificates readable, by the owner only. */
 function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
   const directory = knownConfigDirectory(env);
   const found = directory === undefined ? undefined : statOf(directory);
@@ -123,7 +123,7 @@ export function statOf(file: string): Stats | undefined {
   }
 }
 
-/** Undefined: it cannot be listed. */
+/** Undefined when the directory cannot be listed. */
 export function namesIn(directory: string): readonly string[] | undefined {
   try {
     return readdirSync(directory);

@@ -1,4 +1,4 @@
-/** Everything that `lockd doctor` looks at, in the order it is told. */
+/** Runs all checks of `lockd doctor`, in the order they are printed. */
 import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,10 +21,10 @@ import { storeFindings } from "./store-findings.ts";
 
 const serversMax = 16;
 
-/** Milliseconds that connecting to the socket in a store may take. */
+/** Timeout for connecting to the socket in the store directory. */
 const socketMsMax = 2_000;
 
-/** @throws nothing that a finding can say */
+/** Problems are returned as findings, not thrown. */
 export async function examine(input: ConnectInput, version: string): Promise<Diagnosis> {
   const before = readClocks();
   const findings = await versionFindings(version);
@@ -54,7 +54,7 @@ async function readConfig(
   }
 }
 
-/** The store or the servers that commands would use. */
+/** Checks the store or the servers that commands would use. */
 async function placeFindings(input: ConnectInput, version: string): Promise<Finding[]> {
   try {
     const mode = selectMode(input, await clientConfig(input));
@@ -77,7 +77,7 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
   return found;
 }
 
-/** The server that owns the directory, or the socket of one that was killed. */
+/** Checks the server that owns the store directory, or reports its stale socket. */
 async function ownerFindings(storeUrl: string, version: string): Promise<Finding[]> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const parsed = parseStoreUrl(storeUrl);

@@ -1,4 +1,4 @@
-/** What `lockd doctor` says: a line for each thing looked at, and what to type when it is wrong. */
+/** The report of `lockd doctor`: one line per check, and a fix for each problem. */
 import { plainText } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
@@ -7,7 +7,7 @@ export interface Finding {
   readonly name: string;
   readonly level: Level;
   readonly text: string;
-  /** What to do about it, as a command where there is one. */
+  /** The remedy, as a command where possible. */
   readonly fix?: string | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** Clock, limits and leftovers of this machine. */
+/** Checks this machine: clock, limits, leftover files and versions. */
 import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { reasonOf } from "../connection/config-file.ts";
@@ -6,13 +6,13 @@ import { shellWord } from "../output/eval-output.ts";
 import { abandonedDirectories } from "../work/owned-directories.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
-/** Milliseconds by which wall clock and monotonic clock may part while we look. */
+/** Tolerated drift between the wall clock and the monotonic clock during the run. */
 export const clockJumpMsWarn = 50;
 
-/** Milliseconds that the clocks are watched at least. */
+/** Minimum time for which the clocks are compared. */
 export const clockWatchMs = 250;
 
-/** Open files below which a server runs out of them before its waiters do. */
+/** With a lower limit, a server runs out of file descriptors before it reaches its waiter limit. */
 export const openFilesWarn = 4_096;
 
 export interface ClockReading {
@@ -24,7 +24,7 @@ export function readClocks(): ClockReading {
   return { wallMs: Date.now(), monotonicMs: performance.now() };
 }
 
-/** A wall clock that is set while leases run makes them shorter or longer than they should be. */
+/** A step of the wall clock makes running leases shorter or longer than they should be. */
 export function clockFinding(before: ClockReading, after: ClockReading): Finding {
   const watchedMs = after.monotonicMs - before.monotonicMs;
   const jumpMs = after.wallMs - before.wallMs - watchedMs;
@@ -52,7 +52,7 @@ export function readLimits(): string | undefined {
   }
 }
 
-/** What killed workers left; the next `lockd work` removes it too. */
+/** Finds directories of killed workers, which the next `lockd work` also removes. */
 export function leftoverFinding(parent: string = tmpdir()): Finding {
   const left = abandonedDirectories(parent);
   if (left.length === 0) return fine("leftovers", `none in ${parent}`);
@@ -60,7 +60,7 @@ export function leftoverFinding(parent: string = tmpdir()): Finding {
   return warned("leftovers", text, `rm -r ${left.map(shellWord).join(" ")}`);
 }
 
-/** Oldest Node this lockd is made for; `engines` in package.json, kept equal by a test. */
+/** Oldest supported Node.js; a test keeps it equal to `engines` in package.json. */
 export const nodeVersionMin = "22.19.0";
 
 export async function versionFindings(version: string): Promise<Finding[]> {
@@ -82,7 +82,7 @@ function isAtLeast(version: string, min: string): boolean {
   return true;
 }
 
-/** The one part in native code, which may be built for another Node or machine. */
+/** Loads the only native module, which may have been built for another Node.js or platform. */
 async function sqlite(): Promise<Finding> {
   try {
     const { default: Database } = await import("better-sqlite3");

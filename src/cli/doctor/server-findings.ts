@@ -1,14 +1,14 @@
-/** Servers: whether they answer, which version, and what their clock says. */
+/** Checks servers: reachability, version and clock. */
 import type { Lockd } from "../../api/lockd.ts";
 import type { Overview } from "../../api/observation.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { spanText } from "../output/plain-text.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
-/** Milliseconds that a server's clock may differ from ours without a word. */
+/** Tolerated difference between a server's clock and this machine's. */
 export const clockOffsetMsWarn = 2_000;
 
-/** Milliseconds: a request that takes longer makes every lease slower than its work. */
+/** Above this latency, lease requests are likely to take longer than the work they guard. */
 export const latencyMsWarn = 250;
 
 export interface ServerToExamine {
@@ -26,7 +26,7 @@ export interface ServerLook {
 export async function serverFindings(server: ServerToExamine): Promise<Finding[]> {
   const { label, lockd, version } = server;
   try {
-    // The first one also connects, and the server may have to read in what is held.
+    // Warm-up: the first request also connects, and the server may have to load its held leases.
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });

@@ -1,4 +1,4 @@
-/** The store directory: what it stands on, who may touch it, and whether it can be trusted. */
+/** Checks the store directory: file system, permissions, integrity and speed. */
 
 import { accessSync, constants, type Stats } from "node:fs";
 import path from "node:path";
@@ -9,22 +9,22 @@ import { existingAbove, storeIsMade, verifiedStore } from "../store/verified-sto
 import { modeText, namesIn, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
-/** Bytes below which a warning is due, and below which writes are about to fail. */
+/** Free space that triggers a warning, and that below which writes are about to fail. */
 export const freeBytesWarn = 1024 ** 3;
 export const freeBytesFail = 64 * 1024 ** 2;
 
-/** Files that can still be made, below which a warning is due. */
+/** Fewer free inodes than this trigger a warning. */
 export const freeFilesWarn = 10_000;
 
-/** Milliseconds: half of the synced writes of a good disk are below; each acquire waits for one. */
+/** Highest acceptable median time of a synced write; every acquire waits for one. */
 export const syncMsWarn = 20;
 
-/** Synced writes measured, and milliseconds that may take. */
+/** Number of synced writes to measure, and the time limit for all of them. */
 const syncWrites = 25;
 const syncMsMax = 2_000;
 const syncBytes = 512;
 
-/** Milliseconds after which a probe of ours cannot belong to a running check. */
+/** A probe file older than this cannot belong to a running check. */
 const probeAgeMs = 10 * 60_000;
 
 export async function storeFindings(storeUrl: string): Promise<Finding[]> {
@@ -129,7 +129,7 @@ function permissionFindings(directory: string, found: Stats): Finding[] {
   ] as const) {
     const file = path.join(directory, name);
     const own = statOf(file);
-    // A directory that nobody else may enter protects what is in it.
+    // File modes do not matter in a directory that others cannot enter.
     if (own === undefined || (own.mode & 0o077) === 0 || (found.mode & 0o077) === 0) continue;
     const text = `${file} gives others ${what} (${modeText(own)})`;
     findings.push(failed("permissions", text, `chmod 600 ${shellWord(file)}`));
@@ -156,7 +156,7 @@ async function payloadFindings(storeUrl: string): Promise<Finding[]> {
       failed("payloads", line, fix),
     );
   } catch {
-    // What cannot be read at all is told by verify store.
+    // An unreadable store is reported by `trustFindings`.
     return [];
   } finally {
     await lockd.close();
@@ -182,9 +182,9 @@ export function speedFinding(times: readonly number[]): Finding {
   return warned("sync", slow, "use a faster disk; see lockd bench for what it means");
 }
 
-/** Directories and files of checks that were killed. */
+/** Finds probe files and directories left by killed checks. */
 function leftoverProbes(directory: string): Finding[] {
-  // What cannot be listed cannot be verified either, which has been said by then.
+  // A directory that cannot be listed has already failed verification.
   const names = (namesIn(directory) ?? []).filter((name) => /^\.lockd-(verify|sync)-/.test(name));
   const old = names.filter((name) => {
     const found = statOf(path.join(directory, name));

@@ -1,6 +1,6 @@
 /**
- * Text files as people and their programs save them: with a byte-order mark, as UTF-16, or in the
- * encoding of an old system. Whatever reads text from outside reads it through here.
+ * Decodes text files: strips a byte-order mark, converts UTF-16, and diagnoses legacy encodings.
+ * All text input goes through here.
  */
 import { isUtf8 } from "node:buffer";
 import { TextDecoder } from "node:util";
@@ -12,10 +12,9 @@ const marks = [
   { encoding: "utf-16be", bytes: Buffer.from([0xfe, 0xff]) },
 ] as const;
 
-/** Bytes of the longest mark. */
 const markBytesMax = 3;
 
-/** Bytes that mean nothing in Windows-1252. */
+/** Bytes that are undefined in Windows-1252. */
 const unusedIn1252 = [0x81, 0x8d, 0x8f, 0x90, 0x9d];
 
 /** The content as a string. @throws UsageError as {@link utf8Of} */
@@ -34,7 +33,7 @@ export function utf8Of(bytes: Uint8Array, name: string): Uint8Array {
   if (isText(utf8)) return utf8;
   let line = 1;
   let from = 0;
-  // A line end is never a part of another character.
+  // Splitting at 0x0a is safe: it never occurs inside a multi-byte character.
   for (let end = utf8.indexOf(0x0a); end !== -1; end = utf8.indexOf(0x0a, from)) {
     if (!isText(utf8.subarray(from, end))) break;
     from = end + 1;
@@ -43,7 +42,7 @@ export function utf8Of(bytes: Uint8Array, name: string): Uint8Array {
   throw new UsageError(`${name}, line ${line}: ${wrongEncoding(utf8.subarray(from))}`);
 }
 
-/** As {@link utf8Of} for what comes in pieces; each line is still to be checked by `lineText`. */
+/** Streaming form of {@link utf8Of}; the caller must still validate each line with `lineText`. */
 export async function* utf8Chunks(
   source: AsyncIterable<Uint8Array>,
   name: string,
@@ -64,13 +63,13 @@ export async function* utf8Chunks(
   if (decoder !== undefined) yield fromUtf16(decoder, new Uint8Array(0), { name });
 }
 
-/** One line of UTF-8. @throws UsageError naming the likely encoding when it is none */
+/** Decodes one line. @throws UsageError naming the likely encoding when it is not UTF-8 */
 export function lineText(bytes: Uint8Array): string {
   if (isText(bytes)) return Buffer.from(bytes).toString("utf8");
   throw new UsageError(wrongEncoding(bytes));
 }
 
-/** The decoder is undefined for UTF-8. */
+/** Strips the byte-order mark and picks a decoder; UTF-8 needs none. */
 function begun(bytes: Uint8Array): { decoder: TextDecoder | undefined; rest: Uint8Array } {
   const mark = marks.find((one) => one.bytes.equals(bytes.subarray(0, one.bytes.length)));
   if (mark === undefined) return { decoder: undefined, rest: bytes };
@@ -91,7 +90,7 @@ function fromUtf16(
   }
 }
 
-/** No text that lockd reads has a NUL; UTF-16 without a mark is full of them. */
+/** Rejects NUL bytes: lockd's text input has none, and UTF-16 without a mark is full of them. */
 function isText(bytes: Uint8Array): boolean {
   return isUtf8(bytes) && !bytes.includes(0);
 }

@@ -1,10 +1,10 @@
-/** What commands read: files, pipes and standard input. */
+/** Command input from files, pipes and standard input. */
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/replayable-body.ts";
 import { emptyInput, UsageError } from "../usage-error.ts";
 
-/** What a command reads: a file, or standard input for `-` and nothing. */
+/** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
   readonly name: string;
   readonly bytes: () => Promise<Uint8Array>;
@@ -44,7 +44,7 @@ export async function collected(source: AsyncIterable<Uint8Array>): Promise<Uint
   return Buffer.concat(chunks);
 }
 
-/** The same chunks, until the signal ends them. @throws its reason */
+/** Passes chunks through until the signal aborts. @throws the signal's reason */
 export async function* untilAborted(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal | undefined,
@@ -58,9 +58,9 @@ export async function* untilAborted(
 /** Bytes read from the file at a time. */
 const readBytes = 256 * 1024;
 
-/** A file to send: as it is now, from its start as often as it has to be sent. */
+/** A file opened for upload. A regular file can be resent, up to its size when opened. */
 export interface FileBody {
-  /** One that cannot be read twice (a pipe, standard input) is no `ReplayableBody`. */
+  /** Pipes and standard input cannot be read twice, so they are not a `ReplayableBody`. */
   readonly body: AsyncIterable<Uint8Array> | ReplayableBody;
   /** Bytes, when known beforehand. */
   readonly size: number | undefined;
@@ -71,7 +71,7 @@ export interface FileBody {
 export async function openFileBody(file: string): Promise<FileBody> {
   if (file === "-") {
     const body = await begun(process.stdin, "stdin");
-    // A pipe that nobody reads to its end would keep the process waiting for its writer.
+    // An undrained pipe would keep the process waiting for its writer.
     return { body, size: undefined, close: async () => void process.stdin.destroy() };
   }
   let handle: FileHandle | undefined;
@@ -83,7 +83,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
     const close = (): Promise<void> => opened.close();
     if (!found.isFile()) {
       const stream = opened.createReadStream({ autoClose: false }) as AsyncIterable<Uint8Array>;
-      // A pipe is what another command writes; /dev/null is empty on purpose.
+      // An empty pipe suggests that its writer failed; /dev/null is empty on purpose.
       const body = found.isFIFO() ? await begun(stream, file) : stream;
       return { body, size: undefined, close };
     }
@@ -96,7 +96,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
   }
 }
 
-/** The stream, once its first bytes are there. @throws UsageError when it ends without any */
+/** Waits for the first chunk, then returns the whole stream. @throws UsageError when it is empty */
 export async function begun(
   source: AsyncIterable<Uint8Array>,
   name: string,

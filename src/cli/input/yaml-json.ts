@@ -1,13 +1,13 @@
-/** States as YAML and back: numbers, names and their order stay as they are written. */
+/** Converts states between YAML and JSON, preserving number literals, names and their order. */
 import type { Document, Node, Pair, ScalarTag, Tags, YAMLMap } from "yaml";
 import { UsageError } from "../usage-error.ts";
 
 const jsonNumber = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
 
-/** Aliases that a document may follow: each can repeat all that stands behind the others. */
+/** Limit on alias expansions: nested aliases can grow a document exponentially. */
 const aliasesMax = 10_000;
 
-/** Compact JSON. @throws UsageError */
+/** Returns compact JSON. @throws UsageError */
 export async function yamlToJson(text: string, name: string): Promise<string> {
   const yaml = await import("yaml");
   const document = yaml.parseDocument(text, { intAsBigInt: true });
@@ -21,7 +21,7 @@ export async function yamlToJson(text: string, name: string): Promise<string> {
   }
 }
 
-/** YAML that JSON has no equal of. */
+/** The YAML has no JSON equivalent. */
 class NoJson extends Error {
   override readonly name = "NoJson";
 }
@@ -29,7 +29,7 @@ class NoJson extends Error {
 class YamlReader {
   readonly #yaml: typeof import("yaml");
   readonly #document: Document;
-  /** Nodes that the aliases under way stand for. */
+  /** Targets of the aliases being expanded, to detect cycles. */
   readonly #followed = new Set<Node>();
   #aliases = 0;
 
@@ -53,7 +53,7 @@ class YamlReader {
     return JSON.stringify(value) ?? "null";
   }
 
-  /** Names and their JSON; what a map says itself goes before what it merges with `<<`. */
+  /** Member names with their JSON; a map's own members override those merged with `<<`. */
   #members(map: YAMLMap): Map<string, string> {
     const members = new Map<string, string>();
     const own = new Set<string>();
@@ -76,7 +76,7 @@ class YamlReader {
     return this.#yaml.isScalar(key) && key.type === "PLAIN" && key.source === "<<";
   }
 
-  /** In the order in which they go before each other. */
+  /** The merged members, in order of precedence. */
   #merged(node: unknown): readonly (readonly [string, string])[] {
     const { isAlias, isMap, isSeq } = this.#yaml;
     if (isAlias(node)) return this.#follow(node, (target) => this.#merged(target));
@@ -117,11 +117,11 @@ function numberText(value: number | bigint, source: string | undefined): string 
   throw new NoJson(`it has no number ${source}`);
 }
 
-/** Valid JSON as YAML. */
+/** The input must be valid JSON. */
 export async function jsonToYaml(json: string): Promise<string> {
   const { parseDocument, visit } = await import("yaml");
   const document = parseDocument(json, {
-    // JSON may have a name twice.
+    // JSON allows duplicate names.
     uniqueKeys: false,
     customTags: (tags) => tags.map(asWritten),
   });

@@ -1,4 +1,4 @@
-/** What `lockd acquire` does beside the request: which transaction, and whose leases these are. */
+/** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import { noteOwnKey, ownLease, ownTxnId, refuseOwnKeys } from "../run/own-transaction.ts";
@@ -6,9 +6,9 @@ import { runLeasesVariable } from "../run/process-tree.ts";
 import { firstGiven } from "./lease-input.ts";
 
 /**
- * Acquires, for a command that may itself run under leases of ours: a key of the message's
- * transaction is answered with the lease that this has, and one that would never come is refused.
- * @throws already_held, txn_conflict when that transaction is over, what acquire throws
+ * Acquires a key, possibly inside `lockd run` or `lockd work`. If the enclosing transaction already
+ * holds the key, returns that lease; refuses a key that could only be waited for forever.
+ * @throws already_held, txn_conflict when that transaction has ended, errors of acquire
  */
 export async function acquireLease(
   lockd: Lockd,
@@ -23,7 +23,7 @@ export async function acquireLease(
   }
   const lease = await lockd.acquire(request, call);
   const { txnId } = request;
-  // What a command of `lockd work --transaction` does belongs to its message, or must fail.
+  // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
   if (txnId !== undefined && txnId === ownTxnId(env)) {
     const { checkJoined } = await import("../../sdk/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
@@ -39,11 +39,11 @@ interface TxnFlags {
 }
 
 /**
- * The transaction an acquire joins: that of the flag, else that of the shell as long as it is not
- * over, else a new one. It is made here, not by the server, so that later acquires of the shell can
- * join it; but not for a request that may be repeated: another id would make it another request.
- * Inside `lockd work --transaction` nothing but another id leads out of the message's transaction:
- * when that is over, what is done in it must fail.
+ * The transaction to join: that of `--txn-id`, else the shell's while it is pending, else a new
+ * one. A new id is generated here rather than by the server, so that the shell's later acquires can
+ * join it; but not with an idempotency key, where a new id would make a retry a different request.
+ * Inside `lockd work --transaction` only another id leaves the message's transaction: once that has
+ * ended, work in it must fail.
  */
 export async function acquireTxnId(
   flags: TxnFlags,
@@ -62,12 +62,12 @@ export async function acquireTxnId(
   return mintTxnId(Date.now());
 }
 
-/** What a shell exported stays there when its transaction has ended: nobody means to join that. */
+/** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
 async function isOver(lockd: Lockd, txnId: string): Promise<boolean> {
   try {
     return (await lockd.transactions.explain({ txnId })).state !== "pending";
   } catch (error) {
-    // Unknown as yet, or to this server: the acquire itself tells what is wrong, if anything is.
+    // Not recorded yet, or unknown to this server; the acquire will report any real problem.
     if (error instanceof LockdError) return false;
     throw error;
   }

@@ -1,4 +1,4 @@
-/** What `lockd fence check` compares: flags, then the environment of `lockd run` and `acquire`. */
+/** Input of `lockd fence check`: flags, then the variables that `run` and `acquire` export. */
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
 import { begun } from "../input/input.ts";
@@ -8,12 +8,12 @@ import { firstGiven, leaseOf } from "./lease-input.ts";
 
 type FenceFlags = Partial<Record<"file" | "token" | "key" | "namespace", string | undefined>>;
 
-/** The key as `namespace/key`. @throws UsageError */
+/** Returns the key as `namespace/key`. @throws UsageError */
 export function fenceInput(flags: FenceFlags, env: NodeJS.ProcessEnv) {
   const file = firstGiven(flags.file);
   if (file === undefined) throw new UsageError("--file is required: the file to guard");
   const namespace = firstGiven(flags.namespace) ?? "default";
-  // A token typed by hand is of the key typed by hand, not of one left in the environment.
+  // An explicit token must not be paired with a key left in the environment.
   const typed = firstGiven(flags.token);
   const key = firstGiven(flags.key, typed === undefined ? env.LOCKD_CLIENT_KEY : undefined);
   const known = key === undefined ? undefined : leaseOf({ namespace, key }, env)?.token;
@@ -28,7 +28,7 @@ export function fenceInput(flags: FenceFlags, env: NodeJS.ProcessEnv) {
   };
 }
 
-/** Has the new content complete beside the file while `use` runs, and nothing left afterwards. */
+/** Stages the new content beside the file, calls `use`, and removes the staged file afterwards. */
 export async function withReplacement<T>(
   file: string,
   source: string | undefined,
@@ -43,7 +43,7 @@ export async function withReplacement<T>(
   }
 }
 
-/** @throws UsageError when the new content or its place cannot be had */
+/** @throws UsageError when the new content cannot be read or staged */
 async function stage(file: string, source: string): Promise<string> {
   const { guardedFile } = await import("../../storage/fence/token-guard.ts");
   const { stageReplacement } = await import("../../storage/fence/token-guard.ts");
@@ -55,7 +55,7 @@ async function stage(file: string, source: string): Promise<string> {
   }
 }
 
-/** Opened only when it is read, so that whoever reads it gets the failure. */
+/** Opens the source lazily, so that a failure reaches the code that reads it. */
 async function* contentOf(source: string): AsyncGenerator<Uint8Array> {
   yield* source === "-" ? await begun(process.stdin, "stdin") : createReadStream(source);
 }

@@ -24,8 +24,8 @@ function required(value: string | undefined, flag: string, variable: string): st
 }
 
 /**
- * The key that was typed. An empty one is mostly a variable that is not set, and nobody means
- * another key by it. @throws UsageError for an empty one, and for two different ones
+ * The key from the command line. An empty one is usually an unset shell variable, so it must not
+ * fall back to another key. @throws UsageError for an empty key, or two different ones
  */
 export function typedKey(flags: KeyInput, argument: string | undefined): string | undefined {
   const typed = [argument, flags.key].filter((key) => key !== undefined);
@@ -46,11 +46,11 @@ export function keyInput(flags: KeyInput, argument: string | undefined, env: Env
 interface LeaseInputOptions {
   readonly env: Env;
   readonly txn: "required" | "optional";
-  /** What does without a lease, for who has none. */
+  /** Hint appended to the error for a missing lease: how to do without one. */
   readonly without?: string;
 }
 
-/** The committed view, or the holder's. */
+/** Addresses the committed state with `--public`, else the lease holder's view. */
 export function readInput(
   flags: Given<typeof leaseFlags> & { readonly public?: boolean | undefined },
   argument: string | undefined,
@@ -94,7 +94,7 @@ export function leaseInput(
   };
 }
 
-/** The lease of just this key, when the environment names several. */
+/** Finds this key's lease in `LOCKD_CLIENT_LEASES`. */
 export function leaseOf(
   { namespace = "default", key = "" }: KeyAddress,
   env: Env,
@@ -117,7 +117,7 @@ export function casInput(flags: Given<typeof casFlags>): {
   };
 }
 
-/** One text for all spellings of a key. No character of a name sorts before the separator. */
+/** Canonical form of a key, for comparing and sorting; the separator sorts before any name. */
 export function keyName({ namespace, key }: KeyAddress): string {
   return `${normalizeNamespace(namespace, "default")}\n${normalizeKey(key ?? "")}`;
 }

@@ -1,4 +1,4 @@
-/** What acquire prints for `eval`, and for programs. */
+/** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
@@ -27,7 +27,7 @@ export function acquireLines(lease: AcquireResult, mode: Mode): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** Everything acquire exported. */
+/** The variables that `release` unsets, without their `LOCKD_CLIENT_` prefix. */
 const acquireNames = [
   "LEASE",
   "KEY",
@@ -52,19 +52,18 @@ export function acquireJson(lease: AcquireResult) {
   return writeMembers(keyCalls.acquire.answer, lease);
 }
 
-/** `N (2026-01-31T12:00:00Z)` in seconds. */
+/** A Unix time as `SECONDS (2026-01-31T12:00:00Z)`. */
 export function timeText(unix: number): string {
   return `${unix} (${isoTime(unix)})`;
 }
 
-/** How long this holder has had it, by the clock of whoever answered. */
+/** How long the current holder has had the key, by the server's clock. */
 export function heldForMs(status: StatusResult): number {
   const { held, acquiredAtUnix, expiresAtUnix, remainingMs = 0 } = status;
   if (!held || acquiredAtUnix === undefined || expiresAtUnix === undefined) return 0;
   return Math.max(0, (expiresAtUnix - acquiredAtUnix) * 1000 - remainingMs);
 }
 
-/** One glance says whether the key is held, by whom and for how long. */
 export function statusText(status: StatusResult): string {
   const { held, acquiredAtUnix, expiresAtUnix, remainingMs = 0, fencingToken, waiters } = status;
   const rows: string[][] = [];

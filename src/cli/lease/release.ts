@@ -1,4 +1,4 @@
-/** What `lockd release` says besides: what a script would not expect of a release. */
+/** `lockd release`: reports effects that a script might not expect, and implements `--dry-run`. */
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
@@ -10,7 +10,7 @@ import { nameOf, namesText } from "../txn/txn-output.ts";
 export interface ReleasedLease {
   readonly released: boolean;
   readonly lost?: true;
-  /** What else was let go with it: their changes have the same fate. */
+  /** Other keys of the transaction, committed or rolled back and released with this one. */
   readonly also?: readonly Pick<TxnParticipant, "namespace" | "key">[];
 }
 
@@ -19,7 +19,7 @@ export async function releaseLease(
   request: ReleaseRequest,
   call: LockdCall,
 ): Promise<ReleasedLease> {
-  // Only to tell: what stands in its way stands in the way of the release, too.
+  // Only for the notes below; the release itself reports any error.
   const before = await wouldRelease(lockd, request, call).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
@@ -31,7 +31,7 @@ export async function releaseLease(
   return { released, also: others.map(({ namespace, key }) => ({ namespace, key })) };
 }
 
-/** Exit code 6, as for everything that is tried without a lease. */
+/** Exit code 6, as for any operation without a valid lease. */
 export function changesLost({ namespace = "default", key }: ReleaseRequest): LeaseLostError {
   const name = `${namespace}/${key}`;
   const detail = `the lease of ${name} was gone before the release; its staged changes are lost`;
@@ -40,10 +40,10 @@ export function changesLost({ namespace = "default", key }: ReleaseRequest): Lea
 
 export interface WouldRelease {
   readonly key: string;
-  /** False when the lease is gone already: then nothing would change. */
+  /** False when the lease is already gone, so that nothing would change. */
   readonly held: boolean;
   readonly state: "commit" | "rollback";
-  /** Whose staged changes would be committed or discarded, this key among them. */
+  /** The keys whose staged changes would be committed or discarded, including this one. */
   readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
 }
 
@@ -63,7 +63,7 @@ export async function wouldRelease(
   if (status.txnId !== txnId) {
     throw failure("txn_mismatch", `${key} is held under transaction ${status.txnId}, not ${txnId}`);
   }
-  // A lease that changed nothing ends by itself, and the transaction goes on without it.
+  // A lease without changes is released alone, and the transaction continues without it.
   if (!staged && state === "commit") return { key, held, state, participants: [] };
   const { participants } = await wouldDecide(lockd, { txnId, state, participants: [] }, call);
   if (participants.length > 0) return { key, held, state, participants };

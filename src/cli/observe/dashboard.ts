@@ -1,4 +1,4 @@
-/** Flags of the dashboard, and what they come to. */
+/** Flags and settings of the dashboard. */
 import { Flags, type Given } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseTimeLimit } from "../values.ts";
@@ -48,7 +48,7 @@ export function dashboardSettings(
   };
 }
 
-/** @throws UsageError when there is nobody to look at it */
+/** @throws UsageError unless stdin and stdout are terminals */
 export function needTerminal(instead: string): void {
   if (process.stdin.isTTY && process.stdout.isTTY) return;
   throw new UsageError(`the dashboard needs a terminal; without one use ${instead}`);

@@ -9,18 +9,18 @@ import { jsonText, note, writeOut } from "../output/output.ts";
 import { plainText, spanText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 
-/** Cursor to the top left, and everything below it gone: no flicker of a cleared screen. */
+/** Frames overwrite each other and erase the remainder; clearing the screen first would flicker. */
 const home = "\u001b[H";
 const clearBelow = "\u001b[J";
 const clearLine = "\u001b[K\n";
 
-/** Whether a line that is too long goes on in the next one, and pushes the first out of sight. */
+/** Line wrapping is off while drawing: a wrapped line would scroll the first one out of view. */
 const wrapOff = "\u001b[?7l";
 const wrapOn = "\u001b[?7h";
 
 export interface TopOptions {
   readonly look: () => Promise<Overview>;
-  /** undefined: one look. */
+  /** Undefined: print once. */
   readonly refreshMs: number | undefined;
   readonly asJson: boolean;
   readonly signal: AbortSignal;
@@ -28,7 +28,7 @@ export interface TopOptions {
 
 const jsonOf = (overview: Overview) => writeMembers(observationCalls.overview.answer, overview);
 
-/** @throws what the first look fails with; later ones are told and repeated. Interrupted */
+/** Prints later lockd errors and keeps polling. @throws the first poll's error, Interrupted */
 export async function topLoop(options: TopOptions): Promise<void> {
   const { look, refreshMs, asJson, signal } = options;
   if (refreshMs === undefined) {
@@ -59,7 +59,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
   throw signal.reason;
 }
 
-/** The last table, drawn in place: again when the window has changed or the process was stopped. */
+/** Draws the latest table in place, and redraws it after a resize or SIGCONT. */
 class TableScreen {
   #shown: Overview | undefined;
 
@@ -85,7 +85,7 @@ class TableScreen {
   };
 }
 
-/** Whole lines for a window with so many rows; the last one is for the cursor. */
+/** Fits the text to a window of `rows`, leaving the last row for the cursor. */
 export function tableFrame(text: string, rows: number): string {
   const lines = text.trimEnd().split("\n");
   const room = Math.max(1, rows - 1);
@@ -95,12 +95,11 @@ export function tableFrame(text: string, rows: number): string {
   return `${home}${wrapOff}${shown.join(clearLine)}${clearLine}${clearBelow}${wrapOn}`;
 }
 
-/** A column: its heading, and whether numbers stand at the right. */
 interface Column<Row> {
   readonly title: string;
   readonly right?: true;
   readonly cell: (row: Row) => string;
-  /** Characters at most; of longer cells the middle is left out. */
+  /** Longer cells are shortened in the middle. */
   readonly widthMax: number;
 }
 
@@ -141,7 +140,7 @@ const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
   { title: "", widthMax: 9, cell: ({ inDoubt }) => (inDoubt ? "IN DOUBT" : "") },
 ];
 
-/** Lines of at most so many columns: long keys and owners are cut. */
+/** Lines are at most `width` columns; long keys and owners are shortened. */
 export function overviewText(overview: Overview, width = Number.POSITIVE_INFINITY): string {
   const { leases, queues, transactions, counts, trouble } = overview;
   const parts = [headline(overview), countLine(overview), ""];
@@ -170,7 +169,7 @@ function countLine({ counts, complete }: Overview): string {
 
 const gap = "  ";
 
-/** Of an owner or a key this much can still be told from others. */
+/** Keys and owners are still recognizable at this width. */
 const textWidthMin = 12;
 
 function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
@@ -182,7 +181,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
   );
   let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
-  // Only texts give way, the last one first: half a number says something wrong.
+  // Shrink only text columns, from the right: a truncated number would mislead.
   for (let at = columns.length - 1; at >= 0; at -= 1) {
     const spare = columns[at]?.right === true ? 0 : (widths[at] ?? 0) - textWidthMin;
     const given = Math.max(0, Math.min(over, spare));
@@ -200,7 +199,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
   );
 }
 
-/** Names differ at their ends most. Every terminal has the sign for what is left out. */
+/** Cuts the middle, as names differ most at their ends; `~` displays on every terminal. */
 function cutTo(text: string, width: number): string {
   return cellWidth(text) <= width ? text : cut(text, width, "middle").replace("…", "~");
 }

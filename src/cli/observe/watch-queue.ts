@@ -14,7 +14,7 @@ import { UsageError } from "../usage-error.ts";
 import { parseTimeLimit } from "../values.ts";
 import type { watchFlags } from "./watch.ts";
 
-/** What of `lockd watch` is about the head of a queue. */
+/** The flags of `lockd watch` for watching a queue's head. */
 export const watchedQueueFlags = {
   queue: Flags.string({
     char: "q",
@@ -26,7 +26,7 @@ export const watchedQueueFlags = {
 
 export interface WatchedQueue {
   readonly address: QueueAddress;
-  /** Events after which it ends; undefined: never. */
+  /** Exit after this many events; undefined for no limit. */
   readonly count: number | undefined;
   readonly untilAvailable: boolean;
   readonly waitTimeoutMs: number | undefined;
@@ -34,8 +34,8 @@ export interface WatchedQueue {
 }
 
 /**
- * Undefined when something else is watched: `subjects` are what may be given instead. A queue in
- * the environment counts only when nothing is named.
+ * Undefined when no queue is watched. `subjects` are the values of the other things one can watch;
+ * `LOCKD_QUEUE_NAME` applies only when none of them is given.
  * @throws UsageError
  */
 export function watchedQueue(
@@ -64,8 +64,8 @@ export function watchedQueue(
 }
 
 /**
- * Prints events until enough is seen; a broken connection is made again.
- * @throws timeout, the signal's reason, what the server refuses
+ * Prints events until the exit condition is met, reconnecting after transient failures.
+ * @throws timeout, the signal's reason, permanent server errors
  */
 export async function watchQueue(
   queues: Pick<Queues, "watch">,
@@ -88,7 +88,7 @@ export async function watchQueue(
         for await (const event of await queues.watch(watched.address, { ...call, signal })) {
           failures = 0;
           const { changedAtUnix, available, headMessageId } = event;
-          // A new connection begins with the present state, known or not.
+          // Each connection starts with the current state, which may already have been printed.
           const state = `${available} ${headMessageId ?? "-"}`;
           if (state !== last) {
             last = state;

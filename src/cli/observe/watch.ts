@@ -12,7 +12,7 @@ import { queueFlags } from "../queue/queue-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseTimeLimit, parseWhole } from "../values.ts";
 
-/** What of `lockd watch` is about events; the head of a queue has its own flags. */
+/** The flags of `lockd watch` for change events; those for a queue's head are in watch-queue.ts. */
 export const watchFlags = {
   ...keyFlags,
   namespace: queueFlags.namespace,
@@ -43,7 +43,7 @@ export function watchPlan(
     throw new UsageError("watch one of: a key, --prefix, --queue, --messages, --txn, --all");
   }
   const from = flags["from-version"];
-  // Then commits are followed without a gap.
+  // For keys and prefixes, commits are followed without gaps.
   const keepsStates = key !== undefined || prefix !== undefined;
   if (from !== undefined && !keepsStates) {
     throw new UsageError("--from-version needs a key or --prefix");
@@ -65,7 +65,7 @@ export function watchPlan(
   };
 }
 
-/** @throws Interrupted, LockdTimeoutError when fewer than `count` came in time */
+/** @throws Interrupted, LockdTimeoutError when fewer than `count` events arrived in time */
 export async function showChanges(
   observation: Observation,
   plan: ReturnType<typeof watchPlan>,
@@ -93,7 +93,7 @@ export async function showChanges(
         onReady();
         continue;
       }
-      // Waiting for the reader is what keeps memory bounded: the server counts what passes by.
+      // Awaiting the write bounds memory; the server counts the events that a slow reader misses.
       if (asJson) {
         const json = writeMembers(observationCalls.changes.answer, event);
         await writeOut(`${printJson({ id: event.id, ...json })}\n`);
@@ -156,12 +156,12 @@ function details(event: ChangeEvent): string[] {
   return parts;
 }
 
-/** The time of day in UTC; a watch that runs over midnight is read as it goes. */
+/** The time of day in UTC; events are read live, so the date is omitted. */
 function timeText(unixMs: number): string {
   return new Date(unixMs).toISOString().slice(11);
 }
 
-/** What a gap means, for standard error. */
+/** The note on stderr about missed events. */
 export function missedText({ missed }: ChangeEvent, keepsStates: boolean): string {
   const what = missed === undefined ? "events may have been missed" : `missed ${missed} events`;
   return keepsStates ? `${what}; states are told again where they are newer` : what;

@@ -1,8 +1,8 @@
 /** Text in terminal cells: cleaned of control characters, cut and padded to a width. */
 
 /**
- * Control characters and what changes the direction or the looks of text: from a key, an owner or a
- * state they could rewrite the screen.
+ * Control, bidirectional and invisible formatting characters: in a key, an owner or a state they
+ * could rewrite the screen.
  */
 const unprintable = new RegExp(
   "[\\u0000-\\u001f\\u007f-\\u009f\\u00ad\\u061c\\u200b-\\u200f\\u2028-\\u202e" +
@@ -11,15 +11,15 @@ const unprintable = new RegExp(
 );
 
 /**
- * Parts of emoji that change their looks only. Terminals do not agree how wide an emoji is with
- * them, and each that has another opinion than we would shift the columns behind it.
+ * Emoji modifiers and variation selectors. Terminals disagree on the width of an emoji that has
+ * them, which would misalign the following columns.
  */
 const emojiLooks = /[\ufe00-\ufe0f\u20e3\u{1f3fb}-\u{1f3ff}]/gu;
 
 /** Several emoji drawn as one, such as a family. */
 const joinedEmoji = /(\p{Extended_Pictographic})(?:\u200d\p{Extended_Pictographic})+/gu;
 
-/** Two of these letters are a flag, on terminals that know it. */
+/** Regional indicators: some terminals draw a pair of them as a flag. */
 const flagLetter = /[\u{1f1e6}-\u{1f1ff}]/gu;
 const firstFlagLetter = 0x1f1e6;
 
@@ -30,12 +30,12 @@ const wide = new RegExp(
   "u",
 );
 
-/** Marks that sit on the character before them. */
+/** Combining marks, which have no width. */
 const combining = /\p{Mn}|\p{Me}/u;
 
 const printableAscii = /^[\x20-\x7e]*$/;
 
-/** Safe to print, as wide on every terminal, and with a sign for each character that is none. */
+/** Makes text safe to print and equally wide on all terminals, marking unprintable characters. */
 export function clean(text: string): string {
   if (printableAscii.test(text)) return text;
   return text
@@ -53,7 +53,7 @@ function widthOf(character: string): number {
   return wide.test(character) ? 2 : 1;
 }
 
-/** Cells that cleaned text takes. */
+/** Width of cleaned text in terminal cells. */
 export function cellWidth(text: string): number {
   if (printableAscii.test(text)) return text.length;
   let width = 0;
@@ -61,7 +61,7 @@ export function cellWidth(text: string): number {
   return width;
 }
 
-/** The longest beginning that fits. */
+/** The longest prefix that fits. */
 function head(text: string, width: number): string {
   if (printableAscii.test(text)) return text.slice(0, width);
   let used = 0;
@@ -74,7 +74,7 @@ function head(text: string, width: number): string {
   return out;
 }
 
-/** The longest end that fits. */
+/** The longest suffix that fits. */
 function tail(text: string, width: number): string {
   let used = 0;
   let out = "";
@@ -88,7 +88,7 @@ function tail(text: string, width: number): string {
 
 export type Cut = "end" | "middle";
 
-/** Cleaned and not wider than asked for; what is left out is replaced by one sign. */
+/** Cleans text and truncates it to `width`, marking the omission with an ellipsis. */
 export function cut(raw: string, width: number, where: Cut = "end"): string {
   const text = clean(raw);
   if (width <= 0) return "";
@@ -98,13 +98,13 @@ export function cut(raw: string, width: number, where: Cut = "end"): string {
   return `${head(text, front)}…${tail(text, width - 1 - front)}`;
 }
 
-/** Cleaned and in lines that fit, broken at blanks where there are some. */
+/** Cleans text and wraps it to `width`, at spaces where possible. */
 export function wrapped(raw: string, width: number): readonly string[] {
   const text = clean(raw);
   const lines: string[] = [];
   let from = 0;
   for (;;) {
-    // However long the text is, only so much of it is measured for a line.
+    // Measure only a bounded slice per line, however long the text is.
     const fitting = head(text.slice(from, from + 2 * width), width);
     if (from + fitting.length >= text.length) return [...lines, fitting];
     const blank = fitting.lastIndexOf(" ");
@@ -119,7 +119,7 @@ export interface SizedHow {
   readonly cut?: Cut | undefined;
 }
 
-/** Exactly so many cells. */
+/** Truncates or pads to exactly `width` cells. */
 export function sized(raw: string, width: number, how: SizedHow = {}): string {
   const text = cut(raw, width, how.cut);
   const space = " ".repeat(Math.max(0, width - cellWidth(text)));

@@ -1,6 +1,6 @@
 /**
- * Output that a shell evaluates: `eval "$(lockd acquire orders)"`. The shell sees nothing of the
- * exit code there, so a failure has to be in what is evaluated.
+ * Output that a shell evaluates: `eval "$(lockd acquire orders)"`. That form discards the exit
+ * code, so a failure has to be part of the evaluated text.
  */
 import { writeSync } from "node:fs";
 import { constants } from "node:os";
@@ -19,7 +19,7 @@ const savingByO: ReadonlySet<string> = new Set([
 /** Signals that would end a command before it has printed anything. */
 const endingSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
 
-/** Told by the words alone: they may be the very thing that is wrong. */
+/** Decided from the raw words, because parsing them may be what fails. */
 export function isEvaluated(id: string, words: readonly string[]): boolean {
   if (ownWords(words).includes("--json")) return false;
   const output = lastValue(words, ["--output", ...(savingByO.has(id) ? [] : ["-o"])]);
@@ -29,19 +29,19 @@ export function isEvaluated(id: string, words: readonly string[]): boolean {
 }
 
 /**
- * Lets the `eval` of this process's output fail as the process does. People who look at a terminal
- * have the message and the exit code.
+ * Makes an `eval` of this process's output fail with the same exit code. Skipped on a terminal,
+ * where the user sees the error message.
  */
 export function failEvaluation(exitCode: number): void {
   if (process.stdout.isTTY) return;
   try {
     writeSync(1, `(exit ${exitCode})\n`);
   } catch {
-    // Nobody reads it: then nothing is evaluated either.
+    // The pipe is closed, so nothing is evaluated either.
   }
 }
 
-/** The same for signals that the command does not see to itself. */
+/** Calls `failEvaluation` on signals that the command does not handle itself. */
 export function failEvaluationOnSignals(): void {
   for (const name of endingSignals) {
     process.once(name, () => {
@@ -53,7 +53,7 @@ export function failEvaluationOnSignals(): void {
   }
 }
 
-/** The words of a command without what stands behind `--`: that is another program's. */
+/** The words before `--`; the rest belong to another program. */
 export function ownWords(words: readonly string[]): readonly string[] {
   const end = words.indexOf("--");
   return end === -1 ? words : words.slice(0, end);
@@ -75,7 +75,7 @@ export function lastValue(words: readonly string[], names: readonly string[]): s
 
 const plain = /^[A-Za-z0-9_./:@%+,=-]*$/;
 
-/** `export NAME="value"`, or single quotes around anything a shell would touch. */
+/** `export NAME="value"`, with single quotes if the value has special characters. */
 export function exportLine(name: string, value: string | number): string {
   const text = String(value);
   return plain.test(text)
@@ -87,7 +87,7 @@ export function unsetLine(name: string): string {
   return `unset ${name}`;
 }
 
-/** One word for a command that people type: quoted only when a shell would touch it. */
+/** Quotes a word for a suggested shell command, only when it has special characters. */
 export function shellWord(text: string): string {
   return text !== "" && plain.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,4 +1,4 @@
-/** How a failed command ends: one line or one JSON object on stderr, and the exit code. */
+/** Turns an error into its text or JSON for stderr, and its exit code. */
 import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { nearest } from "../suggestion.ts";
@@ -35,7 +35,7 @@ function exitCodeOfStatus(status: number): ExitCode {
 
 export function failureReport(error: unknown): FailureReport {
   if (error instanceof PartlyDone) {
-    // As the cause, and how far it came.
+    // Report the cause, plus the progress made before it.
     const { cause, member, count } = error.part;
     const { exitCode, text, json } = failureReport(cause);
     return { exitCode, text: `${text}${error.text}\n`, json: { ...json, [member]: count } };
@@ -51,10 +51,10 @@ export function failureReport(error: unknown): FailureReport {
   }
   const next = errorEntry(error.code)?.next;
   const api = error instanceof LockdApiError ? error : undefined;
-  // Without the code in front of it.
+  // `detail` is the message without its code prefix.
   const detail = api === undefined ? error.message : api.detail || "no detail";
   const retryAfter = api?.retryAfterMs;
-  // An answer's detail is another one's text; a message of our own may have several lines.
+  // A server's detail is untrusted and kept to one line; local messages may have several.
   const shown = api === undefined ? plainLines(detail) : plainText(detail);
   const lines = [`lockd: ${plainText(error.code)}: ${shown}`];
   if (retryAfter !== undefined && retryAfter > 0) {
@@ -81,7 +81,7 @@ export function failureReport(error: unknown): FailureReport {
   };
 }
 
-/** Its code and its words, for where there is no room for a report. */
+/** The error's code and detail, for places with no room for a full report. */
 export function describeFailure(error: unknown) {
   const { json } = failureReport(error);
   return { code: String(json.error), detail: String(json.detail) };
@@ -90,12 +90,12 @@ export function describeFailure(error: unknown) {
 interface OclifParseError extends Error {
   readonly parse?: { readonly input?: { readonly flags?: Readonly<Record<string, unknown>> } };
   readonly flags?: readonly string[];
-  /** Of a required argument that is missing: all of those that are. */
+  /** The required arguments that are missing. */
   readonly args?: readonly { readonly name?: string; readonly description?: string }[];
   readonly oclif?: { readonly exit?: number };
 }
 
-/** oclif's parse errors as usage errors that name the mistake and the right word. */
+/** Converts oclif's parse errors to usage errors, suggesting the closest flag for a typo. */
 export function parseFailure(error: unknown, command: string): unknown {
   if (error instanceof UsageError) return unwrapped(error);
   if (error instanceof LockdError || !(error instanceof Error)) return error;
@@ -121,13 +121,13 @@ export function parseFailure(error: unknown, command: string): unknown {
   );
 }
 
-/** The words of a flag's own parser, which oclif puts between two lines of its own. */
+/** Extracts the message of a flag's parser from the two lines that oclif wraps it in. */
 function unwrapped(error: UsageError): UsageError {
   const [, own] = /^Parsing --\S+ *\n\s*(.*?)\n*(See more help.*)?$/s.exec(error.message) ?? [];
   return own === undefined ? error : new UsageError(own, error);
 }
 
-/** In the words that lockd's own messages have. */
+/** Rephrases oclif's messages in lockd's style. */
 function plainWords(line: string): string {
   return line
     .replace(/^Missing required flag (\S+)$/, "--$1 is required")
@@ -139,7 +139,7 @@ function plainWords(line: string): string {
     );
 }
 
-/** oclif lays them out as a table, which reads badly on one line. */
+/** oclif lists missing arguments as a table, which reads badly on one line. */
 function missingArguments({ message, args = [] }: OclifParseError): string | undefined {
   if (!message.startsWith("Missing ") || args.length === 0) return undefined;
   return args
@@ -148,23 +148,20 @@ function missingArguments({ message, args = [] }: OclifParseError): string | und
 }
 
 export interface DonePart {
-  /** What came in between. */
+  /** The error that stopped the work. */
   readonly cause: unknown;
-  /** What the command calls its number, in its result as in this failure. */
+  /** Name of the count, as in the command's normal output, such as `purged`. */
   readonly member: string;
   readonly count: number;
-  /** Undefined when it is not known how many there are. */
+  /** Undefined when unknown. */
   readonly total: number | undefined;
-  /** True when the last call may have done more than it could tell. */
+  /** True when the last call's outcome is unknown, so `count` may be too low. */
   readonly isUnsure: boolean;
-  /** True when the same command, given once more, does the rest. */
+  /** True when running the same command again does the rest. */
   readonly goesOn: boolean;
 }
 
-/**
- * A command that does many things, one after the other, ended before the last of them. It fails as
- * its cause does, and says besides how far it came.
- */
+/** A bulk command stopped partway. Reported like its cause, plus how far it got. */
 export class PartlyDone extends LockdError {
   override readonly name = "PartlyDone";
   readonly part: DonePart;

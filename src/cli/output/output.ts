@@ -9,10 +9,7 @@ export function jsonText(value: unknown): string {
   return prettyJson(printJson(value));
 }
 
-/**
- * Writes all of it before it resolves; a closed pipe is the reader's business, not an error.
- * @throws output_failed
- */
+/** Resolves once everything is written; a closed pipe is not an error. @throws output_failed */
 export function writeOut(text: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(text, (error) => {
@@ -25,13 +22,13 @@ export function writeOut(text: string | Uint8Array): Promise<void> {
   });
 }
 
-/** Flags that say in which form a result is wanted. */
+/** The flags that select the output format. */
 export interface FormFlags {
   readonly json?: boolean | undefined;
   readonly output?: string | undefined;
 }
 
-/** `--json` goes before `--output`. */
+/** `--json` overrides `--output`. */
 export function formOf({ json, output = "text" }: FormFlags): string {
   return json === true ? "json" : output;
 }
@@ -40,7 +37,7 @@ export async function writeResult(flags: FormFlags, json: unknown, text: string)
   await writeOut(formOf(flags) === "json" ? jsonText(json) : text);
 }
 
-/** The members that there are, as `name: value` lines. */
+/** The defined members as `name: value` lines. */
 export function memberLines(value: object): string {
   return Object.entries(value)
     .filter(([, member]) => member !== undefined)
@@ -50,7 +47,7 @@ export function memberLines(value: object): string {
     .join("");
 }
 
-/** A list; that it is empty is said on stderr, so that the table on stdout stays the result. */
+/** Prints a list; the note that it is empty goes to stderr, to keep stdout parseable. */
 export async function writeList(
   flags: FormFlags,
   json: unknown,
@@ -61,7 +58,7 @@ export async function writeList(
   else await writeResult(flags, json, table);
 }
 
-/** What of a list cannot be read, on stderr, so that the list stays a list. */
+/** Reports a list's unreadable entries on stderr, to keep stdout parseable. */
 export function noteDamaged(damaged: readonly (readonly [id: string, detail: string])[]): void {
   for (const [id, detail] of damaged) note(plainText(`damaged: ${id} cannot be read (${detail})`));
   if (damaged.length > 0) note("next: see lockd verify store, and docs/operations.md");
@@ -76,21 +73,21 @@ function isClosedPipe(error: Error): boolean {
 }
 
 /**
- * Lets `lockd get ... | head -1` end quietly, and a full disk with an error instead of a crash.
- * What goes to stderr is notes and logs: no command ends because nobody reads them any more.
+ * Lets `lockd get ... | head -1` exit quietly, and turns a full disk into an error, not a crash.
+ * Errors on stderr are ignored: it carries only notes and logs.
  */
 export function quietOnClosedPipe(): void {
   process.stderr.on("error", () => {});
   process.stdout.on("error", (error) => {
     if (isClosedPipe(error)) process.exit(0);
-    // Told by whoever wrote; here only so that no failure ends in success.
+    // The writer reports the error; this only ensures a non-zero exit code.
     process.exitCode = exitCodes.error;
   });
 }
 
 /**
- * Whether writing waits for the reader of a pipe. Node.js has a pipe refuse what does not fit, and
- * that to everybody who writes to it: another `lockd run` in the same job, and its command.
+ * Sets whether writes to a full pipe block. Node.js makes pipes non-blocking, which affects every
+ * process that shares the pipe, such as another `lockd run` in the same job and its command.
  */
 export function waitForReader(isOn: boolean): void {
   for (const stream of [process.stdout, process.stderr]) {
@@ -103,8 +100,8 @@ const opening = new Set(["{", "["]);
 const closing = new Set(["}", "]"]);
 
 /**
- * Two spaces of indent; touches no name, string or number. The input is valid JSON without white
- * space outside strings.
+ * Indents JSON by two spaces, leaving names, strings and numbers untouched. The input must be valid
+ * JSON without white space outside strings.
  */
 export function prettyJson(compact: string): string {
   let out = "";

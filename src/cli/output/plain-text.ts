@@ -1,6 +1,6 @@
 /**
- * A text that somebody else chose (an owner, a reason, a server's words), as one line: without
- * characters that a terminal acts on, and without those that turn the line around.
+ * Makes untrusted text (an owner, a reason, a server's message) safe to print on one line, by
+ * replacing control characters and bidirectional overrides.
  */
 export function plainText(text: string): string {
   return text.replace(/[^\x20-\x7e\u00a0-\uffff]|[\u2028-\u202e\u2066-\u2069]/g, "?");
@@ -28,7 +28,7 @@ export function columns(given: readonly (readonly string[])[]): string {
   return rows.map((row) => `${line(row)}\n`).join("");
 }
 
-/** The same below a heading; empty when there are none. */
+/** Like {@link columns} with a header row; empty when there are no rows. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
   return rows.length === 0 ? "" : columns([head, ...rows]);
 }

@@ -1,6 +1,6 @@
 /**
- * How far long work is, on stderr: a bar on a terminal from the second second on, JSON lines where
- * they were asked for, nothing otherwise. What is shown is a pure function of what is known.
+ * Progress on stderr, shown after the first second: a bar on a terminal, JSON lines on request,
+ * otherwise nothing.
  */
 import { Flags } from "../flags.ts";
 import { spanText } from "./plain-text.ts";
@@ -19,9 +19,9 @@ export const progressFlag = {
 
 export interface Work {
   readonly label: string;
-  /** How much there is in all, when known. */
+  /** Undefined when unknown. */
   readonly total: number | undefined;
-  /** What is counted, for example `letters`; bytes unless given. */
+  /** The unit, for example `letters`; bytes by default. */
   readonly counted?: string | undefined;
 }
 
@@ -30,14 +30,14 @@ export interface WorkState extends Work {
   readonly elapsedMs: number;
 }
 
-/** Milliseconds work takes at least before anything is shown. */
+/** Work that finishes within this time shows no progress. */
 const quietMs = 1_000;
 
-/** Milliseconds between two looks of a person, and of a program. */
+/** Update intervals of the bar and of JSON lines. */
 const barPauseMs = 200;
 const jsonPauseMs = 1_000;
 
-/** Columns of a terminal that does not say. */
+/** Assumed when the terminal reports no width. */
 const columnsDefault = 80;
 
 const barColumns = 24;
@@ -52,7 +52,7 @@ export function progressLine(state: WorkState, columns: number): string {
   if (state.total === undefined || state.total === 0) {
     return fitted([label, `${amountText(done)}${things}`, speed], columns);
   }
-  // There may be more by now than there were when they were counted.
+  // More items may have arrived since the total was counted.
   const total = Math.max(state.total, done);
   const share = done / total;
   const filled = Math.floor(share * barColumns);
@@ -64,7 +64,7 @@ export function progressLine(state: WorkState, columns: number): string {
   return fitted([label, bar, percent, amount, speed, left], columns);
 }
 
-/** The parts joined, the label shortened first and the least important parts left out. */
+/** Joins the parts to fit, shortening the label first and then dropping parts from the end. */
 function fitted([label = "", ...rest]: readonly string[], columns: number): string {
   const parts = rest.filter((part) => part !== "");
   const width = (): number => parts.join("  ").length + 2;
@@ -74,7 +74,7 @@ function fitted([label = "", ...rest]: readonly string[], columns: number): stri
   return [shown, ...parts].join("  ").slice(0, columns - 1);
 }
 
-/** One object a line, for programs. */
+/** One JSON line, for programs. */
 export function progressJson({ label, done, total, elapsedMs, counted }: WorkState): string {
   const rounded = Math.round(elapsedMs);
   const amounts =
@@ -95,7 +95,7 @@ export function sizeText(bytes: number): string {
   return `${value.toFixed(digits)} ${units[unit]}`;
 }
 
-/** What `--progress` and the terminal come to; a bar never gets between JSON errors. */
+/** Resolves `--progress`; with `--json` there is no bar, as errors on stderr are JSON then. */
 export function progressMode(
   flag: string,
   context: { readonly isTerminal: boolean; readonly json: boolean },
@@ -109,7 +109,7 @@ export interface ProgressOutput {
   write(text: string): unknown;
 }
 
-/** Shows work while it goes on; drawn by a timer, so that a stall shows as one. */
+/** Draws progress on a timer, so that a stall is visible. */
 export class Progress {
   readonly #work: Work;
   readonly #mode: ProgressMode;
@@ -125,7 +125,7 @@ export class Progress {
     this.#output = output;
   }
 
-  /** The same bytes, counted; a body that is read again is counted again from its start. */
+  /** Passes bytes through and counts them; the count restarts when a body is read again. */
   async *of(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     this.start();
     this.#done = 0;
@@ -145,12 +145,12 @@ export class Progress {
     this.#timer = setInterval(() => this.#show(), pauseMs).unref();
   }
 
-  /** So much is done by now; drawn with the next look. */
+  /** Sets the amount done; it is drawn on the next tick. */
   reach(done: number): void {
     this.#done = done;
   }
 
-  /** Takes the bar away; what comes next is written on a line of its own. */
+  /** Erases the bar, so that later output starts on a clean line. */
   stop(): void {
     clearInterval(this.#timer);
     this.#timer = undefined;
@@ -167,7 +167,7 @@ export class Progress {
       return;
     }
     this.#drawn = true;
-    // Terminals that do not know their width say 0.
+    // Terminals of unknown width report 0.
     this.#output.write(`\r${progressLine(state, this.#output.columns || columnsDefault)}\u001b[K`);
   }
 }

@@ -1,4 +1,4 @@
-/** Files that commands write: whole or not at all. */
+/** Atomic replacement of the files that commands write. */
 import { randomUUID } from "node:crypto";
 import { open, realpath, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
@@ -7,8 +7,8 @@ import { failure } from "../../api/errors.ts";
 export type Content = Uint8Array | string | AsyncIterable<Uint8Array | string>;
 
 /**
- * Writes a file whole or not at all. Without a `mode` it keeps its own, and is 0600 when it is new.
- * @throws file_unwritable, what the content throws
+ * Writes a file atomically. Without `mode`, an existing file keeps its mode; a new one gets 0600.
+ * @throws file_unwritable, errors of `content`
  */
 export async function replaceFile(
   file: string,
@@ -29,16 +29,16 @@ export async function replaceFile(
 }
 
 /**
- * The next content of a file, seen by nobody until it is complete. A link stays one: the file it
- * names is replaced. What is no file (a terminal, a pipe, /dev/null) is written as it comes.
- * All that is done with it may fail with file_unwritable.
+ * Opens a temporary file that replaces `file` on commit. For a symlink, its target is replaced.
+ * Anything but a regular file (a terminal, a pipe, /dev/null) is written directly. Writing, syncing
+ * and committing may throw file_unwritable.
  */
 export async function openReplacement(file: string, given?: number) {
   const found = await stat(file).catch(() => undefined);
   const mode = given ?? (found === undefined ? 0o600 : found.mode & 0o777);
   const isFile = found === undefined || found.isFile();
   const place = found === undefined || !isFile ? file : await writing(file, () => realpath(file));
-  // Not the process id: in containers it is the same again and again, also after a kill.
+  // Random, not the process id: containers reuse the same pid, also after a kill.
   const temporary = `${place}.tmp-${randomUUID().slice(0, 8)}`;
   const handle = await writing(file, () =>
     isFile ? open(temporary, "wx", mode) : open(file, "w"),
@@ -47,14 +47,14 @@ export async function openReplacement(file: string, given?: number) {
   let isOver = false;
   return {
     write: (bytes: Uint8Array | string) => writing(file, () => handle.appendFile(bytes)),
-    /** Makes it durable, now and in its place; answers where it can be read until then. */
+    /** Syncs the content, and makes `commit` sync the rename. Returns the temporary path. */
     async sync(): Promise<string | undefined> {
       if (!isFile) return undefined;
       await writing(file, () => handle.sync());
       isDurable = true;
       return temporary;
     },
-    /** Puts it in the place of the file. */
+    /** Renames the temporary file into place. */
     async commit(): Promise<void> {
       await writing(file, async () => {
         if (isFile) await handle.chmod(mode);
@@ -76,10 +76,10 @@ export async function openReplacement(file: string, given?: number) {
   };
 }
 
-/** What is thrown when a file cannot be written: its own name, not that of a temporary one. */
+/** The error for a failed write; it names the requested file, not the temporary one. */
 export function unwritable(file: string, cause: unknown): Error {
   const { message, syscall } = cause as NodeJS.ErrnoException;
-  // Node says which call failed on which file; that file may be one nobody has ever heard of.
+  // Cut off Node's syscall and path, which may be that of the temporary file.
   const reason = syscall === undefined ? message : message.split(`, ${syscall}`)[0];
   return failure("file_unwritable", `${file} cannot be written: ${reason}`, { cause });
 }

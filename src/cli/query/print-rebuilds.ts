@@ -9,16 +9,16 @@ import { storeIsMade } from "../store/verified-store.ts";
 interface RebuildPlan {
   /** Store URL. */
   readonly store: string;
-  /** Undefined: all of the store. */
+  /** Undefined: all namespaces. */
   readonly namespace: string | undefined;
   readonly signal: AbortSignal;
-  /** Only tells which ones. */
+  /** Only list the namespaces that would be rebuilt. */
   readonly dryRun: boolean;
   readonly asJson: boolean;
   readonly progress: ProgressMode;
 }
 
-/** Makes indexes anew, one line for each namespace. @throws not_found, index_unavailable */
+/** Rebuilds indexes, printing one line per namespace. @throws not_found, index_unavailable */
 export async function printRebuilds(plan: RebuildPlan): Promise<void> {
   const { store, namespace, dryRun, asJson } = plan;
   if (dryRun && !(await storeIsMade(store))) {
@@ -43,7 +43,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
   }
 }
 
-/** How many documents there are is known at the end only: the index is made of one walk. */
+/** Progress has no total: the index is built in one pass, without counting documents first. */
 async function rebuild(engine: Engine, name: string, { signal, progress: mode }: RebuildPlan) {
   const work = { label: `index ${name}`, total: undefined, counted: "documents" };
   const progress = new Progress(work, mode);

@@ -1,4 +1,4 @@
-/** Where the rows of a documents query go: standard output, one file, or a file each. */
+/** Writes the rows of a documents query to standard output, one file, or one file each. */
 import path from "node:path";
 import type { DocumentRow } from "../../api/queries.ts";
 import { replaceFile, writing } from "../output/replace-file.ts";
@@ -8,11 +8,11 @@ export interface RowsTarget {
   /** A file; undefined or `-` for standard output. */
   readonly file: string | undefined;
   readonly directory: string | undefined;
-  /** The whole row instead of the document. */
+  /** Write whole rows (namespace, key, version, document) instead of bare documents. */
   readonly rows: boolean;
 }
 
-/** A file appears when it is complete: one for all with the last row, one each with its own. */
+/** Files are written atomically: each appears only when it is complete. */
 export async function writeRows(
   all: AsyncIterable<DocumentRow>,
   { file, directory, rows: whole }: RowsTarget,
@@ -30,7 +30,7 @@ async function* linesOf(rows: AsyncIterable<DocumentRow>, whole: boolean) {
   for await (const row of rows) yield* lineOf(row, whole);
 }
 
-/** A long document is passed on as it comes. */
+/** Large documents are streamed. */
 async function* lineOf(
   { namespace, key, version, doc }: DocumentRow,
   whole: boolean,
@@ -47,7 +47,7 @@ async function* lineOf(
   yield tail;
 }
 
-/** Names of files for keys, each given once. */
+/** Derives a unique file name for each key. */
 export class DocumentNames {
   readonly #given = new Set<string>();
 

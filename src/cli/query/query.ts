@@ -1,4 +1,4 @@
-/** `lockd query`: what is asked, and how a page is printed. */
+/** `lockd query`: builds the request and prints a page. */
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { NamespaceConfig, QueryEnd, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
@@ -34,10 +34,7 @@ export const queryFlags = {
   "print-meta": Flags.boolean({ description: "cursor, index sequence and counts on stderr" }),
 } as const;
 
-/**
- * What to ask, and in which mode: several selectors are lines of one text.
- * @throws UsageError, LqlSyntaxError
- */
+/** Builds the request; several selectors are joined as lines. @throws UsageError, LqlSyntaxError */
 export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly string[]) {
   if (selectors.length === 0) {
     throw new UsageError('name a selector, for example /status=open; "" stands for everything');
@@ -64,7 +61,7 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   return { request, documents };
 }
 
-/** Writes the keys of a page; answers how the page ended. */
+/** Writes a page of keys; returns its cursor and metadata. */
 export async function printKeys(
   lockd: Lockd,
   { request, call }: { readonly request: QueryRequest; readonly call: LockdCall },
@@ -78,7 +75,7 @@ export async function printKeys(
   return result;
 }
 
-/** Writes the documents of a page as they arrive; answers how the page ended. */
+/** Streams a page of documents; returns its cursor and metadata. */
 export async function printDocuments(
   lockd: Lockd,
   { request, call }: { readonly request: QueryRequest; readonly call: LockdCall },
@@ -93,7 +90,7 @@ export async function printDocuments(
   return documents.end;
 }
 
-/** How a page ended, as JSON for `--print-meta`. */
+/** The JSON that `--print-meta` prints. */
 export function endText(end: QueryEnd | undefined): string {
   return JSON.stringify({
     cursor: end?.cursor,
@@ -102,7 +99,6 @@ export function endText(end: QueryEnd | undefined): string {
   });
 }
 
-/** Prints a namespace's configuration. */
 export async function writeNamespaceConfig(
   flags: FormFlags,
   { namespace, preferredEngine, fallbackEngine, etag }: NamespaceConfig,

@@ -11,10 +11,10 @@ import { UsageError } from "../usage-error.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
-/** Milliseconds between two notes of how far it is; only to a terminal. */
+/** Interval of progress notes, which are shown on a terminal only. */
 const progressMs = 1_000;
 
-/** Enqueues under way at once, at most. */
+/** Limit on concurrent enqueues. */
 export const bulkParallelMax = 64;
 
 interface Target {
@@ -24,11 +24,11 @@ interface Target {
   readonly call: LockdCall;
 }
 
-/** Enqueues the file and tells what came of it. @throws the first failure */
+/** Enqueues the file's messages and prints a summary. @throws the first failure */
 export async function runBulk(
   flags: Given<typeof bulkFlags>,
   target: Target,
-  /** One answer a line on standard output. */
+  /** Print one JSON result per line on standard output. */
   asJson: boolean,
 ): Promise<void> {
   const parallel = wholeInput(flags.parallel, "--parallel", 1) ?? 1;
@@ -61,18 +61,18 @@ export async function runBulk(
 }
 
 export interface BulkParts extends Target {
-  /** Of the file, for messages. */
+  /** The file name, for error messages. */
   readonly name: string;
   readonly parallel: number;
   readonly continueOnError: boolean;
-  /** In the order of the lines when `parallel` is 1. */
+  /** Called per enqueued message; in line order when `parallel` is 1. */
   readonly done: (result: EnqueueResult) => Promise<void>;
   readonly failed: (line: number, error: LockdError) => void;
 }
 
 /**
- * Stops at the first failure unless told otherwise; what was enqueued before stays. `error` is the
- * first failure, which the exit code tells.
+ * Stops at the first failure unless `continueOnError` is set; messages already enqueued stay.
+ * `error` is the first failure, which determines the exit code.
  */
 export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, parts: BulkParts) {
   const lines = inputLines(source, parts.name);
@@ -92,7 +92,7 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, parts: Bulk
         enqueued += 1;
         await parts.done(result);
       } catch (error) {
-        // Told to stop, or broken: no line's own fault.
+        // An interrupt or an unexpected error is not this line's fault.
         if (!(error instanceof LockdError) || error.code === "interrupted") throw error;
         failed += 1;
         const place = `${parts.name}, line ${number}`;
@@ -108,7 +108,7 @@ export async function bulkEnqueue(source: AsyncIterable<Uint8Array>, parts: Bulk
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Members of a line that set a term, and how they are read. */
+/** Maps each optional field of a line to its request member and parser. */
 const termFields = {
   content_type: ["payloadContentType", textOf],
   delay: ["delaySeconds", secondsOf],
@@ -126,8 +126,7 @@ const termFields = {
 >;
 
 /**
- * A text as payload is taken as it is, any other JSON value as JSON; what a line leaves out is as
- * the flags say.
+ * A string payload is sent as is, any other value as JSON; omitted fields default to the flags.
  * @throws UsageError
  */
 export function parseMessageLine(
@@ -190,7 +189,7 @@ function wholeOf(value: unknown, name: string): unknown {
   throw new UsageError(`${name} must be a whole number`);
 }
 
-/** Seconds: as a number, or as a text such as 1m30s. */
+/** Accepts a number of seconds or a duration such as `1m30s`. */
 function secondsOf(value: unknown, name: string): number | undefined {
   if (typeof value === "number" && value >= 0) return Math.ceil(value);
   if (typeof value === "string") return secondsInput(value, name);
@@ -202,11 +201,11 @@ function objectOf(value: unknown, name: string): unknown {
   throw new UsageError(`${name} must be an object`);
 }
 
-/** Bytes of one line; larger payloads go in one by one, as files. */
+/** Larger payloads must be enqueued individually, as files. */
 const lineBytesMax = 16 * 1024 * 1024;
 
 export interface InputLine {
-  /** Not looked at yet. */
+  /** Not yet validated as UTF-8. */
   readonly bytes: Uint8Array;
   /** Counted from 1. */
   readonly number: number;
@@ -215,8 +214,8 @@ export interface InputLine {
 const newline = 0x0a;
 
 /**
- * The lines that are not blank, as UTF-8.
- * @throws UsageError when one is longer than 16 MiB, or when what begins as UTF-16 is none
+ * Yields the non-blank lines, converted to UTF-8.
+ * @throws UsageError for a line longer than 16 MiB, or for malformed UTF-16
  */
 export async function* inputLines(
   source: AsyncIterable<Uint8Array>,
@@ -250,7 +249,7 @@ export async function* inputLines(
   if (!isBlank(last)) yield last;
 }
 
-/** Nothing but spaces, tabs and the ends of lines. */
+/** True for ASCII white space only. */
 function isBlank({ bytes }: InputLine): boolean {
   return bytes.every((byte) => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d));
 }

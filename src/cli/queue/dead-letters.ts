@@ -1,4 +1,4 @@
-/** Dead letters as they are listed, and the two commands that change them. */
+/** Dead letters: the table of `dlq ls`, and the redrive and purge commands. */
 import { createInterface } from "node:readline/promises";
 import { LockdError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
@@ -25,15 +25,15 @@ import { queueFlags, queueInput } from "./queue-input.ts";
 import { closePayload } from "./take-message.ts";
 
 /**
- * Letters in one call: few enough that a bar moves and that a signal is obeyed soon, and enough
- * that calls cost little beside the work.
+ * Letters per call: few enough to keep progress and signals responsive, and enough to make the
+ * overhead per call negligible.
  */
 const batchSize = 100;
 
-/** Milliseconds that a call goes on after a signal, so that what it did can be told. */
+/** How long a call may continue after a signal, so that its result can be reported. */
 const graceMs = 3_000;
 
-/** What each command calls its number. */
+/** Name of the count in each command's output. */
 const members = { redrive: "redriven", purge: "purged" } as const;
 
 /** Redrive or purge: all dead letters of a queue, or those that are named. */
@@ -81,7 +81,7 @@ export abstract class LettersCommand extends BaseCommand {
   }
 }
 
-/** Which letters the words of a command name. @throws UsageError */
+/** The message ids given, or undefined for `--all`. @throws UsageError */
 function chosenLetters(words: readonly string[], all: boolean): readonly string[] | undefined {
   if (all && words.length > 0) throw new UsageError("name messages, or --all, not both");
   if (!all && words.length === 0)
@@ -89,7 +89,7 @@ function chosenLetters(words: readonly string[], all: boolean): readonly string[
   return all ? undefined : words;
 }
 
-/** Asks a person; others have to say --yes. @throws UsageError, interrupted */
+/** Prompts on a terminal; elsewhere `--yes` is required. @throws UsageError, interrupted */
 async function confirm(question: string, yes: boolean): Promise<void> {
   if (yes) return;
   if (!process.stdin.isTTY || !process.stderr.isTTY) {
@@ -109,15 +109,15 @@ async function confirm(question: string, yes: boolean): Promise<void> {
 export interface LetterWork {
   readonly kind: "redrive" | "purge";
   readonly address: QueueAddress;
-  /** Undefined: all of the queue. */
+  /** Message ids; undefined for all dead letters of the queue. */
   readonly chosen: readonly string[] | undefined;
   readonly progress: ProgressMode;
-  /** Ends the work behind the call that runs. */
+  /** Stops the work after the current call. */
   readonly stop: AbortSignal;
   readonly correlationId: string | undefined;
 }
 
-/** How many were changed. @throws PartlyDone with what came in between */
+/** Returns the number of letters changed. @throws PartlyDone when stopped partway */
 export async function changeLetters(queues: Queues, work: LetterWork): Promise<number> {
   const { kind, address, chosen, progress: mode, stop } = work;
   const call = { signal: abortLater(stop, graceMs), correlationId: work.correlationId };
@@ -147,8 +147,8 @@ export async function changeLetters(queues: Queues, work: LetterWork): Promise<n
 }
 
 /**
- * What each call did. Each letter that was there is met once: those that die again behind
- * our back are left, or a consumer that still fails would keep us here for ever.
+ * Yields the result of each call. Visits each letter once and skips those that fail again
+ * meanwhile; otherwise a consumer that keeps failing would make this loop forever.
  */
 async function* steps(
   queues: Queues,
@@ -166,12 +166,12 @@ async function* steps(
     const step = await queues[kind]({ ...address, all: true, limit: batchSize, cursor }, call);
     yield step;
     cursor = step.cursor;
-    // A server of before gives no cursor, and goes on from the start.
+    // Older servers return no cursor and restart from the beginning.
     more = step.more && (cursor !== undefined || step.changed > 0);
   }
 }
 
-/** As the server counts them; undefined where nobody looks, or where it does not say. */
+/** The total for the progress display; undefined when progress is off or the count is not exact. */
 async function deadIn(
   queues: Queues,
   { namespace, queue }: QueueAddress,
@@ -179,19 +179,19 @@ async function deadIn(
   call: LockdCall,
 ): Promise<number | undefined> {
   if (mode === "off") return undefined;
-  // Only for the bar: what is wrong is told by the change itself.
+  // Errors are ignored here; the redrive or purge itself reports them.
   const page = await queues.list({ namespace, queue }, call).catch(() => undefined);
   const found = page?.queues.find((one) => one.queue === queue);
   return found?.atLeast?.includes("dead") === true ? undefined : found?.dead;
 }
 
-/** Ids that a dry run names one by one; of more it tells the number only. */
+/** A dry run lists this many ids and only counts the rest. */
 const namedMax = 1_000;
 
-/** Pages of a count; a queue with more dead letters is counted no further. */
+/** A dry run stops counting after this many pages. */
 const pagesMax = 10_000;
 
-/** The letters that a change would meet: their number, the first ids, and those it cannot read. */
+/** For a dry run: the number of affected letters, the first ids, and the unreadable letters. */
 async function lettersOf(
   queues: Queues,
   address: QueueAddress,
@@ -208,7 +208,7 @@ async function lettersOf(
       messageIds.push(messageId);
       count += 1;
     } catch (error) {
-      // The change itself would not mind.
+      // A missing letter is skipped.
       if (!(error instanceof LockdError) || error.code !== "message_not_found") throw error;
     }
   }
@@ -224,7 +224,7 @@ async function lettersOf(
   return { count, messageIds, damaged };
 }
 
-/** Characters of a reason in a table; all of it is in the JSON form and in `dlq show`. */
+/** Reasons are truncated to this in the table; JSON output and `dlq show` have the full text. */
 const reasonLengthMax = 60;
 
 export function letterTable(letters: readonly DeadLetter[]): string {
@@ -239,7 +239,7 @@ export function letterTable(letters: readonly DeadLetter[]): string {
   return table(["MESSAGE", "DIED", "ATTEMPTS", "FAILED", "BYTES", "REASON"], rows);
 }
 
-/** What went wrong last, on one line; what our own commands and SDK leave is unwrapped. */
+/** A message's last error on one line, unwrapping the objects that lockd's CLI and SDK store. */
 export function reasonText(given: unknown): string {
   const error = plainJson(given);
   if (typeof error !== "object" || error === null) return oneLine(error);

@@ -1,10 +1,10 @@
-/** A delivery for `eval`, for commands, and for programs. */
+/** Formats a delivery as assignments for `eval`, as environment variables, and as JSON. */
 import type { Delivery } from "../../api/queues.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 
 type Exported = (delivery: Delivery, payloadPath: string) => string | number | undefined;
 
-/** All that a delivery can export, in the order of the contract. */
+/** The variables that a delivery exports; scripts may rely on this order. */
 const variables: Readonly<Record<string, Exported>> = {
   LOCKD_QUEUE_NAMESPACE: ({ namespace }) => namespace,
   LOCKD_QUEUE_NAME: ({ queue }) => queue,
@@ -20,14 +20,14 @@ const variables: Readonly<Record<string, Exported>> = {
   LOCKD_QUEUE_STATE_ETAG: ({ state }) => state?.etag,
 };
 
-/** What a delivery says of itself, empty where it says nothing. */
+/** Name and value of every variable; missing values are empty strings. */
 export function deliveryVariables(delivery: Delivery, payloadPath: string) {
   return Object.entries(variables).map(
     ([name, read]) => [name, String(read(delivery, payloadPath) ?? "")] as const,
   );
 }
 
-/** Assignments of what is set; without a state those of an earlier delivery are taken back. */
+/** Exports non-empty variables; without a state, unsets an earlier delivery's state variables. */
 export function deliveryLines(delivery: Delivery, payloadPath: string): string {
   const lines = deliveryVariables(delivery, payloadPath).flatMap(([name, value]) => {
     if (value !== "") return [`${exportLine(name, value)}\n`];
@@ -37,7 +37,7 @@ export function deliveryLines(delivery: Delivery, payloadPath: string): string {
   return lines.join("");
 }
 
-/** Takes back everything that a delivery exported. */
+/** Unsets everything that a delivery exported. */
 export function settledLines(): string {
   return Object.keys(variables)
     .map((name) => `${unsetLine(name)}\n`)

@@ -1,4 +1,4 @@
-/** What an enqueue says of its message, besides the payload. */
+/** Input and output of `lockd enqueue`. */
 import { fstatSync } from "node:fs";
 import { keptJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
@@ -37,7 +37,7 @@ export const enqueueFlags = {
   "attr-json": Flags.string({ multiple: true, description: "attribute NAME=JSON" }),
 } as const;
 
-/** Many messages instead of one. */
+/** Flags for enqueueing many messages from a file. */
 export const bulkFlags = {
   jsonl: Flags.string({ description: "many messages: file of JSON objects, one a line, - stdin" }),
   parallel: Flags.string({
@@ -121,8 +121,8 @@ interface TypedWords {
 }
 
 /**
- * What the words of `enqueue` are: behind `--queue` a single one is the payload, unless it names
- * the same queue again and the payload is given otherwise.
+ * Assigns the positional arguments. With `--queue`, a single argument is the payload, unless it
+ * repeats the queue name and the payload is given by a flag.
  */
 export function typedWords(
   named: string | undefined,
@@ -134,7 +134,7 @@ export function typedWords(
   return isPayload ? { queue: undefined, payload: queue } : { queue, payload };
 }
 
-/** The payload, wherever it stands; without any the message is empty. @throws UsageError for two */
+/** The payload from the argument, `--data` or `--file`, else empty. @throws UsageError for two */
 export function payloadInput(
   queue: string,
   typed: string | undefined,
@@ -154,13 +154,13 @@ export function payloadInput(
   return Buffer.from(text ?? "");
 }
 
-/** Nothing is read to find out: in a loop, standard input is the list that the loop reads. */
+/** Checks without reading: inside a `while read` loop, standard input belongs to the loop. */
 function isPiped(): boolean {
   try {
     const input = fstatSync(0);
     return input.isFIFO() || input.isSocket() || (input.isFile() && input.size > 0);
   } catch {
-    // It is closed.
+    // Standard input is closed.
     return false;
   }
 }

@@ -12,20 +12,20 @@ import { deliveryJson } from "./delivery-output.ts";
 import { isPassing, reconnectPauseMs } from "./reconnect.ts";
 import { addressOf, endEmpty, isEmptyQueue, writePayload } from "./take-message.ts";
 
-/** Bytes of a payload that stands in the line as text. */
+/** Largest payload that is printed as text rather than base64. */
 const textBytesMax = 64 * 1024;
 
 export interface PrintTerms {
   readonly take: DequeueRequest;
   readonly max: number;
   readonly ack: boolean;
-  /** Payloads go there as `<message_id>.bin`, not into the lines. */
+  /** If set, payloads are written here as `<message_id>.bin` instead of being printed. */
   readonly payloadDirectory: string | undefined;
   readonly signal: AbortSignal;
   readonly say: (text: string) => void;
 }
 
-/** @returns the exit code @throws what the queue refuses */
+/** @returns the exit code @throws permanent queue errors */
 export async function printDeliveries(queues: Queues, terms: PrintTerms): Promise<number> {
   const { signal, max, take, say } = terms;
   let printed = 0;

@@ -7,7 +7,6 @@ import { parseDuration, parseWhole } from "../values.ts";
 
 export const queueArgs = { queue: Args.string({ description: "the queue", ignoreStdin: true }) };
 
-/** Which queue, and where. */
 export const queueFlags = {
   queue: Flags.string({
     char: "q",
@@ -41,7 +40,7 @@ export const deliveryFlags = {
   "txn-id": Flags.string({ description: "transaction id, an xid [env: LOCKD_QUEUE_TXN_ID]" }),
 } as const;
 
-/** How messages are taken. */
+/** Flags of the commands that dequeue messages. */
 export const takeFlags = {
   ...queueFlags,
   owner: Flags.string({ description: "who takes it; default <hostname>-<pid>" }),
@@ -77,8 +76,8 @@ export function queueInput(
 }
 
 /**
- * As {@link queueInput}, but a queue left over in the environment is none to put messages into: who
- * handles a message of one queue usually means another one.
+ * Like {@link queueInput}, but ignores `LOCKD_QUEUE_NAME`: a script that handles a message from one
+ * queue usually enqueues into a different one.
  */
 export function namedQueue(
   flags: Given<typeof queueFlags>,
@@ -91,7 +90,7 @@ export function namedQueue(
   return queueInput(flags, argument, env);
 }
 
-/** How a command asks for messages. @throws UsageError */
+/** Builds the dequeue request. @throws UsageError */
 export function takeInput(
   flags: Given<typeof takeFlags>,
   argument: string | undefined,
@@ -105,7 +104,7 @@ export function takeInput(
   };
 }
 
-/** @throws UsageError naming the flag and the variable of what is missing */
+/** @throws UsageError naming the flag and the variable of a missing value */
 export function deliveryInput(
   flags: Given<typeof deliveryFlags> & { readonly "state-etag"?: string | undefined },
   env: Env,

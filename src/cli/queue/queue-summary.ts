@@ -1,10 +1,10 @@
-/** Queues with what is lost of them: `queue ls`, `doctor` and `work` tell it in the same words. */
+/** Queue listings and lost-payload warnings, shared by `queue ls`, `doctor` and `work`. */
 import { LockdApiError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress, QueueListRequest, QueueSummary, Queues } from "../../api/queues.ts";
 
-/** All queues there are, or the one that is named, and whether payloads of theirs are lost. */
+/** Lists all queues, or the named one, and checks them for lost payloads. */
 export async function checkedQueues(
   queues: Pick<Queues, "list">,
   address: QueueAddress,
@@ -13,7 +13,7 @@ export async function checkedQueues(
   try {
     return await listedQueues(queues, { ...address, checkPayloads: true }, call);
   } catch (error) {
-    // A server of before does not know the question.
+    // Older servers reject `checkPayloads`.
     if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
     return await listedQueues(queues, address, call);
   }
@@ -30,7 +30,7 @@ export async function listedQueues(
   return all;
 }
 
-/** What to tell of queues whose messages have lost their payloads; a line each. */
+/** One warning for each queue that has lost payloads. */
 export function lostPayloadLines(queues: readonly QueueSummary[]): readonly string[] {
   return queues.flatMap(({ namespace, queue, lostPayloads = 0 }) => {
     if (lostPayloads === 0) return [];
@@ -40,7 +40,7 @@ export function lostPayloadLines(queues: readonly QueueSummary[]): readonly stri
   });
 }
 
-/** A number of a queue; with a plus where it was not counted to its end. */
+/** A count, followed by `+` when it is only a lower bound. */
 export function counted(
   queue: QueueSummary,
   name: "ready" | "delayed" | "inFlight" | "dead",

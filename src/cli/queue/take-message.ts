@@ -1,4 +1,4 @@
-/** Taking a message: its payload goes to a file, and it goes back when that fails. */
+/** Dequeues a message and writes its payload; returns the message to the queue if that fails. */
 import { randomUUID } from "node:crypto";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -11,12 +11,12 @@ import { abortLater } from "../../host/pause.ts";
 import { note, writeOut } from "../output/output.ts";
 import { writing } from "../output/replace-file.ts";
 
-/** Milliseconds. Limit of giving a message back whose payload could not be written. */
+/** Timeout of the nack that returns a message. */
 const giveBackMsMax = 5_000;
 
 /**
- * Takes one message and puts its payload where it is wanted. One that cannot be written, or that
- * comes when nobody wants it any more, is given back at once.
+ * Dequeues one message and writes its payload to `payloadPath`. The message is returned to the
+ * queue at once if the write fails, or if it arrives after the signal aborted.
  */
 export async function takeMessage(
   queues: Queues,
@@ -37,7 +37,7 @@ export async function takeMessage(
   }
 }
 
-/** Without counting it as a failure. Best effort: it comes back anyway when its lease ends. */
+/** Nacks without counting a failure. Best effort: the message also returns when its lease ends. */
 export async function giveBack(queues: Queues, delivery: Delivery): Promise<void> {
   const { correlationId } = delivery;
   const signal = AbortSignal.timeout(giveBackMsMax);
@@ -50,7 +50,7 @@ export async function giveBack(queues: Queues, delivery: Delivery): Promise<void
   }
 }
 
-/** What ack, nack and extend have to know of a delivery. */
+/** The fields that identify a delivery to ack, nack and extend. */
 export function addressOf(delivery: Delivery): MessageAddress {
   const { namespace, queue, messageId, leaseId, fencingToken, metaEtag, state } = delivery;
   return {
@@ -61,15 +61,12 @@ export function addressOf(delivery: Delivery): MessageAddress {
   };
 }
 
-/** A name nobody uses yet, for a payload that the caller named no file for. */
+/** A unique temporary path, for when the user named no payload file. */
 export function newPayloadPath(): string {
   return path.join(tmpdir(), `lockd-queue-${randomUUID()}.bin`);
 }
 
-/**
- * Writes a payload to a file that only we can read, or to standard output for `-`.
- * @throws file_unwritable
- */
+/** Writes a payload to a file (mode 0600 if new), or to stdout for `-`. @throws file_unwritable */
 export async function writePayload(payload: BodyOut, file: string): Promise<void> {
   if (file === "-") {
     for await (const chunk of chunksOf(payload)) await writeOut(chunk);
@@ -94,17 +91,17 @@ function chunksOf(payload: BodyOut): Iterable<Uint8Array> | AsyncIterable<Uint8A
   return payload instanceof Uint8Array ? [payload] : payload;
 }
 
-/** Nobody will read it. */
+/** Discards a payload, closing its stream if it has one. */
 export async function closePayload(payload: BodyOut): Promise<void> {
   if (!(payload instanceof Uint8Array)) await payload.close();
 }
 
-/** True when there simply was no message within the time it was waited for. */
+/** True when the error only means that no message arrived in time. */
 export function isEmptyQueue(error: unknown): boolean {
   return error instanceof LockdError && error.code === "waiting";
 }
 
-/** Tells that there was no message; the long form of the old program takes that for success. */
+/** Reports an empty queue; the legacy `lockd client ...` form exits with 0 in this case. */
 export function endEmpty(longForm: boolean): void {
   note("no messages available (try again later)");
   process.exitCode = longForm ? exitCodes.ok : exitCodes.wouldBlock;

@@ -1,6 +1,6 @@
 /**
- * Metrics and traces of a server, each loaded only when it was asked for. What is not asked for
- * costs nothing: then the store, the engine and the routes are the bare ones.
+ * Metrics and tracing of a server, each loaded only when enabled. When disabled they cost nothing:
+ * the store, the engine and the routes are not wrapped.
  */
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { Store } from "../../engine/ports/store.ts";
@@ -43,24 +43,24 @@ export async function openObservers(input: ObserversInput) {
     aroundStore.push(meteredStoreCalls(measures));
   }
   return {
-    /** With the ids of the span a line belongs to. */
+    /** With tracing, adds the current span's ids to each log line. */
     telemetry,
     measures,
-    /** Around every request; undefined when nobody looks. */
+    /** Wraps every request; undefined when metrics and tracing are off. */
     requests,
-    /** The store, looked at; the same one when nobody looks. */
+    /** Instruments a store; returns it unchanged when metrics and tracing are off. */
     async store(inner: Store): Promise<Store> {
       if (aroundStore.length === 0) return inner;
       const { observedStore } = await import("../../storage/decorators/observed-store.ts");
       return aroundStore.reduce((store, around) => observedStore(store, around), inner);
     },
-    /** The lockd, counted; the same one when nobody counts. */
+    /** Adds metrics to a lockd; returns it unchanged when metrics are off. */
     async lockd(inner: ServedLockd): Promise<ServedLockd> {
       if (measures === undefined) return inner;
       const { meteredLockd } = await import("../../server/metrics/metered-calls.ts");
       return meteredLockd(inner, measures);
     },
-    /** Begins to answer scrapes, if that was asked for. @throws listen_failed */
+    /** Starts the metrics listener, if configured. @throws listen_failed */
     async listen(scraped: Pick<MetricsOptions, "lockd" | "indexBacklog" | "ready">): Promise<void> {
       if (measures === undefined || listener === undefined) return;
       const { startMetrics } = await import("../../server/metrics/metrics-server.ts");
@@ -70,9 +70,9 @@ export async function openObservers(input: ObserversInput) {
       const parts = { metrics: measures, listener, telemetry, sampleMachine };
       listening = await startMetrics({ ...scraped, ...parts });
     },
-    /** Answers no more scrapes; before what they look at is closed. */
+    /** Stops the metrics listener; call before closing the engine that it reads. */
     unlisten: async () => listening?.stop(),
-    /** Last of all: what is left of the spans is sent. */
+    /** Flushes the remaining spans; call last. */
     stop: async () => tracing?.stop(),
   };
 }

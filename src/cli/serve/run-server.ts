@@ -1,4 +1,4 @@
-/** The life of `lockd serve`: open, listen, wait for a signal, drain, close. */
+/** Life cycle of `lockd serve`: open, listen, wait for a signal, drain, close. */
 import { AssertionError } from "node:assert";
 import type { Lockd } from "../../api/lockd.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
@@ -16,7 +16,7 @@ import type { ListenPlan, ServePlan } from "./serve-plan.ts";
 /** Name of the socket inside the store directory which inline commands look for. */
 const ownerSocketName = "lockd.sock";
 
-/** Bytes of a unix socket path, the terminating zero included, on Linux; macOS has 104. */
+/** Longest unix socket path, including the terminating zero: 104 on macOS, 108 on Linux. */
 const socketPathBytesMax = 104;
 
 export interface RunServerOptions {
@@ -26,17 +26,16 @@ export interface RunServerOptions {
   readonly verboseFields?: boolean;
   readonly configPath: string | undefined;
   readonly unknownKeys: readonly string[];
-  /** Runs beside the server, which ends with it. */
+  /** Runs alongside the server; when it resolves, the server stops with that exit code. */
   readonly beside?: ((served: Served) => Promise<number>) | undefined;
 }
 
-/** A server that is running. */
 export interface Served {
   readonly lockd: Lockd;
   readonly endpoints: readonly string[];
 }
 
-/** Serves until a signal came and the drain is over; answers the exit code. */
+/** Serves until a signal arrives and the drain is over; returns the exit code. */
 export async function runServer(options: RunServerOptions): Promise<number> {
   const { plan, version, logMode: mode, verboseFields = false } = options;
   const ended = endSignal();
@@ -105,7 +104,7 @@ function welcome(options: RunServerOptions, telemetry: Telemetry): void {
   for (const key of options.unknownKeys) telemetry.warn("cli.root", "config.unknown_key", { key });
 }
 
-/** The address asked for, and on disk the socket in the store directory. */
+/** The configured address and, for a disk store, the socket in the store directory. */
 async function listeners(plan: ServePlan, telemetry: Telemetry): Promise<ListenPlan[]> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const parsed = parseStoreUrl(plan.storeUrl);
@@ -117,8 +116,8 @@ async function listeners(plan: ServePlan, telemetry: Telemetry): Promise<ListenP
 }
 
 /**
- * SIGINT and SIGTERM from the first moment on: the first one ends the server cleanly, also when it
- * comes while the server is still starting; a second one ends the process at once.
+ * Resolves on the first SIGINT or SIGTERM, even during startup, for a clean shutdown. A second
+ * signal exits the process at once.
  */
 function endSignal(): Promise<void> {
   return new Promise((resolve) => {
@@ -133,8 +132,8 @@ function endSignal(): Promise<void> {
 }
 
 /**
- * No request ends the server: a failure that nobody waited for is logged, and the server goes on.
- * Broken invariants end it, whoever found them.
+ * Logs unhandled rejections and keeps serving, so that no request can crash the server. A failed
+ * assertion still stops it.
  */
 function outliveStrays(server: RunningServer, telemetry: Telemetry, onBug: () => void): void {
   process.on("unhandledRejection", (reason) => {
@@ -146,7 +145,7 @@ function outliveStrays(server: RunningServer, telemetry: Telemetry, onBug: () =>
   });
 }
 
-/** The histograms of a drain; scraped once more only by those who look while the server ends. */
+/** Records the drain histograms; only a scrape during shutdown sees them. */
 function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
   if (measures === undefined) return;
   measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
@@ -162,7 +161,7 @@ interface IdleSweepParts {
   readonly idleMs: () => number;
 }
 
-/** Tidies up while nobody asks for anything, and leaves off as soon as somebody does. */
+/** Runs the sweeper while the server is idle, and stops it as soon as a request arrives. */
 async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<void> {
   const { plan, clock, telemetry, engine, idleMs } = parts;
   while (!ended.aborted) {
@@ -171,7 +170,7 @@ async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<voi
     const startedMs = clock.monotonicMs();
     const signal = {
       get aborted() {
-        // Somebody asked for something since: the last request is younger than this run.
+        // A request arrived after this sweep started.
         return ended.aborted || idleMs() < clock.monotonicMs() - startedMs;
       },
     };

@@ -1,4 +1,4 @@
-/** Turns settings into what the server needs, refusing what cannot work. */
+/** Validates the settings and turns them into the server's options. */
 import { isIPv4, isIPv6 } from "node:net";
 import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
@@ -50,20 +50,20 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
     sweepRuntimeMsMax: ms("idle-sweep-max-runtime"),
     transactions: {
       retentionSeconds: wholeSeconds("tc-decision-retention"),
-      // Who sweeps more often than that, and says nothing about replays, wants these as often.
+      // Unless set explicitly, replays run at least as often as the sweeper.
       replayIntervalMs:
         settings["txn-replay-interval"].source === "default"
           ? Math.min(ms("txn-replay-interval"), ms("sweeper-interval"))
           : ms("txn-replay-interval"),
     },
     logLevel,
-    /** Undefined: nothing is counted. */
+    /** Undefined: metrics are off. */
     metricsListen: metricsListenPlan(text("metrics-listen")),
     profilingMetrics,
-    /** Undefined: nothing is traced. */
+    /** Undefined: tracing is off. */
     otlpEndpoint: otlpPlan(text("otlp-endpoint")),
     queues: {
-      // 64 for each CPU, within these bounds.
+      // The default is 64 per CPU, within these bounds.
       consumersMax:
         whole("queue-max-consumers", 0) ||
         Math.min(4_096, Math.max(128, 64 * availableParallelism())),
@@ -78,7 +78,7 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
   };
 }
 
-/** Settings as what they are. @throws UsageError naming the setting */
+/** Typed accessors for the settings; they throw a UsageError naming the setting. */
 function readers(settings: SettingValues) {
   const text = (name: SettingName): string => settings[name].text.trim();
   return {
@@ -89,7 +89,7 @@ function readers(settings: SettingValues) {
   };
 }
 
-/** Settings without an effect, and those of the other kind of store, must make sense too. */
+/** Validates settings that have no effect, or that apply only to the other kind of store. */
 function checkUnused(settings: SettingValues): void {
   const { text, ms, whole, isOn } = readers(settings);
   oneOf("json-util", text("json-util"), ["lockd", "jsonv2", "stdlib"]);
@@ -134,7 +134,7 @@ function listenPlan(settings: SettingValues): ListenPlan {
   return { proto, host, port };
 }
 
-/** Metrics are plain by contract: whoever asks for an address beyond this machine gets it. */
+/** Metrics always use plain HTTP, so a non-loopback address needs no `--disable-mtls`. */
 function metricsListenPlan(listen: string): ListenPlan | undefined {
   if (listen === "") return undefined;
   return { proto: "tcp", ...hostAndPort(listen, "metrics-listen", "127.0.0.1:9342") };

@@ -1,6 +1,6 @@
 /**
- * The engine of a server, on the store that it owns. A restore puts a new one in its place: all
- * that an engine remembers is of the store as it was.
+ * The server's engine, on the store that the server owns. A restore replaces the engine, because
+ * everything it has cached describes the old contents.
  */
 import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
@@ -20,7 +20,7 @@ export interface EngineParts {
   readonly random: Random;
 }
 
-/** The store with its clock. @throws when it is wrong, not writable, or somebody else's */
+/** Opens the store and its clock. @throws when the store is invalid, read-only or owned already */
 async function openPlace({ plan, observers, clock: machine, random }: EngineParts) {
   const { telemetry } = observers;
   const { StoreClock } = await import("../../engine/time/store-clock.ts");
@@ -65,7 +65,7 @@ async function newEngine(
   return { engine, indexBacklog: () => index.backlog() };
 }
 
-/** @throws what opening the store throws */
+/** @throws errors from opening the store */
 export async function openServedEngine(parts: EngineParts) {
   const { observers, random } = parts;
   const place = await openPlace(parts);
@@ -77,7 +77,7 @@ export async function openServedEngine(parts: EngineParts) {
   let open = await newEngine(parts, place, restore);
   let lockd = await served();
 
-  /** What requests go to: the engine, or the refusal of a store that is not whole. */
+  /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
   async function served(): Promise<ServedLockd> {
     const mark = await readRestoreMark(store);
     if (mark === undefined || mark.isWhole) return await observers.lockd(open.engine);
@@ -87,7 +87,7 @@ export async function openServedEngine(parts: EngineParts) {
     return onlyRestorable(open.engine, reason);
   }
 
-  /** Meanwhile, and as long as it does not succeed, nobody gets anything else of the store. */
+  /** Other requests are refused while a restore runs, and until one has succeeded. */
   async function restore(
     source: AsyncIterable<Uint8Array>,
     call: LockdCall,
@@ -98,7 +98,7 @@ export async function openServedEngine(parts: EngineParts) {
     isRestoring = true;
     try {
       const { refuseFilled, restoreBackup } = await import("../../engine/backup/restore-backup.ts");
-      // Before anybody is disturbed.
+      // Check this before requests start being refused.
       await refuseFilled(store);
       lockd = onlyRestorable(open.engine, busy);
       try {
@@ -114,12 +114,12 @@ export async function openServedEngine(parts: EngineParts) {
   }
 
   return {
-    /** For those who look now and then: always the one that serves. */
+    /** Forwards to the current engine, for callers that keep a reference across restores. */
     engine: forwarding<Engine>(() => open.engine),
-    /** What requests go to now. */
+    /** The current target of requests. */
     lockd: () => lockd,
     indexBacklog: () => open.indexBacklog(),
-    /** True while nothing may touch the store but the restore. */
+    /** True while only the restore may touch the store. */
     isRestoring: () => isRestoring,
     async close(): Promise<void> {
       await open.engine.close();
@@ -128,7 +128,7 @@ export async function openServedEngine(parts: EngineParts) {
   };
 }
 
-/** Whatever is read from it is read from what `current` answers then. */
+/** A proxy that resolves every property access against the latest result of `current`. */
 function forwarding<Target extends object>(current: () => Target): Target {
   return new Proxy({} as Target, {
     get(_nothing, name) {

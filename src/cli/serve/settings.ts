@@ -1,6 +1,6 @@
 /**
- * Every setting of the server that this version has, by its flag without dashes, which is also its
- * key in the config file. `serve`, `config gen` and `config show` are made from this table.
+ * All server settings, by flag name without the leading dashes, which is also the key in the config
+ * file. `serve`, `config gen` and `config show` are derived from this table.
  */
 import {
   expandStoreUrl,
@@ -11,7 +11,7 @@ import {
 import { Flags } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
 
-/** The default, whose type is that of the setting; a word on it; all values, where they are few. */
+/** The default (which also gives the type), the help text, and optionally the allowed values. */
 type ServerSetting = readonly [
   value: string | number | boolean,
   help: string,
@@ -94,7 +94,7 @@ export type SettingValues = Readonly<Record<SettingName, SettingValue>>;
 
 /** Flag > environment > file > default, for every server setting. */
 export function readSettings(parts: {
-  /** Values that stood on the command line. */
+  /** Values given on the command line. */
   readonly flags: Readonly<Partial<Record<SettingName, string | undefined>>>;
   readonly env: NodeJS.ProcessEnv;
   readonly config: LoadedConfig;
@@ -113,7 +113,7 @@ export function readSettings(parts: {
   return Object.fromEntries(values) as SettingValues;
 }
 
-/** The store that a command works on by itself. @throws UsageError when none is set */
+/** The store for commands that open it directly. @throws UsageError when none is set */
 export async function serverStore(
   flags: { readonly config?: string | undefined; readonly store?: string | undefined },
   env: NodeJS.ProcessEnv,
@@ -129,16 +129,16 @@ export function givenStore({ store }: SettingValues, env: NodeJS.ProcessEnv): st
   throw new UsageError("--store is required (or set LOCKD_STORE), such as disk:///var/lib/lockd");
 }
 
-/** Keys of other versions and of later features: known to the contract, so no warning. */
+/** Keys of other lockd versions and of planned features; accepted without a warning. */
 const otherKeys = /^(client|mcp|ha|tc|qrf|lsf|s3|aws|azure|storage|disk|logstore|queue|indexer)\b/;
 
-/** Top-level keys that mean nothing to any lockd. */
+/** Top-level keys that no lockd version knows. */
 export function unknownKeys(config: LoadedConfig): string[] {
   const keys = Object.keys(config.values);
   return keys.filter((key) => !Object.hasOwn(settings, key) && !otherKeys.test(key));
 }
 
-/** Values are read with their sources above, so no flag has a default. */
+/** Flags have no default: `readSettings` applies it, to track each value's source. */
 function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   const shown = value === "" ? "" : `; default ${value}`;
   const description = `${help}${shown} [env: ${variableOf(name)}]`;
@@ -151,7 +151,7 @@ export const serveFlags = Object.fromEntries(
   serverSettings.map(([name, setting]) => [name, flagOf(name, setting)]),
 );
 
-/** What stood on the command line, as text. */
+/** The settings given on the command line, as strings. */
 export function typedSettings(
   flags: Readonly<Record<string, unknown>>,
 ): Partial<Record<SettingName, string>> {
@@ -159,7 +159,7 @@ export function typedSettings(
   return Object.fromEntries(given.map(([name]) => [name, String(flags[name])]));
 }
 
-/** The default configuration as YAML with a word on each key; loads unchanged. */
+/** The default configuration as YAML, with a comment on each key; a valid config file. */
 export function configText(): string {
   const lines = ["# lockd configuration. Flags and environment variables win over this file."];
   for (const [name, [value, help]] of serverSettings) {
@@ -169,7 +169,7 @@ export function configText(): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** The same for programs, without the words; as JSON is YAML, it loads unchanged too. */
+/** The default configuration as JSON; also a valid config file, since JSON is YAML. */
 export function configJson(): Readonly<Record<string, string | number | boolean>> {
   return Object.fromEntries(serverSettings.map(([name, [value]]) => [name, value]));
 }

@@ -1,4 +1,4 @@
-/** Flags of the attachment commands, and what they come to. */
+/** Flags, transfers and output of the attachment commands. */
 import type {
   AttachmentInfo,
   AttachmentList,
@@ -41,7 +41,7 @@ export function selectorInput(flags: Given<typeof selectorFlags>): AttachmentSel
   return { name, id };
 }
 
-/** As on the wire: what is not known is left out. */
+/** The wire format, which omits unknown fields. */
 export function attachmentJson(info: AttachmentInfo) {
   return writeMembers(attachmentInfo, info);
 }
@@ -55,12 +55,12 @@ export function listText(list: AttachmentList, output: string): string {
   return rows.join("");
 }
 
-/** 0 stands for "nothing was ever committed" and is left out. */
+/** Version 0 means that nothing was ever committed, and is omitted. */
 export function knownVersion(version: number): number | undefined {
   return version === 0 ? undefined : version;
 }
 
-/** Tells what a deletion would meet: the attachment that is named, or all. @throws lease errors */
+/** Dry run: prints the selected attachment, or all without a selector. @throws lease errors */
 export async function writeWouldDelete(
   lockd: Lockd,
   lease: LeaseAddress,
@@ -76,7 +76,7 @@ export async function writeWouldDelete(
   await writeOut(jsonText({ dry_run: true, deleted, attachments: found.map(attachmentJson) }));
 }
 
-/** One is there or not, of all the number counts. */
+/** `deleted` is a boolean for one attachment and a count for all. */
 export async function writeDeleted({
   deleted,
   version,
@@ -88,13 +88,13 @@ export interface SaveOptions {
   /** Undefined: standard output. */
   readonly file: string | undefined;
   readonly signal: AbortSignal;
-  /** The flag. */
+  /** The value of `--progress`. */
   readonly progress: string;
   readonly json: boolean;
 }
 
 /**
- * Writes an attachment as it comes, checking every byte; a file is left only when all of it is.
+ * Streams an attachment out, verifying it; the file appears only if it is complete and intact.
  * @throws truncated, file_unwritable
  */
 export async function saveAttachment(
@@ -103,7 +103,7 @@ export async function saveAttachment(
 ): Promise<void> {
   const { file, signal, json } = options;
   const checked = verifiedBody(body, attachment);
-  // A bar would run into what is printed on the same terminal.
+  // No bar when the content goes to the same terminal.
   const isTerminal = process.stderr.isTTY && (file !== undefined || !process.stdout.isTTY);
   const mode = progressMode(options.progress, { isTerminal, json });
   const total = attachment.size < 0 ? undefined : attachment.size;
@@ -122,7 +122,7 @@ export async function sendAttachment(
     readonly request: AttachRequest;
     readonly call: LockdCall;
     readonly file: string;
-    /** The flag. */
+    /** The value of `--progress`. */
     readonly progress: string;
     readonly json: boolean;
   },
@@ -138,7 +138,7 @@ export async function sendAttachment(
   }
 }
 
-/** The body with its bytes counted; one that may be sent again stays so. */
+/** Counts the body's bytes for the progress display; a replayable body stays replayable. */
 function watched(body: AsyncIterable<Uint8Array>, progress: Progress): BodyIn {
   if (!isReplayable(body)) return progress.of(body);
   const size = "size" in body ? body.size : undefined;

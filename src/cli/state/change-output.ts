@@ -1,4 +1,4 @@
-/** What changes of a state print, and what a dry run says of a removal. */
+/** Output of the commands that change a state, including dry runs. */
 import { failure } from "../../api/errors.ts";
 import type {
   CasConditions,
@@ -33,7 +33,7 @@ export async function writeChange(output: string, result: UpdateResult): Promise
 
 export interface WouldRemove {
   readonly removed: boolean;
-  /** Version of the state that would go. */
+  /** Version of the state that would be removed. */
   readonly version: number;
   readonly bytes: number;
 }
@@ -61,7 +61,7 @@ export function wouldRemoveText({ removed, version, bytes }: WouldRemove): strin
     : "there is no state: nothing would be removed\n";
 }
 
-/** What a dry run prints; for `eval` it is a comment, so that no variable is set or unset. */
+/** Output of a dry run; for `eval` it is a shell comment, so that no variable changes. */
 export function dryRunText(output: string, json: object, text: string): string {
   if (output === "json") return jsonText(json);
   if (output === "text") return text;

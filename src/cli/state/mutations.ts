@@ -1,4 +1,4 @@
-/** Mutations as words of a command line. */
+/** Parses mutations from the command line and applies them locally. */
 import { readFile } from "node:fs/promises";
 import { failure } from "../../api/errors.ts";
 import type {
@@ -22,7 +22,7 @@ import { prettyJson } from "../output/output.ts";
 import { emptyInput, UsageError } from "../usage-error.ts";
 import { compactInput, writeTo } from "./state-format.ts";
 
-/** What other commands take as their first word; no mutation is without a sign. */
+/** Detects a key given in place of a mutation, which always has an operator. */
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;
 
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */
@@ -44,8 +44,8 @@ export function mutationWords(words: readonly string[], files: "refuse" | "allow
 }
 
 /**
- * get, apply, update, streamed through this process. Paths of files start at the working directory.
- * Conditions: the given ones; else, with `fetchedCas`, the version and etag that were read.
+ * Gets, mutates and updates a state, streamed through this process. File paths are relative to the
+ * working directory. With `fetchedCas`, conditions default to the version and etag that were read.
  */
 export async function changeLocal(
   lockd: Lockd,
@@ -81,7 +81,7 @@ export async function editDocument(
   const isFile = file !== undefined && file !== "-";
   const name = isFile ? file : "stdin";
   const raw = isFile ? await fileBytes(file) : await commandInput(file).bytes();
-  // A file that is empty or missing is begun; standard input is what another command has written.
+  // An empty or missing file starts as `{}`; empty stdin suggests that its writer failed.
   if (!isFile && raw.length === 0) throw emptyInput(name);
   const isBlank = Buffer.from(raw).toString("utf8").trim() === "";
   const document = isBlank ? Buffer.from("{}") : await compactInput(raw, "json", name);

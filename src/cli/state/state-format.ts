@@ -1,4 +1,4 @@
-/** States as files and text: JSON with its numbers untouched, and YAML. */
+/** Reads and writes states as JSON, with number literals preserved, or as YAML. */
 import path from "node:path";
 import type {
   Lockd,
@@ -17,7 +17,7 @@ import { emptyInput, UsageError } from "../usage-error.ts";
 export const stateTypes = ["auto", "raw", "json", "yaml"] as const;
 export type StateType = (typeof stateTypes)[number];
 
-/** `auto` by the file's extension, JSON otherwise. */
+/** Resolves `auto` by the file extension, defaulting to JSON. */
 export function resolvedType(
   type: StateType,
   file: string | undefined,
@@ -27,7 +27,6 @@ export function resolvedType(
   return extension === ".yaml" || extension === ".yml" ? "yaml" : "json";
 }
 
-/** A state as text in the wanted form. */
 export async function formatState(
   bytes: Uint8Array,
   type: "raw" | "json" | "yaml",
@@ -44,8 +43,8 @@ export async function formatState(
 }
 
 /**
- * Input as the compact JSON to send. Empty input is no document: what was to write it has failed.
- * @throws UsageError naming the place of the mistake
+ * Converts input to compact JSON. Empty input is an error: its producer has probably failed.
+ * @throws UsageError with the position of a syntax error
  */
 export async function compactInput(
   given: Uint8Array,
@@ -70,8 +69,8 @@ export async function compactInput(
 }
 
 /**
- * Writes a state in the wanted form, and answers its stored size. Raw ones are not held whole.
- * @throws state_not_found, file_unwritable
+ * Writes a state in the requested format and returns its stored size. Raw output is streamed.
+ * @throws file_unwritable
  */
 export async function printState(
   { exists, body, size }: StateResult,
@@ -93,7 +92,7 @@ async function* withLineEnd(body: AsyncIterable<Uint8Array>): AsyncGenerator<Uin
   yield "\n";
 }
 
-/** To standard output, or to a file, whole or not at all. @throws file_unwritable */
+/** Writes to standard output, or atomically to a file. @throws file_unwritable */
 export async function writeTo(file: string | undefined, content: Content): Promise<void> {
   if (file !== undefined && file !== "-") return await replaceFile(file, content);
   if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);

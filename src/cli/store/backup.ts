@@ -1,4 +1,4 @@
-/** Writes a backup to a file or to standard output, and checks it. */
+/** Saves, verifies and restores backups. */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import path from "node:path";
@@ -23,7 +23,7 @@ export interface SaveBackup {
   readonly call: LockdCall;
 }
 
-/** Whole, synced and read back, or not there at all. @throws already_there, file_unwritable */
+/** The file appears only after it is synced and verified. @throws already_there, file_unwritable */
 export async function saveBackup(
   backups: Backups,
   { target, namespaces, force, progress: mode, call }: SaveBackup,
@@ -56,7 +56,7 @@ async function refuseExisting(target: string): Promise<void> {
   if (found?.isFile() === true) throw failure("already_there", `${target} exists already`);
 }
 
-/** The same chunks, each after it was written. */
+/** Writes each chunk, then passes it on. */
 async function* passedOn(
   source: AsyncIterable<Uint8Array>,
   write: (chunk: Uint8Array) => Promise<void>,
@@ -74,7 +74,7 @@ export interface RestoreFile {
   readonly call: LockdCall;
 }
 
-/** A file is read to its end before the store is touched; what comes by a pipe cannot be. */
+/** A file is verified in full before the store is touched; piped input cannot be. */
 export async function restoreFile(
   backups: Backups,
   { source, progress: mode, call }: RestoreFile,
@@ -115,10 +115,10 @@ export async function readBackup(
   }
 }
 
-/** Damaged records that are named; the JSON names all. */
+/** Damaged records named in the error; the JSON output lists all. */
 const namedMax = 5;
 
-/** What a backup has, in a few words. */
+/** A short summary of a backup's contents. */
 export function countsText({
   keys,
   messages,
@@ -137,7 +137,7 @@ function numbered(count: number, one: string, many = `${one}s`): string {
   return `${count} ${count === 1 ? one : many}`;
 }
 
-/** What is missing must not go unseen by scripts. @throws store_corrupt */
+/** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */
 export function refuseIncomplete({ damaged }: BackupCounts): void {
   if (damaged.length === 0) return;
   const more = damaged.length > namedMax ? ` and ${damaged.length - namedMax} more` : "";
@@ -145,7 +145,7 @@ export function refuseIncomplete({ damaged }: BackupCounts): void {
   throw failure("store_corrupt", `the backup lacks what the store could not read: ${names}`);
 }
 
-/** The same as JSON, under the names that it has on the wire. */
+/** The counts as JSON, with their wire names. */
 export function countsJson(result: RestoreResult): Record<string, unknown> {
   return writeMembers(backupCalls.restore.answer, result);
 }

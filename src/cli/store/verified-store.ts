@@ -1,4 +1,4 @@
-/** `verify store` with what only an engine can read: whether the records are whole. */
+/** `verify store`: the storage checks, plus a check of transaction records that needs an engine. */
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
@@ -10,25 +10,25 @@ import { reasonOf } from "../connection/config-file.ts";
 
 const checkName = "StoredTransactions";
 
-/** Transactions in one page, and pages that are read: no store has more open ones. */
+/** Page size and page limit; no store should have more open transactions than their product. */
 const pageSize = 1_000;
 const pagesMax = 100;
 
-/** Damaged transactions that are named one by one; of more the number only. */
+/** This many damaged transactions are named; the rest are only counted. */
 const namedMax = 20;
 
 /** @throws invalid_store */
 export async function verifiedStore(url: string): Promise<StoreReport> {
   const { verifyStore } = await import("../../storage/verify.ts");
   const report = await verifyStore(url);
-  // What cannot be opened has been told, and a store that is not there yet must not be made.
+  // An unreadable store is already reported, and a missing one must not be created.
   const isReadable = report.checks.some(({ name, ok }) => name === "StoredData" && ok);
   if (!isReadable || !(await storeIsMade(url))) return report;
   const check = await transactionsCheck(url);
   return { ...report, checks: [...report.checks, check], passed: report.passed && check.ok };
 }
 
-/** Through the server that owns the store, if one does. */
+/** Goes through the server that owns the store, if there is one. */
 async function transactionsCheck(url: string): Promise<StoreCheck> {
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const lockd = new LocalLockd({ store: url });
@@ -41,7 +41,7 @@ async function transactionsCheck(url: string): Promise<StoreCheck> {
   }
 }
 
-/** Not ok also when there are more than are read. @throws what list throws */
+/** Also fails when there are too many transactions to read. @throws errors of `list` */
 export async function checkTransactions(
   transactions: Pick<Transactions, "list">,
 ): Promise<StoreCheck> {
@@ -77,8 +77,8 @@ export function verifyText(report: StoreReport): string {
 }
 
 /**
- * True when there is a store at this URL already: what only looks must not make one. False for
- * stores in memory, which nobody can look into, and for what is no store URL.
+ * True when a disk store exists at this URL; read-only commands check this to avoid creating one.
+ * False for memory stores, which other processes cannot inspect, and for invalid URLs.
  */
 export async function storeIsMade(storeUrl: string): Promise<boolean> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
@@ -91,7 +91,7 @@ export async function storeIsMade(storeUrl: string): Promise<boolean> {
   }
 }
 
-/** The directory, or the first one above it that is there. */
+/** The directory itself, or its nearest existing ancestor. */
 export function existingAbove(directory: string): string {
   let found = directory;
   while (!existsSync(found) && found !== path.dirname(found)) found = path.dirname(found);
@@ -99,8 +99,8 @@ export function existingAbove(directory: string): string {
 }
 
 /**
- * Why leases of a store cannot keep other machines out; undefined when they can.
- * `look` is told of a directory that is there.
+ * Why the store's leases cannot exclude other machines; undefined when they can. `look` replaces
+ * the file system check in tests, and is called with an existing directory.
  */
 export async function whyUnreliable(
   storeUrl: string,

@@ -1,4 +1,4 @@
-/** Deciding about a transaction: what the commands for it have in common. */
+/** Shared code of the commands that commit, roll back or prepare a transaction. */
 import { failure, type LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type {
@@ -50,10 +50,7 @@ export abstract class DecideCommand extends BaseCommand {
   }
 }
 
-/**
- * Prints what is recorded.
- * @throws txn_conflict when that is another decision than the one asked for
- */
+/** Sends the decision and prints the recorded outcome. @throws txn_conflict when they differ */
 export async function decide(
   lockd: Lockd,
   request: Decision,
@@ -71,7 +68,7 @@ function decidedOtherwise({ txnId, state }: TxnResult): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
-/** Whose changes it was about: also those of an id that nobody meant, or of nobody. */
+/** Names the affected keys, or says that there were none, so that a wrong id is noticed. */
 async function noteParticipants(
   lockd: Lockd,
   { txnId, state }: TxnResult,
@@ -85,12 +82,12 @@ async function noteParticipants(
   else note(`nothing was changed under transaction ${txnId}`);
 }
 
-/** Milliseconds: first pause, longest pause, and all tries together. */
+/** Retry backoff: first pause, longest pause, and the limit for all attempts together. */
 const pauseMsMin = 100;
 const pauseMsMax = 1_000;
 const persistMsMax = 10_000;
 
-/** Sends a decision again while that can help; it is idempotent. */
+/** Retries on transient errors; `send` must be idempotent, as decisions are. */
 export async function persist<T>(send: () => Promise<T>, signal: AbortSignal): Promise<T> {
   const endMs = performance.now() + persistMsMax;
   for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMs * 2, pauseMsMax)) {
@@ -108,9 +105,9 @@ function isTransient(error: unknown): boolean {
   return isPassing(error) || (error instanceof LockdError && error.code === "tc_not_leader");
 }
 
-/** What a decision would do. */
+/** The result of a dry run. */
 export interface WouldDecide {
-  /** True when nothing is left to do: it was decided so before. */
+  /** True when the same decision is already recorded. */
   readonly already: boolean;
   readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
 }

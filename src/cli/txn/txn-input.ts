@@ -1,4 +1,4 @@
-/** Transaction ids and participants as people write them. */
+/** Parses transaction ids and participants from the command line. */
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import { Args, Flags, type Given, outputIn } from "../flags.ts";
@@ -9,7 +9,6 @@ export const txnArgs = {
   txn: Args.string({ description: "the transaction id", ignoreStdin: true }),
 } as const;
 
-/** Which transaction; also the first argument. */
 export const txnFlags = {
   "txn-id": Flags.string({
     description: "transaction id, an xid, also as the first argument [env: LOCKD_CLIENT_TXN_ID]",
@@ -17,7 +16,7 @@ export const txnFlags = {
   output: outputIn("text", "json"),
 } as const;
 
-/** What else is to share the transaction's fate. */
+/** Flags that add participants to a transaction. */
 export const participantFlags = {
   participant: Flags.string({
     char: "p",
@@ -31,7 +30,7 @@ export const participantFlags = {
   }),
 } as const;
 
-/** @throws UsageError when no id is given anywhere, or it is none */
+/** @throws UsageError when the id is missing or malformed */
 export function txnIdInput(
   flags: { readonly "txn-id"?: string | undefined },
   argument: string | undefined,
@@ -45,7 +44,7 @@ export function txnIdInput(
   throw new UsageError(`"${given}" is no transaction id: 20 characters of 0-9 a-v, then 0 or g`);
 }
 
-/** Every `-p`, also several in one separated by commas. @throws UsageError */
+/** Parses every `-p`; each may be a comma-separated list. @throws UsageError */
 export function participantsInput(
   flags: Given<typeof participantFlags>,
 ): readonly TxnParticipant[] {

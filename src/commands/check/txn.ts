@@ -16,7 +16,7 @@ export default class CheckTxn extends CheckCommand {
   protected override async plan(): Promise<Probe> {
     const { flags } = await this.parse(CheckTxn);
     const { txnFacts, txnMetrics } = await import("../../cli/check/facts.ts");
-    // The last range of a metric counts: this one unless there is another.
+    // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];
     return {
       flags: { ...flags, warning },

@@ -42,7 +42,7 @@ export default class ConfigShow extends BaseCommand {
   }
 }
 
-/** Without the passwords that an address may have. */
+/** Masks credentials in the address. */
 function shownMode(mode: Mode): Mode {
   return mode.kind === "inline"
     ? { ...mode, storeUrl: shownSetting(mode.storeUrl) }

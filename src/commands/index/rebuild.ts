@@ -17,7 +17,7 @@ export default class IndexRebuild extends BaseCommand {
     "lockd index rebuild --all --dry-run --json",
   ];
   static override flags = {
-    // No environment variable: which index to make anew must be said here.
+    // No environment variable: the namespace to rebuild must be named explicitly.
     namespace: Flags.string({ char: "n", description: "the namespace" }),
     all: Flags.boolean({ description: "every namespace of the store" }),
     cleanup: Flags.boolean({
