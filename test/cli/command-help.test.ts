@@ -1,4 +1,4 @@
-/** Every command explains itself, with examples that its own parser understands. */
+/** Every command has help, with examples that its own parser accepts. */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { parse } from "@oclif/core/parser";
@@ -14,7 +14,7 @@ const e2e = globSync("test/e2e/*.test.ts", { cwd: root })
   .join("\n");
 const page = (id: string): string => readFileSync(path.join(root, helpFile(id)), "utf8");
 
-/** The words of one call, up to whatever ends it in a shell line. */
+/** The words of one call, up to the first shell operator. */
 function shellWords(text: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
@@ -24,7 +24,7 @@ function shellWords(text: string): string[] {
       if (character === quote) quote = "";
       else word += character;
     } else if (character === "'" || character === '"') {
-      // The end of a script that is itself in quotes.
+      // This quote closes a script that encloses the call.
       if (!text.slice(at + 1).includes(character)) break;
       quote = character;
       word ??= "";
@@ -52,7 +52,7 @@ function commandOf(words: readonly string[]): { id: string; rest: readonly strin
   return undefined;
 }
 
-test.each(commands)("%s explains itself", async (id) => {
+test.each(commands)("%s has a summary, description, examples and flag help", async (id) => {
   const command = await commandClass(id);
   expect(command.summary?.length).toBeGreaterThan(10);
   expect(command.description?.length).toBeGreaterThan(10);
@@ -66,7 +66,7 @@ test.each(commands)("%s explains itself", async (id) => {
   expect(page(id)).toContain("ENVIRONMENT");
 });
 
-test.each(commands)("the examples of %s are calls of it that parse", async (id) => {
+test.each(commands)("the examples of %s call it and parse", async (id) => {
   const { examples } = await commandClass(id);
   for (const example of examples) {
     const found = calls(example).map(commandOf);
@@ -85,7 +85,7 @@ test.each(commands)("the examples of %s are calls of it that parse", async (id) 
   }
 });
 
-test.each(commands)("%s is tried from outside", (id) => {
+test.each(commands)("%s appears in an end-to-end test", (id) => {
   const [first = "", ...others] = id.split(":");
   const words = [`["' \`]${first}`, ...others].join(`(?:", "| )`);
   expect(new RegExp(`${words}["' \`]`).test(e2e)).toBe(true);

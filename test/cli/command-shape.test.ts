@@ -1,4 +1,4 @@
-/** The commands and their manifest say the same. */
+/** The manifest matches the command classes. */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-/** Several leases under one command: the first of them to end is the one that counts. */
+/** A command that holds several leases is bound by the one that expires first. */
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../src/api/errors.ts";
 import { LeaseSet, leaseTiming, RunClock } from "../../src/cli/run/leases.ts";
@@ -25,7 +25,7 @@ async function held(asked = timing) {
   return { lockd, clock, runClock, sentAt, leases };
 }
 
-test("keys are taken in one order", async () => {
+test("keys are acquired in a fixed order", async () => {
   const { leases } = await held();
   expect(leases.names).toBe("a, b");
   const alone = runAcquires({ main: { key: "b" }, also: [] }, terms);
@@ -41,7 +41,7 @@ test("keys are taken in one order", async () => {
   }
 });
 
-test("the earliest deadline counts, from the oldest request on", async () => {
+test("the earliest deadline counts, measured from the oldest request", async () => {
   const { leases, sentAt, runClock, lockd } = await held();
   await leases.judge(noSignal);
   const { hold } = leases;
@@ -53,20 +53,20 @@ test("the earliest deadline counts, from the oldest request on", async () => {
   expect(renewed.sureUntil).toBeGreaterThan(hold.sureUntil);
 });
 
-test("a lease granted long ago is renewed before it is counted on", async () => {
+test("a lease granted long ago is renewed before it is relied on", async () => {
   const { leases, lockd, clock } = await held();
   await clock.advance(1_500);
   await leases.judge(noSignal);
   expect(lockd.requests("keepAlive").map(({ key }) => key)).toEqual(["a"]);
 });
 
-test("a shorter lease of one key is the time of all", async () => {
+test("the shortest TTL granted applies to all keys", async () => {
   const { leases } = await held(leaseTiming(60, undefined));
   await leases.judge(noSignal);
   expect(leases.timing.ttlSeconds).toBeLessThanOrEqual(30);
 });
 
-test("one renewal that fails fails all, and one that is final is told first", async () => {
+test("one failed renewal fails all, and a permanent error takes precedence", async () => {
   const { leases, lockd } = await held();
   const cut = new LockdTransportError("transport", "cut");
   lockd.fail("keepAlive", cut);

@@ -1,4 +1,4 @@
-/** What a start knows of the commands: made with the build, else from oclif's manifest. */
+/** The command index read at startup: the build's outline, else oclif's manifest. */
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -7,12 +7,12 @@ import { outlineFile, outlineOf, readManifest, readProgram } from "../../src/cli
 
 const root = path.join(import.meta.dirname, "../..");
 
-test("the outline of the build says what the manifest says", () => {
+test("the built outline matches the manifest", () => {
   const built = JSON.parse(readFileSync(path.join(root, outlineFile), "utf8"));
   expect(built).toEqual(outlineOf(readManifest(root)));
 });
 
-test("without a build the manifest is asked, and a broken outline is an error", () => {
+test("without a build the manifest is used, and a broken outline is an error", () => {
   const place = mkdtempSync(path.join(tmpdir(), "lockd-program-"));
   try {
     copyFileSync(path.join(root, "oclif.manifest.json"), path.join(place, "oclif.manifest.json"));
@@ -25,7 +25,7 @@ test("without a build the manifest is asked, and a broken outline is an error", 
   }
 });
 
-test("aliases lead to their command, and flags of the server may stand in front", () => {
+test("aliases resolve to their command, and serve flags may come first", () => {
   const manifest = {
     version: "1.2.3",
     commands: {

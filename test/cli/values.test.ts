@@ -25,7 +25,7 @@ describe("values as users type them", () => {
     ["5us", 0.005],
   ])("duration %s", (text, ms) => expect(parseDuration(text, "--x")).toBeCloseTo(ms, 6));
 
-  test.each(["", "5", "s", "1m 30s", "-1s", "1x", "1m30"])("no duration: %j", (text) => {
+  test.each(["", "5", "s", "1m 30s", "-1s", "1x", "1m30"])("not a duration: %j", (text) => {
     expect(() => parseDuration(text, "--x")).toThrow(UsageError);
   });
 
@@ -37,7 +37,7 @@ describe("values as users type them", () => {
     ["2GB", 2e9],
   ])("size %s", (text, bytes) => expect(parseSize(text, "x")).toBe(bytes));
 
-  test.each(["", "MB", "1.2.3kB", "5 XB", "-1"])("no size: %j", (text) => {
+  test.each(["", "MB", "1.2.3kB", "5 XB", "-1"])("not a size: %j", (text) => {
     expect(() => parseSize(text, "x")).toThrow(UsageError);
   });
 
@@ -69,7 +69,7 @@ describe("values as users type them", () => {
   });
 });
 
-describe("words", () => {
+describe("the command line", () => {
   const names = ["acquire", "serve", "verify:store", "rm", "index:flush"];
   const program = {
     ids: Object.fromEntries(names.map((name) => [name, name])),
@@ -96,7 +96,7 @@ describe("words", () => {
     expect(arrangeWords(words, program)).toMatchObject({ id, words: rest });
   });
 
-  test("the long form of the old program is known as such", () => {
+  test("the legacy long form is recognized", () => {
     const words = ["-v", "client", "rm", "k"];
     const arranged = { id: "rm", words: ["-v", "k"], longForm: true };
     expect(arrangeWords(words, program)).toEqual(arranged);
@@ -106,7 +106,7 @@ describe("words", () => {
     expect(() => arrangeWords(["-z", "acquire"], program)).toThrow(/unknown flag -z/);
   });
 
-  test("the nearest word, or none", () => {
+  test("the closest word is suggested, if any is close", () => {
     expect(nearest("acqire", ["acquire", "release"])).toBe("acquire");
     expect(nearest("xyzzy", ["acquire", "release"])).toBeUndefined();
     expect(nearest("--engine", ["--inline"])).toBeUndefined();
@@ -128,7 +128,7 @@ describe("output", () => {
     expect(pretty).toContain('  "b": 1.0,\n');
   });
 
-  test("spans for people", () => {
+  test("time spans are formatted for people", () => {
     expect([999, 61_000, 3_725_000].map(spanText)).toEqual(["1s", "1m 01s", "1h 02m"]);
   });
 });

@@ -1,4 +1,4 @@
-/** docs/cli/ is what the manifest says: nothing missing, nothing old, nothing left over. */
+/** docs/cli/ matches the manifest: no page is missing, outdated or left over. */
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -21,7 +21,7 @@ test("docs/cli has the pages of the manifest, fresh (npm run build && npm run do
   }
 });
 
-test("every command, flag and example stands on a page", () => {
+test("every command, flag and example appears on a page", () => {
   expect(commands.length).toBeGreaterThan(40);
   for (const { id, flags, examples = [] } of commands) {
     const page = pages.get(`${id.split(":")[0]}.md`) ?? "";
@@ -39,7 +39,7 @@ test("every command, flag and example stands on a page", () => {
   }
 });
 
-test("a command nobody told us about has a page, a place and exit codes", () => {
+test("a new command gets a page, an index entry and exit codes", () => {
   const made = cliPages([
     { id: "brew", summary: "Make tea", flags: {}, args: {}, strict: true, ...noAliases },
     { id: "pot:fill", summary: "Add water", flags: {}, args: {}, strict: false, ...noAliases },
@@ -53,13 +53,13 @@ test("a command nobody told us about has a page, a place and exit codes", () => 
 
 const noAliases = { aliases: [], hiddenAliases: [] };
 
-test("no page stands under two purposes", () => {
+test("every page is listed under exactly one purpose", () => {
   const names = commands.map(({ id }) => id.split(":")[0] ?? "");
   const placed = sortedByPurpose([...new Set(names)]).flatMap((purpose) => purpose.pages);
   expect([...placed].sort()).toEqual([...new Set(names)].sort());
 });
 
-test("exit codes are codes of the contract, each with a meaning", () => {
+test("all documented exit codes exist and have a meaning", () => {
   const known = new Set<number>([...Object.values(exitCodes), 126, 127]);
   for (const { id } of commands) {
     for (const { code, meaning } of exitNotes(id)) {

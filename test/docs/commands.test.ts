@@ -1,4 +1,4 @@
-/** Every command line that a page shows is one of this lockd: command and flags are there. */
+/** Every command line in the docs uses a command and flags that exist. */
 import { describe, expect, test } from "vitest";
 import {
   commandIdOf,
@@ -37,7 +37,7 @@ test("no page expects an eval to notice an empty queue", () => {
   expect('eval "$(lockd dequeue a --ttl 1m)" || exit').toMatch(deadGuard);
 });
 
-test("the cheat sheet has every command of every day", () => {
+test("the cheat sheet has every everyday command", () => {
   const lines = shellBlocks(all.get("docs/cheatsheet.md") ?? "").flatMap(lockdCommands);
   const ids = new Set(lines.map(commandIdOf));
   const known = ["run", "acquire", "keepalive", "release", "status", "get", "update", "mutate"];
@@ -46,7 +46,7 @@ test("the cheat sheet has every command of every day", () => {
   expect(known.filter((id) => !ids.has(id))).toEqual([]);
 });
 
-describe("what is found", () => {
+describe("the command line checker", () => {
   const block = (line: string) => faults(line.includes("`") ? line : `\`\`\`sh\n${line}\n\`\`\`\n`);
 
   test.each([

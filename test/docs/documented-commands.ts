@@ -1,4 +1,4 @@
-/** Command lines of lockd as pages show them, and what is wrong with them. */
+/** Extracts lockd command lines from the docs and checks them. */
 import path from "node:path";
 import { readManifest } from "../../scripts/cli-docs/manifest.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
@@ -12,7 +12,7 @@ const manifest = new Map(
   ),
 );
 
-/** Flags that oclif and the launcher know by themselves. */
+/** Flags that oclif and the launcher handle themselves. */
 const builtIn = new Set(["--help", "-h", "--version"]);
 
 /** Contents of the shell blocks of a page. */
@@ -20,14 +20,14 @@ export function shellBlocks(page: string): string[] {
   return [...page.matchAll(/```sh\n((?:(?!```).*\n)*)```/g)].map(([, block = ""]) => block);
 }
 
-/** Commands that a page names in its sentences, `lockd run`; not those left open by an ellipsis. */
+/** Commands mentioned in prose, such as `lockd run`, except those with an ellipsis. */
 export function namedCommands(page: string): string[] {
   const prose = page.replace(/```[\s\S]*?```/g, "");
   const named = [...prose.matchAll(/`(lockd [a-z-][^`]*)`/g)].map(([, text = ""]) => text);
   return named.filter((text) => !text.includes("…") && !text.includes("..."));
 }
 
-/** Words of a simple command; where it ends by `|`, `;`, `)`, `&`, `>`, a comment or a line. */
+/** Words of a simple command, up to `|`, `;`, `)`, `&`, `>`, a comment or the end of the line. */
 function wordsFrom(text: string): string[] {
   const words: string[] = [];
   const token =
@@ -41,7 +41,7 @@ function wordsFrom(text: string): string[] {
   return words;
 }
 
-/** Every `lockd ...` in a block, as words behind `lockd`. Lines may go on with a backslash. */
+/** The arguments of every `lockd ...` in a block. A backslash continues a line. */
 export function lockdCommands(block: string): string[][] {
   const text = block.replaceAll("\\\n", " ");
   return [...text.matchAll(/(?<![\w./-])lockd(?= +[a-z-])/g)].flatMap(({ index }) => {
@@ -71,7 +71,7 @@ export function commandIdOf(line: readonly string[]): string | undefined {
   return arranged(line).command?.id;
 }
 
-/** What keeps this from being a command line of this lockd; undefined when it is one. */
+/** Why this is not a valid lockd command line; undefined when it is. */
 export function faultOf(line: readonly string[]): string | undefined {
   const { words, named, command } = arranged(line);
   if (named === undefined && isTopicOrHelp(words)) return undefined;

@@ -1,4 +1,4 @@
-/** Each promise of docs/guarantees.md names tests that are there, by file and title. */
+/** Each promise of docs/guarantees.md names tests that exist, by file and title. */
 import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 const root = path.join(import.meta.dirname, "../..");
 const page = readFileSync(path.join(root, "docs/guarantees.md"), "utf8");
 
-/** Words of the page that stand for many files. */
+/** Phrases on the page that refer to groups of test files. */
 const groups: readonly (readonly [words: RegExp, pattern: string])[] = [
   [/\bqueue suite\b/i, "test/conformance/queue*.ts"],
   [/\btransaction suite\b/i, "test/conformance/*txn*.ts"],
@@ -19,7 +19,7 @@ const rows = page
   .filter((line) => line.startsWith("| ") && !line.startsWith("| promise"))
   .map((line) => line.slice(2, -2).split(" | ") as [string, string]);
 
-/** The files of a folder; or a file with those it takes its cases from, beside it. */
+/** The files of a folder, or one file plus the sibling files that it imports. */
 function filesIn(place: string): string[] {
   if (!statSync(path.join(root, place)).isDirectory()) {
     const text = readFileSync(path.join(root, place), "utf8");
@@ -31,7 +31,7 @@ function filesIn(place: string): string[] {
   );
 }
 
-/** Everything that is wrong with what a promise says it is held by. */
+/** The broken references among the tests that a promise cites. */
 function faults(held: string): string[] {
   const named = [...held.matchAll(/`((?:test|bench)\/[^`]+)`/g)].map(([, file = ""]) => file);
   const missing = named.filter((file) => !existsSync(path.join(root, file)));
@@ -45,7 +45,7 @@ function faults(held: string): string[] {
   return [...missing, ...missingTitles(held, text)];
 }
 
-/** Titles in quotes; an ellipsis stands for what is left out, also `…` for a value in a title. */
+/** The quoted titles that are not in `text`; `…` matches omitted text or a value. */
 function missingTitles(held: string, text: string): string[] {
   const titles = [...held.replace(/`[^`]*`/g, "").matchAll(/"([^"]+)"/g)].map(([, t = ""]) => t);
   const unescaped = text.replaceAll('\\"', '"');
@@ -57,7 +57,7 @@ function missingTitles(held: string, text: string): string[] {
   );
 }
 
-test("there are promises, and none is a sentence without a test", () => {
+test("there are promises, and each cites a test", () => {
   expect(rows.length).toBeGreaterThan(25);
   for (const row of rows.slice(1)) expect(row).toHaveLength(2);
   const prose = page

@@ -1,4 +1,4 @@
-/** Every relative link of every page leads to a file that is there, and to a heading in it. */
+/** Every relative link in the docs leads to an existing file and heading. */
 import { existsSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -55,7 +55,7 @@ test.each([...all])("%s", (from, page) => {
   expect(faults.filter((fault) => fault !== undefined)).toEqual([]);
 });
 
-test.each([...all])("%s names files of this project that are there", (_, page) => {
+test.each([...all])("%s names only project files that exist", (_, page) => {
   const named = [...page.matchAll(/`((?:src|test|docs|scripts|bench|examples)\/[a-z][\w./-]+)`/g)];
   const missing = named.map(([, file = ""]) => file).filter((file) => !exists(file));
   expect(missing).toEqual([]);

@@ -9,7 +9,7 @@ const page = readFileSync(path.join(import.meta.dirname, "../../docs/lql.md"), "
 const table = page.slice(page.indexOf("| before | mutations | after |"));
 const examples = [...table.matchAll(/^\| `(\{.*)` \| `(.*)` \| `(.*)` \|$/gm)];
 
-test("there are nine of them", () => {
+test("the page has nine examples", () => {
   expect(examples).toHaveLength(9);
 });
 

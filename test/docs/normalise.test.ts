@@ -1,4 +1,4 @@
-/** What differs from run to run is made alike, and nothing else. */
+/** Recorded output is normalised where it differs from run to run, and nowhere else. */
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
 import { normalised } from "../../scripts/recording/normalise.ts";

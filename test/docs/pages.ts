@@ -1,4 +1,3 @@
-/** The pages people read. */
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 

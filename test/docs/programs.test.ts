@@ -1,6 +1,6 @@
 /**
- * The TypeScript that pages show is written against this library: the types of every block are
- * checked. Names that stand for the reader's own code (`send`, `handle`) may be missing.
+ * Type-checks every TypeScript block in the docs against the library. Names that stand for the
+ * reader's own code (`send`, `handle`) may be undefined.
  */
 import path from "node:path";
 import ts from "typescript";
@@ -12,7 +12,7 @@ const root = path.join(import.meta.dirname, "../..");
 /** Cannot find name; no value in scope for a shorthand property. */
 const readersOwn = new Set([2304, 2552, 18004]);
 
-/** A block as a module: its imports, a client unless it makes one, the rest in a function. */
+/** A block as a module: its imports, a client unless it creates one, the rest in a function. */
 function asModule(block: string): string {
   const imports = block.match(/^import .*$/gm) ?? [];
   const rest = block.replace(/^import .*$/gm, "");
@@ -33,7 +33,7 @@ function modules(): Map<string, string> {
   return found;
 }
 
-/** What the type checker says against the modules, apart from the reader's own names. */
+/** The type errors of the modules, except for undefined names. */
 function complaints(sources: ReadonlyMap<string, string>): string[] {
   const { config } = ts.readConfigFile(path.join(root, "tsconfig.check.json"), ts.sys.readFile);
   const parsed = ts.parseJsonConfigFileContent(config, ts.sys, root);
@@ -64,7 +64,7 @@ function complaints(sources: ReadonlyMap<string, string>): string[] {
   });
 }
 
-test("every block fits the library", () => {
+test("every TypeScript block type-checks against the library", () => {
   const found = modules();
   expect(found.size).toBeGreaterThan(6);
   const wrong = path.join(root, "docs", "wrong.ts");
@@ -72,6 +72,6 @@ test("every block fits the library", () => {
   found.set(wrong, asModule(call));
   const said = complaints(found);
   expect(said.filter((text) => !text.startsWith("wrong.ts"))).toEqual([]);
-  // The check itself is no sham: both mistakes are found, and `send` is the reader's own.
+  // Self-test: both planted mistakes are found, and the undefined `send` is allowed.
   expect(said.filter((text) => text.startsWith("wrong.ts"))).toHaveLength(2);
 });

@@ -6,7 +6,7 @@ import { sessionMsMax } from "../../scripts/recording/shell-session.ts";
 
 const page = readFileSync(quickstartFile, "utf8");
 
-test("it shows a command under a lease, a state, files, a queue, keys together, the screen", () => {
+test("it covers run, state, attachments, queues, transactions and the dashboard", () => {
   const commands = recordedBlocks(page).map(({ block }) => block);
   for (const words of ["run", "acquire", "update --if-version", "attachments", "work", "top"]) {
     expect(

@@ -7,7 +7,7 @@ import { Place } from "../e2e/lockd-process.ts";
 const page = readFileSync(path.join(import.meta.dirname, "../../docs/transactions.md"), "utf8");
 const blocks = [...page.matchAll(/```sh\n([\s\S]*?)```/g)].map(([, block = ""]) => block);
 
-/** What each block ends with. */
+/** The expected end of each block's output. */
 const endings = [
   /"balance": 80/,
   /ended with 3/,
@@ -24,7 +24,7 @@ beforeAll(() => {
 });
 afterAll(() => place.remove());
 
-test("the blocks, one after the other", async () => {
+test("the blocks run in order and print what the page says", async () => {
   expect(blocks).toHaveLength(endings.length);
   for (const [at, block] of blocks.entries()) {
     const { code, stdout, stderr } = await place.runScript(block);

@@ -1,4 +1,4 @@
-/** The picture of the dashboard is what it looks like now; its page has every key there is. */
+/** The dashboard picture is up to date, and its page lists every key binding. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";

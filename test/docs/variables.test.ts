@@ -20,7 +20,7 @@ test.each([...pages()])("%s", (_, page) => {
   expect(unknownOn(page)).toEqual([]);
 });
 
-test("one that nobody reads is noticed", () => {
+test("an unknown variable is detected", () => {
   expect(unknownOn("set LOCKD_CLIENT_SERVER and LOCKD_NO_SUCH_THING")).toEqual([
     "LOCKD_NO_SUCH_THING",
   ]);

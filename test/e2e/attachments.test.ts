@@ -1,4 +1,4 @@
-/** The attachment commands as a user meets them. */
+/** The attachment commands, end to end. */
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -79,7 +79,7 @@ describe.concurrent("attachments", () => {
     }
   });
 
-  test("what is missing or wrong has the exit code of its kind", async () => {
+  test("missing and invalid input each have their exit code", async () => {
     const env = await place.acquire(["codes"]);
     const run = (words: string[]) => place.run(["attachments", ...words], { env });
     expect((await run(["get"])).code).toBe(2);
@@ -122,7 +122,7 @@ describe.concurrent("attachments", () => {
     }
   });
 
-  test("bytes that are not those of the upload are never handed out as a file", async () => {
+  test("a download with a wrong checksum leaves no file", async () => {
     const sum = "0".repeat(64);
     const server = createServer((_request, response) => {
       response.writeHead(200, { "Content-Length": "4", "X-Attachment-SHA256": sum });

@@ -1,4 +1,4 @@
-/** `lockd backup` and `lockd restore` as people type them. */
+/** `lockd backup` and `lockd restore`, end to end. */
 import { createReadStream, readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -32,7 +32,7 @@ async function set(lockd: HttpLockd, key: string, value: unknown): Promise<void>
   await lockd.update({ ...lease, release: "commit" }, body);
 }
 
-/** Moves money between accounts, each time in one transaction, until it is told to stop. */
+/** Moves money between accounts, one transaction per transfer, until `isOver` returns true. */
 async function trade(lockd: HttpLockd, accounts: readonly string[], isOver: () => boolean) {
   const random = systemRandom();
   for (let round = 0; !isOver(); round += 1) {
@@ -50,7 +50,7 @@ async function trade(lockd: HttpLockd, accounts: readonly string[], isOver: () =
   }
 }
 
-test("every backup of a busy server is one moment, and restores to it", async () => {
+test("every backup of a busy server is a consistent snapshot, and restores to it", async () => {
   const server = await place.serve();
   const lockd = new HttpLockd({ endpoints: server.url });
   const accounts = ["a", "b", "c", "d", "e"];
@@ -84,7 +84,7 @@ test("every backup of a busy server is one moment, and restores to it", async ()
   await server.ended;
 });
 
-test("from a directory through standard output into the memory of a server", async () => {
+test("a disk store's backup can be piped into an in-memory server", async () => {
   await setOrders();
   await place.run(["enqueue", "jobs", "--data", "hello"]);
   const made = await place.runScript("lockd backup - > copy.backup");
@@ -107,7 +107,7 @@ test("from a directory through standard output into the memory of a server", asy
   await server.ended;
 });
 
-test("an existing file stays, and what failed leaves none", async () => {
+test("an existing file is kept, and a failed backup leaves no file", async () => {
   await setOrders();
   expect((await place.run(["backup", "one"])).code).toBe(0);
   const before = readFileSync(fileIn("one"));
@@ -130,7 +130,7 @@ test("a connection that breaks leaves no file, and the command says so", async (
   const put = ["attachments", "put", "big", "--name", "big", "--file", file];
   expect((await place.run(put, { env: lease })).code).toBe(0);
   expect((await place.run(["release", "big"], { env: lease })).code).toBe(0);
-  // All of it comes through this process, so that it cannot be over before it is cut.
+  // The backup is proxied through this process, so that it cannot finish before it is cut.
   const way = await AnswerCutter.before(server.url);
   const backup = place.start(["backup", "lost.backup", "-s", way.url]);
   await until(() => {
@@ -164,7 +164,7 @@ test("of two restores at once one fills the store, and the other is refused", as
   await server.ended;
 });
 
-test("a restore that broke off can be run again, and nobody takes half for all", async () => {
+test("an interrupted restore can be rerun; until then the store is refused", async () => {
   await setOrders();
   const store = `--store disk://${fileIn("again")}`;
   const cut = await place.runScript(

@@ -1,4 +1,4 @@
-/** What commands write while they live, by which two at once can be seen. */
+/** Heartbeats that test commands write, which reveal two holders running at once. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect } from "vitest";
@@ -6,8 +6,8 @@ import { until } from "../support/until.ts";
 import type { Place } from "./lockd-process.ts";
 
 /**
- * `./beat.sh FILE [COUNT]` writes a line every 50 ms: so many, or for as long as it lives. Asked to
- * stop, it does not.
+ * `./beat.sh FILE [COUNT]` appends a line every 50 ms, COUNT times or until it is killed. It
+ * ignores requests to stop.
  */
 export function installBeat(place: Place): void {
   const script = `#!/bin/sh
@@ -22,7 +22,7 @@ done
   writeFileSync(path.join(place.directory, "beat.sh"), script, { mode: 0o755 });
 }
 
-/** Resolves when a command writes into the file again and again. */
+/** Resolves once a command is writing heartbeats to the file. */
 export async function beating(file: string): Promise<void> {
   await until(() => expect(beatsOf(file).length).toBeGreaterThan(2));
 }
@@ -32,7 +32,7 @@ export interface Beat {
   readonly atMs: number;
 }
 
-/** Lines of a fencing token and the nanoseconds of its time. */
+/** Parses lines of a fencing token and a time in nanoseconds. */
 export function beatsOf(file: string): Beat[] {
   if (!existsSync(file)) return [];
   const lines = readFileSync(file, "utf8").trim().split("\n");
@@ -42,7 +42,7 @@ export function beatsOf(file: string): Beat[] {
   });
 }
 
-/** There were so many holders, and no holder's beat comes after a later holder's. */
+/** Expects `holders` holders, and no beat of one after a beat of a later one. */
 export function expectNoOverlap(beats: readonly Beat[], holders: number): void {
   const byTime = [...beats].sort((a, b) => a.atMs - b.atMs).map(({ token }) => token);
   const inOrder = [...byTime].sort((a, b) => a - b);

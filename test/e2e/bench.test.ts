@@ -23,7 +23,7 @@ async function leftIn(place: Place, words: readonly string[] = []) {
   return [query.stdout, counts.keys_held, queues.stdout];
 }
 
-/** Resolves when a bench has its turn. */
+/** Resolves once a benchmark holds its lease. */
 async function begun(place: Place): Promise<void> {
   await until(async () => {
     const { stdout } = await place.run(["top", "--once", "--json", "-n", "lockd-bench"]);
@@ -33,7 +33,7 @@ async function begun(place: Place): Promise<void> {
 
 const nothing = ["[]\n", 0, "[]\n"];
 
-test("inline: every measure beside raw synced writes", async () => {
+test("inline: every measurement is compared with raw synced writes", async () => {
   const place = new Place();
   try {
     const words = ["bench", "--seconds", "0.2", "--clients", "2", "--json"];
@@ -60,7 +60,7 @@ test("inline: every measure beside raw synced writes", async () => {
   }
 });
 
-test("a server: beside bare HTTP; Ctrl-C tidies up; one at a time", async () => {
+test("a server: compared with bare HTTP; Ctrl-C cleans up; one bench at a time", async () => {
   const place = new Place();
   try {
     const server = await place.serve();
@@ -71,7 +71,7 @@ test("a server: beside bare HTTP; Ctrl-C tidies up; one at a time", async () => 
     await begun(place);
     const other = await place.run([...words, "--seconds", "0.1"]);
     expect([other.code, other.stderr]).toEqual([5, expect.stringContaining("waiting")]);
-    // Interrupted in its yardstick or in its queue, whichever it has come to.
+    // The interrupt may hit the yardstick or the queue measurement.
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     long.child.kill("SIGINT");
     const { code, stdout } = await long.ended;
@@ -84,14 +84,14 @@ test("a server: beside bare HTTP; Ctrl-C tidies up; one at a time", async () => 
   }
 });
 
-test("interrupted while messages and transactions are under way", async () => {
+test("an interrupt during messages and transactions leaves nothing behind", async () => {
   const place = new Place();
   try {
     for (const only of ["queue", "txn"]) {
       const words = ["bench", "--seconds", "8", "--clients", "4", "--only", only];
       const running = place.start(words);
       await begun(place);
-      // Past the yardstick, which takes as long as a measure.
+      // Wait out the yardstick, which takes as long as a measurement.
       await sleep(8_500);
       running.child.kill("SIGTERM");
       expect((await running.ended).code).toBe(143);
@@ -102,7 +102,7 @@ test("interrupted while messages and transactions are under way", async () => {
   }
 });
 
-test("a server elsewhere has to be meant", async () => {
+test("a remote server needs --yes", async () => {
   const place = new Place();
   const { code, stderr } = await place.run(["bench", "-s", "http://192.0.2.1:9341"]);
   expect([code, stderr]).toEqual([2, expect.stringContaining("say --yes if that is meant")]);

@@ -66,7 +66,7 @@ test("transactions: none, and one that is pending", async () => {
   expect((await tell(["check", "txn", "--critical", "pending=0"])).code).toBe(2);
 });
 
-test("a server: latency, and that it can write; gone is CRITICAL", async () => {
+test("a server: latency and the write check; unreachable is CRITICAL", async () => {
   const own = new Place();
   try {
     const server = await own.serve();

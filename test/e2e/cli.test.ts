@@ -1,4 +1,4 @@
-/** The command line as a user meets it. */
+/** The basic commands, end to end. */
 import { spawnSync } from "node:child_process";
 import {
   closeSync,
@@ -51,7 +51,7 @@ describe.concurrent("inline", () => {
     expect(stdout).toMatch(/LOCKD_CLIENT_KEY="[0-9a-f-]{36}"/);
   });
 
-  test("the way of a state", async () => {
+  test("a state is updated, read and committed under a lease", async () => {
     const env = await place.acquire(["state"]);
     const run = (words: string[], input?: string) =>
       place.run(words, input === undefined ? { env } : { env, input });
@@ -144,7 +144,7 @@ describe.concurrent("usage", () => {
     [["status", "k", "--store", "disc:///x"], /write for example disk/],
   ])("%j is exit 2 and says why", async (words, pattern) => {
     const { code, stderr, stdout } = await place.run(words);
-    // What is for eval lets the eval fail.
+    // Output meant for eval makes the eval fail.
     expect([code, stdout]).toEqual([2, words[0] === "acquire" ? "(exit 2)\n" : ""]);
     expect(stderr).toMatch(pattern);
   });
@@ -162,7 +162,7 @@ describe.concurrent("usage", () => {
     expect(stderr).toContain(said);
   });
 
-  test("nothing at all prints help on stderr and is exit 2", async () => {
+  test("no arguments: help on stderr and exit 2", async () => {
     const { code, stderr, stdout } = await place.run([]);
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toContain("USAGE");
@@ -186,7 +186,7 @@ describe.concurrent("usage", () => {
     expect((await place.run(["config", "gen", "--out", file, "--force"])).code).toBe(0);
     const { stdout } = await place.run(["config", "gen", "--stdout", "--json"]);
     const { parse } = await import("yaml");
-    // What has no default is in the file as a comment.
+    // Settings without a default are commented out in the file.
     const given = Object.entries(JSON.parse(stdout)).filter(([, value]) => value !== "");
     expect(Object.fromEntries(given)).toEqual(parse(readFileSync(file, "utf8")));
     expect(JSON.parse(stdout)).toMatchObject({ store: "", "disable-mtls": false });
@@ -194,7 +194,7 @@ describe.concurrent("usage", () => {
     expect(JSON.parse(shown.stdout).server["max-ttl"]).toEqual({ text: "30m", source: "file" });
   });
 
-  test("a full disk behind stdout is an error in words", ({ skip }) => {
+  test("a full disk on stdout gives a readable error", ({ skip }) => {
     skip(!existsSync("/dev/full"), "needs /dev/full");
     const words = [path.join(import.meta.dirname, "../../bin/lockd.js"), "config", "show"];
     const full = openSync("/dev/full", "w");
@@ -249,7 +249,7 @@ describe("served", () => {
     own.remove();
   });
 
-  test("a bare server start; endpoints that are down are all named", async () => {
+  test("flags without a command start a server; unreachable endpoints are all named", async () => {
     const own = new Place();
     const words = ["--store", "mem://", "--listen", "127.0.0.1:0", "--disable-mtls"];
     const server = own.start([...words, "--disable-storage-encryption"]);

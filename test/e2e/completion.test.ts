@@ -1,4 +1,4 @@
-/** Completion as the shells themselves do it, with live names of a store and of a server. */
+/** Completion in real shells, with live names from a store and a server. */
 import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -19,7 +19,7 @@ beforeAll(async () => {
   env = {
     PATH: `${bin}:${nodeFirst}:${place.env.PATH}`,
     HOME: place.directory,
-    // These tests are about what is answered, on machines of any load.
+    // These tests check the candidates, not the speed, so they must pass under any load.
     LOCKD_COMPLETION_TIMEOUT: "5m",
   };
   for (const key of ["jobs/1", "jobs/2", "report"]) await place.run(["acquire", key]);
@@ -53,7 +53,7 @@ async function bash(line: string, more: object = {}): Promise<readonly string[]>
   return stdout.split("\n").filter((text) => text !== "");
 }
 
-/** Expects this of live names. */
+/** Expects these live names as the completions of `line`. */
 async function names(line: string, expected: readonly string[], more: object = {}): Promise<void> {
   expect(await bash(line, more)).toEqual(expected);
 }
@@ -68,7 +68,7 @@ describe("bash", () => {
     expect(await bash("lockd update ")).toEqual(["compopt -o default -o filenames"]);
   });
 
-  test("live names of the store, through nobody's server", async () => {
+  test("live names come from the store when no server runs", async () => {
     await names("lockd status ", ["files", "jobs/1", "jobs/2", "report"]);
     await names("lockd status -k jobs/", ["jobs/1", "jobs/2"]);
     await names("lockd status --key=re", ["report"]);
@@ -84,7 +84,7 @@ describe("bash", () => {
     await names(`${get} `, ["my\\ report\\'s\\ \\$5.pdf", "plain.txt"]);
     await names(`${get} 'my`, ["my report'\\''s $5.pdf"]);
     await names(`${get} "my`, ["my report's \\$5.pdf"]);
-    // What bash would run is the name itself.
+    // bash reads the quoted completion back as the original name.
     const { stdout } = await place.runProgram(
       ["bash", "-c", `printf %s ${(await bash(`${get} my`))[0]}`],
       { env },
@@ -92,7 +92,7 @@ describe("bash", () => {
     expect(stdout).toBe("my report's $5.pdf");
   });
 
-  test("what cannot be answered is silent, and makes no store", async () => {
+  test("a failed lookup is silent, and creates no store", async () => {
     const elsewhere = path.join(place.directory, "elsewhere");
     expect(await bash("lockd status ", { LOCKD_CONFIG_DIR: elsewhere })).toEqual([]);
     expect(existsSync(elsewhere)).toBe(false);
@@ -154,7 +154,7 @@ describe("through a server", () => {
     await server.ended;
   });
 
-  test("names come over its socket and over HTTP; of very many keys their beginnings", async () => {
+  test("names come over its socket and over HTTP; many keys collapse to prefixes", async () => {
     await names("lockd status jobs/", ["jobs/1", "jobs/2"]);
     await names(`lockd -s ${server.url} status jobs/`, ["jobs/1", "jobs/2"]);
     const { connect } = await import("../../dist/index.js" as string);
@@ -173,7 +173,7 @@ describe("through a server", () => {
   test("a server that does not answer in time is not waited for", async () => {
     server.child.kill("SIGSTOP");
     try {
-      // A request might take an hour: that there is an end at all shows the limit of completion.
+      // The request timeout is an hour, so returning at all proves the completion timeout.
       const limit = { LOCKD_COMPLETION_TIMEOUT: "", LOCKD_CLIENT_TIMEOUT: "1h" };
       expect(await bash(`lockd -s ${server.url} status `, limit)).toEqual([]);
     } finally {
@@ -182,7 +182,7 @@ describe("through a server", () => {
   });
 });
 
-test("the bytecode that is kept is that of a run that asked for names", async () => {
+test("the cached bytecode comes from a run that looked up names", async () => {
   const cache = path.join(place.directory, "cache");
   const kept = (): readonly string[] => {
     const directory = path.join(cache, "lockd", "code");

@@ -1,4 +1,4 @@
-/** `lockd context`: named connection settings, and what goes before what. */
+/** `lockd context`: named connection settings and their precedence. */
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -54,7 +54,7 @@ test("add, list, show, use and remove; the file is readable by its owner only", 
   expect(await run("context use --none")).toBe("no context is used\n");
 });
 
-test("a context of another user's making is made private when it is written", async () => {
+test("a world-readable contexts file becomes private when it is rewritten", async () => {
   await run(`context add a --store ${storeAt("a")}`);
   const { chmodSync } = await import("node:fs");
   chmodSync(file(), 0o644);
@@ -62,7 +62,7 @@ test("a context of another user's making is made private when it is written", as
   expect(statSync(file()).mode & 0o777).toBe(0o600);
 });
 
-test("flag before environment before context before config file", async () => {
+test("precedence: flag, then environment, then context, then config file", async () => {
   const config = path.join(place.directory, "config", "config.yaml");
   await run(`context add one --store ${storeAt("one")} -n first`);
   await run("context add two --server http://two:1");
@@ -95,7 +95,7 @@ test("commands work where the context says, in its namespace", async () => {
   expect(await run("--context shop status order")).toContain("shop/order  HELD");
 });
 
-test("a context that is not there is refused with the nearest name", async () => {
+test("an unknown context is refused, suggesting the closest name", async () => {
   const none = await place.run(["status", "a", "--context", "prod"]);
   expect([none.code, none.stderr]).toEqual([2, expect.stringContaining("none are there yet")]);
   await run(`context add production --store ${storeAt("a")}`);
@@ -109,7 +109,7 @@ test("a context that is not there is refused with the nearest name", async () =>
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toContain('there is no context "prodution"; did you mean "production"?');
   }
-  // What needs no connection goes on.
+  // Commands that do not connect still work.
   const told = JSON.parse(await run("version --json"));
   expect(told.version).toContain(told.semver);
   expect(await run("version", { LOCKD_CONTEXT: "gone" })).toContain("lockd");
@@ -167,7 +167,7 @@ test.each([
   }
 });
 
-test("probes look where the context says: its namespace too", async () => {
+test("probes use the context, including its namespace", async () => {
   const store = storeAt("a");
   await run(`acquire nightly --ttl 10m --store ${store} -n shop`);
   await run(`enqueue -q jobs -d {} --store ${store} -n shop`);
@@ -179,7 +179,7 @@ test("probes look where the context says: its namespace too", async () => {
   expect([wrong.code, wrong.stdout]).toEqual([3, expect.stringContaining("UNKNOWN")]);
 });
 
-test("a store that is typed counts before a context of a server", async () => {
+test("--store overrides a context that names a server", async () => {
   await run("context add prod --server https://a:9341 --use");
   const store = storeAt("typed");
   expect(await used(`--store ${store}`)).toMatchObject({ kind: "inline", storeUrl: store });
@@ -187,7 +187,7 @@ test("a store that is typed counts before a context of a server", async () => {
   expect(await used("--timeout 5s")).toMatchObject({ kind: "server" });
 });
 
-test("no form of config show tells a password", async () => {
+test("config show never prints a password", async () => {
   await place.run(["context", "add", "x", "--server", "https://a:9341"], {});
   const env = { LOCKD_CLIENT_SERVER: "https://me:secret@b:9341" };
   for (const form of [[], ["--json"]]) {
@@ -197,7 +197,7 @@ test("no form of config show tells a password", async () => {
   }
 });
 
-test("the command of a run has the context that was typed for it", async () => {
+test("the command of lockd run inherits --context", async () => {
   await run(`context add local --store ${storeAt("a")} -n shop`);
   const words = ["run", "--context", "local", "k", "--", "sh", "-c", "echo $LOCKD_CONTEXT"];
   expect((await place.run(words, {})).stdout).toBe("local\n");

@@ -1,4 +1,4 @@
-/** The file of contexts, changed by many processes at once, and after some were killed. */
+/** Concurrent changes to the contexts file, and lock files left by killed processes. */
 import {
   existsSync,
   mkdirSync,
@@ -24,7 +24,7 @@ const added = (): string[] =>
 
 const add = (name: string) => place.run(["context", "add", name, "--server", "https://a:9341"]);
 
-/** As if it had been made at that moment, in seconds from now. */
+/** Leaves a lock file whose modification time is `seconds` from now. */
 function leaveLock(seconds: number): void {
   mkdirSync(directory, { recursive: true });
   const lock = path.join(directory, "contexts.json.lock");
@@ -41,20 +41,20 @@ test("20 processes add one each: none is lost, and nothing is left behind", asyn
   expect(readdirSync(directory)).toEqual(["contexts.json"]);
 });
 
-test("of two that add the same name one is told that it is there", async () => {
+test("of two processes that add the same name, one is refused", async () => {
   const ended = await Promise.all(["one", "one", "one"].map(add));
   expect(ended.map(({ code }) => code).sort()).toEqual([0, 4, 4]);
   expect(added()).toEqual(["one"]);
 });
 
-test("the lock of a process that was killed is taken away", async () => {
+test("the lock file of a killed process is removed", async () => {
   leaveLock(-60);
   const names = ["a", "b", "c"];
   expect((await Promise.all(names.map(add))).map(({ code }) => code)).toEqual([0, 0, 0]);
   expect(readdirSync(directory)).toEqual(["contexts.json"]);
 });
 
-test("a lock that stays is told with the file to remove", async () => {
+test("a lock that is never released gives an error naming the file", async () => {
   leaveLock(60);
   const { code, stdout, stderr } = await add("never");
   expect([code, stdout]).toEqual([8, ""]);
@@ -62,7 +62,7 @@ test("a lock that stays is told with the file to remove", async () => {
   expect(stderr).toContain("next: ");
 });
 
-test("dry runs and lists look without waiting", async () => {
+test("dry runs and lists do not wait for the lock", async () => {
   expect((await add("one")).code).toBe(0);
   leaveLock(0);
   const { code, stdout } = await place.run(["context", "remove", "one", "--dry-run"]);

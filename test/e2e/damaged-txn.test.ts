@@ -8,7 +8,7 @@ let place: Place;
 let whole: string;
 let damaged: string;
 
-/** Two recorded transactions; the record of one loses its end. */
+/** Records two transactions and truncates the record of one. */
 beforeAll(async () => {
   place = new Place();
   [whole, damaged] = [await recorded("a"), await recorded("b")];
@@ -54,12 +54,12 @@ async function checkStore(): Promise<void> {
   expect(doctor.stdout).toContain(`StoredTransactions: t/${damaged}`);
 }
 
-test("inline", async () => {
+test("a damaged transaction is named inline", async () => {
   await checkAll();
   await checkStore();
 });
 
-test("through the server that owns the store", async () => {
+test("a damaged transaction is named through the server that owns the store", async () => {
   const words = ["serve", "--store", place.storeUrl, "--listen", "127.0.0.1:0"];
   const server = place.start([...words, "--disable-mtls", "--disable-storage-encryption"]);
   try {

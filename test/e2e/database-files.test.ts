@@ -1,6 +1,6 @@
 /**
- * A process that closes any descriptor of a database loses the locks that SQLite holds on it, and
- * whoever looks at the database next deletes its log, with what was acknowledged since.
+ * Closing any descriptor of a database drops the process's SQLite locks on it. The next process to
+ * open it then deletes its write-ahead log, losing acknowledged writes.
  */
 import { readFileSync } from "node:fs";
 import path from "node:path";

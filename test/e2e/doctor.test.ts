@@ -1,4 +1,4 @@
-/** The doctor at a healthy place, and at sick ones. */
+/** `lockd doctor` on healthy and broken setups. */
 import { chmodSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -45,7 +45,7 @@ test("inline: a healthy store; nothing is changed", async () => {
   }
 });
 
-test("a sick place: bad config, open directory, a killed server's socket and worker", async () => {
+test("bad config, open directory, leftovers of a killed server and worker are found", async () => {
   const place = new Place();
   try {
     const server = await place.serve();
@@ -79,7 +79,7 @@ test("a sick place: bad config, open directory, a killed server's socket and wor
   }
 });
 
-test("servers: each is looked at; one that is down fails; --strict counts warnings", async () => {
+test("servers: each is checked; one that is down fails; --strict counts warnings", async () => {
   const place = new Place();
   try {
     const server = await place.serve();

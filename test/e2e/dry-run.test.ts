@@ -1,4 +1,4 @@
-/** `--dry-run`: tells exactly what would happen, and changes nothing. */
+/** `--dry-run` prints exactly what would happen, and changes nothing. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Place } from "./lockd-process.ts";
@@ -19,7 +19,7 @@ async function json(words: readonly string[], env: object = {}) {
   return JSON.parse(await run([...words, "--json"], env));
 }
 
-test("remove and attachments: under the lease's own checks, nothing is staged", async () => {
+test("remove and attachments: the lease is checked, and nothing is staged", async () => {
   const env = await place.acquire(["doc"]);
   await run(["update"], env, '{"a": 1}');
   await run(["attachments", "put", "--name", "a.txt", "--file", "-"], env, "abc");
@@ -46,7 +46,7 @@ test("remove and attachments: under the lease's own checks, nothing is staged", 
   expect(await json(["remove", "--yes"], again)).toMatchObject({ removed: true });
 });
 
-test("purge and redrive: the very letters, all of which stay", async () => {
+test("purge and redrive: the letters are listed, and all of them stay", async () => {
   for (const payload of ["a", "b"]) {
     await run(["enqueue", "mail", "-d", payload, "--max-attempts", "1"]);
     const { stdout } = await place.run(["dequeue", "mail", "--visibility", "10m"]);
@@ -64,12 +64,12 @@ test("purge and redrive: the very letters, all of which stay", async () => {
   const some = ["queue", "dlq", "redrive", "mail", ids[0], absent, "--dry-run"];
   expect(await json(some)).toEqual({ dry_run: true, redriven: 1, message_ids: [ids[0]] });
   expect(await json(["queue", "dlq", "ls", "mail"])).toEqual(letters);
-  // Off a terminal a purge still wants to be told.
+  // Without a terminal, a real purge still needs --yes.
   expect((await place.run(["queue", "dlq", "purge", "mail", "--all"])).code).toBe(2);
   expect(await json(["queue", "dlq", "purge", "mail", "--all", "--yes"])).toEqual({ purged: 2 });
 });
 
-test("txn commit and rollback: who takes part, and nothing is decided", async () => {
+test("txn commit and rollback: the participants are listed, and nothing is decided", async () => {
   const env = await place.acquire(["one"]);
   await run(["update"], env, "1");
   await run(["txn", "prepare", "-p", "one"], env);
@@ -112,7 +112,7 @@ test("release: the lease, and all that shares its transaction", async () => {
   const other = { ...two, LOCKD_CLIENT_TXN_ID: "9m4e2mr0ui3e8a215n50" };
   const refused = await place.run(["release", "--dry-run"], { env: other });
   expect([refused.code, refused.stderr]).toEqual([4, expect.stringContaining("txn_mismatch")]);
-  // Nothing of all that changed anything.
+  // None of the dry runs changed anything.
   expect((await json(["status", "rel-a"])).staged).toBe(true);
   await run(["release", "--yes"], two);
   expect(JSON.parse(await run(["get", "rel-a", "--public", "-q"]))).toBe(1);
@@ -140,7 +140,7 @@ test("files: a config that would be replaced, a context too", async () => {
   expect(await run([...add, "--force", "--yes"])).toBe("replaced context c\n");
 });
 
-test("index rebuild: one namespace or all, told and done", async () => {
+test("index rebuild: one namespace or all, as a dry run and for real", async () => {
   const env = await place.acquire(["doc", "-n", "orders"]);
   await run(["update"], { ...env, LOCKD_CLIENT_NAMESPACE: "orders" }, '{"a": 1}');
   await run(["release"], { ...env, LOCKD_CLIENT_NAMESPACE: "orders" });

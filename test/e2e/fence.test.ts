@@ -52,7 +52,7 @@ test("new content from a file and from standard input; nothing is left beside it
   ]);
 });
 
-test("what is missing or impossible is said, and nothing is made", async () => {
+test("missing or invalid input is reported, and no file is created", async () => {
   const file = path.join(place.directory, "none");
   for (const [words, pattern] of [
     [["--token", "1"], /--file is required/],

@@ -1,4 +1,4 @@
-/** Users whose home is missing, empty or somewhere else than `HOME` says. */
+/** Users without a usable home directory. */
 import { chmodSync, chownSync, mkdirSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -7,10 +7,10 @@ import { Place } from "./lockd-process.ts";
 const place = new Place();
 afterAll(() => place.remove());
 
-/** A user id that no system has given away. */
+/** A user id without a passwd entry. */
 const nobody = 54_321;
 
-test("a user without an entry and without HOME needs only a store", async ({ skip }) => {
+test("a user without a passwd entry and without HOME needs only a store", async ({ skip }) => {
   skip(process.getuid?.() !== 0 || process.platform !== "linux", "needs root on Linux");
   const own = path.join(place.directory, "own");
   mkdirSync(own);

@@ -1,4 +1,4 @@
-/** The built server publishes what was committed through it, at the latest when it stops. */
+/** The built server indexes its commits, at the latest when it stops. */
 import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test } from "vitest";

@@ -16,15 +16,15 @@ export interface Ended {
 export interface Started {
   readonly child: ChildProcess;
   readonly ended: Promise<Ended>;
-  /** What standard error holds so far. */
+  /** Standard error so far. */
   readonly stderr: () => string;
-  /** The same of standard output. */
+  /** Standard output so far. */
   readonly stdout: () => string;
   /** Resolves when standard error holds the text; rejects when the process ends without it. */
   readonly says: (text: string) => Promise<void>;
 }
 
-/** A place with its own configuration and store; no variable of ours reaches the outside world. */
+/** A directory with its own configuration and store, isolated from the user's environment. */
 export class Place {
   readonly directory = mkdtempSync(path.join(tmpdir(), "lockd-e2e-"));
   readonly env: NodeJS.ProcessEnv;
@@ -53,29 +53,29 @@ export class Place {
     return this.#spawn([process.execPath, program, ...words], options);
   }
 
-  /** Starts lockd by way of another program, which changes what it runs as. */
+  /** Starts lockd through a wrapper program, for example to change its privileges. */
   startAs(by: readonly string[], words: readonly string[], options: { env?: object }): Started {
     return this.#spawn([...by, process.execPath, program, ...words], options);
   }
 
-  /** Starts something else than lockd in this place. */
+  /** Starts another program in this place. */
   startProgram(words: readonly string[]): Started {
     return this.#spawn(words, {});
   }
 
-  /** Runs something else than lockd in this place. */
+  /** Runs another program in this place. */
   runProgram(words: readonly string[], options: { env?: object } = {}): Promise<Ended> {
     return this.#spawn(words, options).ended;
   }
 
-  /** Runs a shell script that finds this `lockd` by its name, up to its first failure. */
+  /** Runs a shell script with this `lockd` on its PATH; stops at the first failure. */
   runScript(script: string): Promise<Ended> {
     const file = path.join(this.directory, "script.sh");
     writeFileSync(file, `set -e\n${script}`);
     return this.runProgram(["/bin/sh", file], { env: this.named() });
   }
 
-  /** The environment in which scripts find this `lockd` by its name. */
+  /** An environment with this `lockd` on the PATH. */
   named(): { readonly PATH: string } {
     const lockd = path.join(this.directory, "lockd");
     const started = `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`;
@@ -121,7 +121,7 @@ export class Place {
     return this.start(words, options).ended;
   }
 
-  /** The variables that `acquire` exports; for a long time unless the words say otherwise. */
+  /** Acquires a key, by default with a long TTL, and returns the exported variables. */
   async acquire(words: readonly string[]): Promise<NodeJS.ProcessEnv> {
     const ttl = words.includes("--ttl") ? [] : ["--ttl", "10m"];
     const { stdout } = await this.run(["acquire", ...words, ...ttl]);

@@ -1,4 +1,4 @@
-/** What plausible mistakes are answered with: the code, and words that say what to type. */
+/** Plausible mistakes get the right exit code and a message that says what to type. */
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -12,7 +12,7 @@ afterAll(() => place.remove());
 
 async function told(words: readonly string[], env: object = {}): Promise<string> {
   const { code, stdout, stderr } = await place.run(words, { env });
-  // Besides what is only there for `eval`.
+  // Drops the `(exit N)` line that is printed for `eval`.
   return `${code} ${stdout.replace(/^\(exit \d+\)\n/, "")}${stderr}`.trimEnd();
 }
 
@@ -52,12 +52,12 @@ test.each([
     '2 lockd: invalid_option: endpoint "http//h" is not an address',
   ],
 ])("%j", async (words, text) => {
-  // A shell that holds another key: an empty one must not mean that.
+  // The shell holds another key; an empty key must not fall back to it.
   const answer = await told(words, { LOCKD_CLIENT_KEY: "other" });
   expect(answer.replace(/\n.*/s, "")).toMatch(new RegExp(`^${text}`));
 });
 
-test("plain HTTP where TLS was asked for: the address to write", async () => {
+test("TLS to a plain HTTP server suggests the right address", async () => {
   const server = createServer((_, response) => response.end("{}"));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
@@ -70,7 +70,7 @@ test("plain HTTP where TLS was asked for: the address to write", async () => {
   }
 });
 
-test("a store that is a file, and one that nobody made", async () => {
+test("a store path that is a file or does not exist is explained", async () => {
   const file = path.join(place.directory, "file");
   writeFileSync(file, "");
   const refused = `8 lockd: store_unusable: ${file} cannot be used: ${file}: not a directory\n`;
@@ -82,8 +82,8 @@ test("a store that is a file, and one that nobody made", async () => {
   expect(checks).not.toContain(".lockd-verify");
 });
 
-test("what may not be read is said", async (context) => {
-  // Root may read everything, unless it gives that up.
+test("missing read permission is reported", async (context) => {
+  // Root can read everything unless it drops its capabilities.
   const isRoot = process.getuid?.() === 0;
   if (isRoot) needsProgram("setpriv", context);
   const asUser = isRoot ? ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] : [];
@@ -106,7 +106,7 @@ test("what may not be read is said", async (context) => {
   expect(denied).toContain(`8 lockd: store_unusable: ${store} cannot be used: `);
 });
 
-test("a context that the shell's own variables make void", async () => {
+test("shell variables that override the chosen context cause a warning", async () => {
   const env = { LOCKD_CLIENT_STORE: "disk:///tmp/elsewhere" };
   const words = ["context", "add", "there", "--server", "http://there:9341", "--use"];
   const note = "LOCKD_CLIENT_STORE is set in this shell and goes before the context";
@@ -118,7 +118,7 @@ test("a context that the shell's own variables make void", async () => {
   await place.run(["context", "use", "--none"]);
 });
 
-test("a command that does not exist: nothing goes on, and nothing is said to", async () => {
+test("work exits 127 for a missing command, and does not say that it may still run", async () => {
   await place.run(["enqueue", "mail", "-d", "x"]);
   const answer = await told(["work", "mail", "--", "./nosuch"]);
   expect(answer).toMatch(/^127 .*command_not_started: \.\/nosuch: not found/s);

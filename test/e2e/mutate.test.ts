@@ -1,4 +1,4 @@
-/** mutate, set and edit as a user meets them. */
+/** `mutate`, `set` and `edit`, end to end. */
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";

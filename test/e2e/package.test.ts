@@ -1,4 +1,4 @@
-/** What is packed is what programs can import, require and bundle, with types. */
+/** The packed package can be imported, required and bundled, with its types. */
 import { execFileSync } from "node:child_process";
 import {
   cpSync,
@@ -31,12 +31,12 @@ beforeAll(() => {
   mkdirSync(place, { recursive: true });
   const tarball = path.join(directory, packed?.filename ?? "");
   execFileSync("tar", ["-xzf", tarball, "--strip-components=1", "-C", place]);
-  // Its dependencies are those installed here; fetching them again would test the network.
+  // Reuse the installed dependencies; fetching them again would test the network.
   symlinkSync(path.join(root, "node_modules"), path.join(place, "node_modules"));
   writeFileSync(path.join(directory, "package.json"), '{"type":"module"}');
 });
 
-/** Runs a program of the project; its standard output. */
+/** Runs a program of the consumer project and returns its standard output. */
 function run(file: string): string {
   return execFileSync(process.execPath, ["--no-warnings", path.join(directory, file)], {
     encoding: "utf8",
@@ -77,7 +77,7 @@ await lockd.close();
 console.log(JSON.stringify({ version, n, code }));
 `;
 
-test("it is imported with its types, whose libraries need not be the newest, and runs", () => {
+test("it can be imported and run, and its types do not need the newest TypeScript libs", () => {
   symlinkSync(
     path.join(root, "node_modules", "@types"),
     path.join(directory, "node_modules", "@types"),
@@ -100,7 +100,7 @@ test("it is imported with its types, whose libraries need not be the newest, and
   expect(JSON.parse(run("program.ts"))).toEqual({ version: 1, n: 1, code: "transport" });
 });
 
-/** Uses a server, the index and a consumer; says what became of each. */
+/** A program that uses a server, the index and a consumer, and prints each outcome. */
 const uses = (store: string): string => `
   const said = (error) => (error instanceof LockdError ? error.code + ": " + error.message : error);
   const nobody = connect({ endpoints: "http://127.0.0.1:1", failureRetries: 0 });
@@ -143,7 +143,7 @@ describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) 
     return path.relative(directory, outfile);
   };
 
-  test("it works without the files of its threads", async () => {
+  test("it works without its worker thread files", async () => {
     const into = path.join(directory, `beside-database-${format}`);
     mkdirSync(path.join(into, "node_modules"), { recursive: true });
     const database = path.join("node_modules", "better-sqlite3");
@@ -152,7 +152,7 @@ describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) 
     expect(JSON.parse(run(file))).toEqual(right);
   });
 
-  test("without the database it reaches servers, and says what a store on disk lacks", async () => {
+  test("without SQLite it reaches servers, and explains why a disk store fails", async () => {
     const into = mkdtempSync(path.join(tmpdir(), "lockd-bundle-"));
     try {
       const file = await bundle(into, { external: ["better-sqlite3"] });

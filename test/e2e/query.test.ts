@@ -27,7 +27,7 @@ afterAll(() => place.remove());
 const run = (...words: string[]) => place.run(words);
 
 describe.concurrent("query", () => {
-  test("keys as an array or as lines; nothing is [] or nothing at all", async () => {
+  test("keys as an array or as lines; no match prints [] or nothing", async () => {
     expect(await run("query", "/status=open")).toMatchObject({
       code: 0,
       stdout: '["a-b","a/b"]\n',
@@ -39,7 +39,7 @@ describe.concurrent("query", () => {
     expect((await run("client", "query", "", "-o", "text")).stdout).toBe("a-b\na/b\nc\nz\n");
   });
 
-  test("documents, rows, and the cursor that leads on", async () => {
+  test("documents, rows, and the cursor of the next page", async () => {
     const first = await run("query", "", "-d", "--limit", "2", "--print-meta");
     expect(first.stdout).toBe('{"status":"open","n":1}\n{"status":"open","n":2}\n');
     const meta = JSON.parse(first.stderr);
@@ -89,7 +89,7 @@ describe.concurrent("query", () => {
     expect([code, stdout, JSON.parse(stderr).error]).toEqual([12, "", "invalid_cursor"]);
   });
 
-  test("a long scan in this process is not cut short by its rests", async () => {
+  test("a long inline scan is not cut short by its pauses", async () => {
     const namespace = "many";
     const count = 1_500;
     const filler = "y".repeat(2_000);
@@ -116,7 +116,7 @@ describe.concurrent("query", () => {
   });
 });
 
-test("a page that is not all says so, unless fewer were asked for", async () => {
+test("an incomplete result is noted, unless --limit was given", async () => {
   const full = new Place();
   try {
     await using client = await openLockd({ store: full.storeUrl });
@@ -179,7 +179,7 @@ describe("namespace and index", () => {
     expect((await run(...stale, "--if-match", etag)).code).toBe(0);
   });
 
-  test("through a server: the same words, the same answers", async () => {
+  test("through a server: the same commands give the same output", async () => {
     const server = await place.serve();
     try {
       const through = ["-s", server.url];

@@ -22,7 +22,7 @@ afterAll(async () => {
   served.remove();
 });
 
-/** What a line of `eval` would set. */
+/** The variables that `eval` of this output would set. */
 function exported({ stdout }: Ended): Record<string, string> {
   const pairs = [...stdout.matchAll(/^export ([A-Z_]+)="(.*)"$/gm)];
   return Object.fromEntries(pairs.map(([, name = "", value = ""]) => [name, value]));
@@ -41,7 +41,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
   const dequeued = async (queue: string, ...words: string[]) =>
     exported(await run(["dequeue", queue, "--block", "5m", "--visibility", "10m", ...words]));
 
-  test("a message from its producer to its ack, by hand (37, 39, 42)", async () => {
+  test("a message goes through enqueue, dequeue and ack", async () => {
     const put = ["enqueue", "-q", "hand", "-f", "-", "--content-type", "text/plain"];
     const enqueued = await run([...put, "--attr", "a=1,b=2", "--attr-json", 'c={"d":3}'], {
       input: "payload\0bytes",
@@ -64,7 +64,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await run(["stats", "hand", "-o", "text"])).stdout).toContain("available: false\n");
   });
 
-  test("an empty queue: 5 and nothing on stdout, in the long form 0 (36)", async () => {
+  test("an empty queue: exit 5 and nothing on stdout; exit 0 in the long form", async () => {
     const empty = await run(["dequeue", "-q", "empty", "--block", "nowait"]);
     expect(empty).toEqual({
       ...{ code: 5, stdout: "", stderr: "no messages available (try again later)\n" },
@@ -78,7 +78,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect(JSON.parse(json.stderr)).toMatchObject({ error: "waiting", exit_code: 5 });
   });
 
-  test("nack: counted, or put off; a deferral takes no reason (40, 41)", async () => {
+  test("nack counts a failure or defers; a deferral takes no reason", async () => {
     await run(["enqueue", "back", "-d", "long", "--priority", "1"]);
     await run(["enqueue", "back", "-d", "short"]);
     const hidden = await dequeued("back");
@@ -97,7 +97,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect([late.code, late.stderr]).toEqual([6, expect.stringMatching(/lease_mismatch/)]);
   });
 
-  test("a payload goes where it is wanted, and only then the rest to stdout", async () => {
+  test("the payload goes to a file or stdout, and is never mixed with other output", async () => {
     await run(["enqueue", "target", "-d", "one"]);
     await run(["enqueue", "target", "-d", "two"]);
     const file = path.join(inline.directory, `target-${mode}`);
@@ -118,7 +118,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect(JSON.parse(again.stdout)).toMatchObject({ attempts: 2, failure_attempts: 0 });
   });
 
-  test("a state comes with the message, and goes back with it (38)", async () => {
+  test("a message's state is leased and released with the message", async () => {
     await run(["enqueue", "stateful", "-d", "x"]);
     const env = await dequeued("stateful", "--stateful");
     expect(env).toHaveProperty("LOCKD_QUEUE_STATE_LEASE");
@@ -157,7 +157,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await run(both)).code).toBe(2);
   });
 
-  test("numbers and members keep their spelling, also behind a dead letter", async () => {
+  test("numbers and members keep their spelling, also through the dead letters", async () => {
     const payload = '{"id":1470944601309528072,"price":1.10,"10":1,"9":2}';
     const attributes = '{"order":1470944601309528072,"b":-0,"10":1,"9":2}';
     const input = `{"payload": ${payload}, "attributes": ${attributes}, "max_attempts": 1}`;
@@ -173,7 +173,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect(JSON.parse(taken.stdout).payload).toBe(payload);
   });
 
-  test("a payload behind the queue or on standard input; an empty one says why", async () => {
+  test("a payload as an argument or on standard input; an empty one gets a hint", async () => {
     expect((await run(["enqueue", "typed", "{}"], { input: "left alone" })).stderr).toBe("");
     await run(["enqueue", "-q", "typed", "-"], { input: "piped" });
     const empty = await run(["enqueue", "typed"], { input: "lost" });
@@ -186,7 +186,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect([twice.code, twice.stderr]).toEqual([2, expect.stringContaining("given twice")]);
   });
 
-  test("a lost payload ends in the dead letters, and everybody who looks is told", async () => {
+  test("a lost payload makes a dead letter, and is reported", async () => {
     await run(["enqueue", "gone", "-"], { input: "x".repeat(20_000) });
     await run(["enqueue", "gone", "good"]);
     const { directory } = mode === "inline" ? inline : served;
@@ -216,7 +216,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect(first).not.toHaveProperty("duplicate");
   });
 
-  test("subscribe: payloads in files, others as base64, nothing within the time: 5", async () => {
+  test("subscribe: payloads as files or base64; no message in time is exit 5", async () => {
     await run(["enqueue", "lines", "-f", "-"], { input: "text" });
     const directory = mode === "inline" ? inline.directory : served.directory;
     const words = ["subscribe", "lines", "--max", "1", "--ack", "--payload-dir", directory];
@@ -231,7 +231,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect([none.code, none.stdout]).toEqual([5, ""]);
   });
 
-  test("subscribe ends with 0 when it is told to", async () => {
+  test("subscribe exits 0 on a signal", async () => {
     await run(["enqueue", "quiet", "-d", "x"]);
     const { directory: parent } = mode === "inline" ? inline : served;
     const directory = mkdtempSync(path.join(parent, "quiet-"));
@@ -242,7 +242,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await subscribed.ended).code).toBe(0);
   });
 
-  test("watch tells the present, then the change; --until-available ends it (45)", async () => {
+  test("watch prints the current state, then changes; --until-available ends it", async () => {
     const watching = start(["watch", "-q", "seen", "--until-available"]);
     await until(() => expect(watching.stdout()).toContain('"available":false'));
     await run(["enqueue", "seen", "-d", "x"]);
@@ -281,7 +281,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await run(["queue", "ls", "-n", "nowhere", "--json"])).stdout).toBe("[]\n");
   });
 
-  test("a nack behind an extend that was not evaluated says what is missing", async () => {
+  test("a nack with a stale etag suggests evaluating the output of extend", async () => {
     await run(["enqueue", "stale", "-d", "x"]);
     const env = await dequeued("stale");
     const extended = await run(["extend", "--output", "env"], { env });
@@ -293,7 +293,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect((await run(["nack"], { env: newest })).code).toBe(0);
   });
 
-  test("dead letters are listed, shown, brought back and deleted", async () => {
+  test("dead letters are listed, shown, redriven and purged", async () => {
     for (const payload of ["one", "two"]) {
       await run(["enqueue", "dead", "-d", payload, "--max-attempts", "1"]);
       const env = await dequeued("dead");
@@ -327,7 +327,7 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
   });
 });
 
-describe("what is wrong with the words", () => {
+describe("usage errors", () => {
   test.each([
     [["enqueue", "-d", "x"], "--queue is required"],
     [["enqueue", "q", "--attr", "novalue"], '--attr "novalue"'],
@@ -352,7 +352,7 @@ describe("what is wrong with the words", () => {
   });
 });
 
-test("watch and subscribe go on when their server was away", async () => {
+test("watch and subscribe reconnect after a server restart", async () => {
   const place = new Place();
   try {
     const socket = path.join(place.directory, "lockd.sock");

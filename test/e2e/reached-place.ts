@@ -2,7 +2,7 @@ import { Place, type Started } from "./lockd-process.ts";
 
 export const carriers = ["inline", "over HTTP"] as const;
 
-/** A place whose commands work on its store inline, or ask a server for it. */
+/** A place whose commands use its store either inline or through a server. */
 export class ReachedPlace extends Place {
   #server: (Started & { readonly url: string }) | undefined;
 
@@ -17,13 +17,13 @@ export class ReachedPlace extends Place {
     return this.#server === undefined ? ["--inline"] : ["-s", this.#server.url];
   }
 
-  /** What a command prints. */
+  /** Runs a command and returns its output. */
   async lockd(...words: readonly string[]): Promise<string> {
     const { stdout } = await this.run([...words, ...this.reach], { env: this.named() });
     return stdout;
   }
 
-  /** What is in a queue; takes it out. */
+  /** Dequeues all messages of a queue and returns their payloads. */
   async drained(queue: string): Promise<string[]> {
     const words = ["work", queue, "--idle-exit", "0", ...this.reach, "--", "sh", "-c", "cat; echo"];
     return (await this.run(words)).stdout.split("\n").slice(0, -1).sort();

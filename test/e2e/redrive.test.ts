@@ -1,4 +1,4 @@
-/** `queue dlq redrive` of many, by a server that takes its time: progress, and a signal. */
+/** Bulk `queue dlq redrive` against a slow server: progress and signals. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,7 +11,7 @@ let batchMs: number;
 let place: Place;
 let server: Server;
 let url: string;
-/** Letters of the queue that were put back. */
+/** Number of letters redriven so far. */
 let redriven: number;
 let dead: number;
 
@@ -29,7 +29,7 @@ afterEach(async () => {
   place.remove();
 });
 
-/** What a lockd with a slow store answers. */
+/** Answers like a lockd with a slow store. */
 async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
   const text = (await request.toArray()).join("");
   const reply = (value: object) => response.end(JSON.stringify(value));
@@ -64,8 +64,8 @@ test("lines of JSON with the server's own counts, then the result", async () => 
   }
 });
 
-test("a signal lets the batch end and says how many there were; then it goes on", async () => {
-  // Half a minute's work: nobody is so slow that the signal comes too late.
+test("a signal lets the batch finish and reports the count; a rerun continues", async () => {
+  // Half a minute of work, so that the signal arrives in time even on a slow machine.
   dead = 8_000;
   const started = place.start([...words, "-s", url, "--progress", "json"]);
   await started.says('"done":');

@@ -1,4 +1,4 @@
-/** What scripts are told when a lease, an input or a transaction is not what they think. */
+/** Scripts find out when a lease, an input or a transaction is not what they assume. */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -46,26 +46,26 @@ describe("release", () => {
     const env = await place.acquire(["late"]);
     expect((await place.run(["update"], { env, input: '{"n":1}' })).code).toBe(0);
     await place.run(["keepalive", "--ttl", "1s"], { env });
-    // Its end is a whole second, and never too early.
+    // Expiry is rounded up to a whole second.
     await new Promise((resolve) => setTimeout(resolve, 2_100));
     const ended = await place.run(["release"], { env });
     expect(ended).toMatchObject({ code: 6, stderr: expect.stringContaining("lease_required") });
     expect(JSON.parse(ended.stdout)).toEqual({ released: true, lost: true });
-    // A shell that goes on works under a new transaction.
+    // The shell's next acquire starts a new transaction.
     const next = { ...env, ...(await place.run(["acquire", "late"], { env }).then(exported)) };
     expect((await place.run(["update"], { env: next, input: '{"n":2}' })).code).toBe(0);
     expect((await place.run(["release"], { env: next })).code).toBe(0);
     expect(await committed("late")).toBe('{"n":2}');
   });
 
-  test("says that the lease was gone where nothing was lost", async () => {
+  test("notes that the lease was gone when no changes were lost", async () => {
     const env = await place.acquire(["twice"]);
     expect((await place.run(["release"], { env })).stderr).toBe("");
     const again = await place.run(["release"], { env });
     expect(again).toMatchObject({ code: 0, stderr: expect.stringContaining("not held") });
   });
 
-  test("names the keys that it lets go besides its own", async () => {
+  test("names the other keys that it releases", async () => {
     const first = await place.acquire(["one"]);
     const joined = await place.run(["acquire", "two", "--ttl", "10m"], { env: first });
     const second = { ...first, ...exported(joined) };
@@ -79,7 +79,7 @@ describe("release", () => {
   });
 });
 
-test("txn commit names what it was about, or that it was about nothing", async () => {
+test("txn commit names the committed keys, or says that there were none", async () => {
   const env = await place.acquire(["decided"]);
   await place.run(["update"], { env, input: "1" });
   expect((await place.run(["txn", "commit"], { env })).stderr).toContain("default:decided");
@@ -87,7 +87,7 @@ test("txn commit names what it was about, or that it was about nothing", async (
   expect(nothing).toMatchObject({ code: 0, stderr: expect.stringContaining("nothing") });
 });
 
-describe("empty standard input is no document", () => {
+describe("empty standard input is rejected", () => {
   test.each([
     ["update"],
     ["update", "--type", "yaml"],
@@ -105,7 +105,7 @@ describe("empty standard input is no document", () => {
     expect((await place.run(["attachments", "list", key, "--public"])).stdout).not.toContain('"a"');
   });
 
-  test("edit and fence check: nothing in the place of what was there", async () => {
+  test("edit and fence check leave the existing content alone", async () => {
     expect(await place.run(["edit", "/n=1"], { input: "" })).toMatchObject({ code: 2, stdout: "" });
     const guarded = path.join(place.directory, "guarded");
     writeFileSync(guarded, "kept");

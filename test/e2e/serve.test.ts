@@ -27,7 +27,7 @@ const serve = ["serve", "--store", "mem://", "--drain-grace", "0s"];
 test.each([
   ["serve", serve],
   ["dev", ["dev", "--no-tui"]],
-])("%s goes on when the reader of its log has gone", async (_name, words) => {
+])("%s keeps running when the reader of its log has gone", async (_name, words) => {
   const { child, ended, url } = await running(words);
   for (const output of [child.stderr, child.stdout]) {
     output?.destroy();
@@ -44,7 +44,7 @@ test.each([
   expect((await ended).code).toBe(0);
 });
 
-test("one request to end that comes twice at once leaves holders their time", async () => {
+test("two SIGTERMs in quick succession count as one, so the drain completes", async () => {
   const { child, ended, url } = await running([
     "serve",
     "--store",
@@ -61,14 +61,14 @@ test("one request to end that comes twice at once leaves holders their time", as
   expect([code, stderr]).toEqual([0, expect.stringContaining("shutdown.drain.complete")]);
 });
 
-/** Rejects a promise that nobody waits for whenever the process gets SIGUSR2. */
+/** Causes an unhandled rejection whenever the process gets SIGUSR2. */
 function strayFailure(made: string): { readonly NODE_OPTIONS: string } {
   const code = `process.on("SIGUSR2", () => void Promise.reject(${made}));`;
   const module = `import assert from "node:assert"; ${code}`;
   return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(module)}` };
 }
 
-test("a failure that nobody waited for is logged with the requests it may belong to", async () => {
+test("an unhandled rejection is logged with the requests it may belong to", async () => {
   const server = await running(serve, strayFailure('new Error("stray")'));
   const waiting = new RawConnection(server.url);
   waiting.say("GET /v1/x/events?key=k HTTP/1.1\r\nHost: x\r\nX-Correlation-Id: waiting\r\n\r\n");
@@ -90,7 +90,7 @@ test("a failure that nobody waited for is logged with the requests it may belong
   expect((await server.ended).code).toBe(0);
 });
 
-test("a broken invariant ends the server, even when nobody waited for it", async () => {
+test("a failed assertion stops the server, even as an unhandled rejection", async () => {
   const broken = 'new assert.AssertionError({ message: "broken" })';
   const server = await running(serve, strayFailure(broken));
   server.child.kill("SIGUSR2");

@@ -1,4 +1,4 @@
-/** What a start of the built program loads: of Node itself, and of its own bytecode. */
+/** What the built program loads at startup: Node.js modules and its cached bytecode. */
 import { cpSync, globSync, mkdirSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -17,7 +17,7 @@ writeFileSync(
   });`,
 );
 
-/** Modules of Node that these words loaded; undefined when the command failed. */
+/** The Node.js modules that this command line loaded; undefined when the command failed. */
 async function loadedBy(words: readonly string[]): Promise<readonly string[]> {
   const { code, stderr } = await place.run(words, { env: { NODE_OPTIONS: `-r ${listing}` } });
   expect([code, stderr]).toEqual([0, expect.stringContaining("LOADED ")]);
@@ -27,7 +27,7 @@ async function loadedBy(words: readonly string[]): Promise<readonly string[]> {
 const threads = ["worker_threads", "internal/worker"];
 const files = ["fs/promises", "internal/fs/promises"];
 
-test("help loads next to nothing of Node", async () => {
+test("help loads almost no Node.js modules", async () => {
   const loaded = await loadedBy(["--help"]);
   expect(loaded).toContain("vm");
   const without = ["crypto", "http", "zlib", "assert", "perf_hooks", ...threads, ...files];
@@ -54,7 +54,7 @@ test("an inline command loads neither HTTP nor threads", async () => {
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
-test("where nothing can be made, a start ends", async ({ skip }) => {
+test("commands do not hang when no directory can be created", async ({ skip }) => {
   skip(process.platform !== "linux", "needs Linux");
   const env = { HOME: "/proc", XDG_CACHE_HOME: "/proc", NODE_DISABLE_COMPILE_CACHE: "" };
   const ends = async (words: readonly string[]): Promise<unknown> => {
@@ -71,7 +71,7 @@ test("where nothing can be made, a start ends", async ({ skip }) => {
   expect(await ends(["config", "gen", ...file])).toEqual([1, unwritable]);
 });
 
-/** Bytes of the bytecode that these words leave behind. */
+/** Size in bytes of the bytecode that this command line caches. */
 async function bytecodeOf(words: readonly string[]): Promise<number> {
   const cache = path.join(place.directory, words.join("-"));
   expect(
@@ -89,7 +89,7 @@ test("a command's bytecode has what it uses, not the whole program", async () =>
   expect(await bytecodeOf(["acquire"])).toBeLessThan(1_050_000);
 });
 
-test("another SQLite package than the one built with is taken as it is installed", async () => {
+test("a SQLite package other than the build's is loaded as installed", async () => {
   const root = path.join(import.meta.dirname, "../..");
   const copy = path.join(place.directory, "copy");
   const other = path.join(copy, "node_modules/better-sqlite3");

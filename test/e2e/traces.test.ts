@@ -1,4 +1,4 @@
-/** The built program: a command hands its caller's trace on, the server sends spans of it. */
+/** A command propagates its caller's trace context, and the server exports spans for it. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Collector, startCollector } from "../support/otlp-collector.ts";
 import { Place } from "./lockd-process.ts";
@@ -19,7 +19,7 @@ afterAll(async () => {
   place.remove();
 });
 
-test("from the environment of a command to the collector of its server", async () => {
+test("a trace goes from a command's environment to its server's collector", async () => {
   const server = await place.serve(["--otlp-endpoint", collector.url, "--drain-grace", "0s"]);
   const acquired = await place.run(["acquire", "-k", "k", "-s", server.url, "--json"], { env });
   expect(acquired.code).toBe(0);
@@ -33,7 +33,7 @@ test("from the environment of a command to the collector of its server", async (
   expect(operation?.attributes["lockd.operation"]).toBe("acquire");
 });
 
-test("an endpoint that is none is a usage error", async () => {
+test("an invalid OTLP endpoint is a usage error", async () => {
   const wrong = await place.run(["serve", "--store", "mem://", "--otlp-endpoint", "ftp://c"]);
   expect(wrong.code).toBe(2);
   expect(wrong.stderr).toContain("otlp-endpoint");

@@ -69,7 +69,7 @@ describe("without a terminal", () => {
     }
   });
 
-  test("--each looks at every server by itself and says which one is not there", async () => {
+  test("--each polls every server separately and names the unreachable one", async () => {
     const { url } = await served();
     const both = `${url},http://127.0.0.1:1`;
     const { code, stdout } = await place.run(["tui", "--once", "--each", "-s", both, "--json"]);
@@ -103,7 +103,7 @@ describe("without a terminal", () => {
     expect(stderr).toContain(words[0]);
   });
 
-  test("dev --no-tui serves from memory until it is told to end", async () => {
+  test("dev --no-tui serves from memory until it gets a signal", async () => {
     const started = place.start(["dev", "--no-tui", "--listen", "127.0.0.1:0"]);
     servers.push(started);
     await started.says("listening");
@@ -114,7 +114,7 @@ describe("without a terminal", () => {
   });
 });
 
-test("what draws the dashboard is in a file of its own", () => {
+test("the dashboard's rendering code is bundled separately", () => {
   const launch = readFileSync(path.join(root, "dist/launch.cjs"), "utf8");
   expect(launch).not.toContain("yoga");
   expect(launch).not.toContain("react.element");
@@ -124,7 +124,7 @@ test("what draws the dashboard is in a file of its own", () => {
 describe("in a terminal", () => {
   beforeEach((context) => needsProgram("tmux", context));
 
-  test("a server that goes away is said to be gone, and is back when it is", async () => {
+  test("a server is shown as gone while it is down, and as live when it returns", async () => {
     const first = await served();
     const address = new URL(first.url).host;
     const one = terminal(`tui -s ${first.url} --refresh 250ms`);
@@ -141,7 +141,7 @@ describe("in a terminal", () => {
     await one.shows("ended with 0");
   });
 
-  test("any key, held or not, with its state", async () => {
+  test(":key shows any key, held or not, with its state", async () => {
     const { url } = await served();
     const lease = await place.acquire(["orders", "-s", url, "--owner", "web-7"]);
     await place.run(["update"], { input: '{"step":2}', env: lease });
@@ -155,7 +155,7 @@ describe("in a terminal", () => {
     expect(screen).toMatch(/held by +nobody/);
   });
 
-  test("who holds a key, and that it is taken away with --write", async () => {
+  test("a key's holder is shown, and --write allows releasing it", async () => {
     const { url } = await served();
     const first = await place.acquire(["orders", "-s", url, "--owner", "web-7"]);
     await place.run(["update"], { input: '{"step":2}', env: first });
@@ -188,7 +188,7 @@ describe("in a terminal", () => {
     expect((await place.run(["status", "k", "-s", url, "--retries", "-1"])).code).toBe(8);
   });
 
-  test("top is whole again when the window has changed or others wrote to it", async () => {
+  test("top redraws after a resize, or after others wrote to the terminal", async () => {
     const { url } = await served();
     const keys = Array.from({ length: 12 }, (_, at) => `customers/of/the/shop/${at}`);
     for (const key of keys) await place.run(["acquire", key, "-s", url, "--ttl", "10m"]);

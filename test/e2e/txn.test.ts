@@ -1,4 +1,4 @@
-/** Transactions from the shell, with real processes: txn, run --also, and who dies when. */
+/** Transactions from the shell, with real processes: txn, run --also, and kill -9. */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -31,7 +31,7 @@ function shell(script: string, env: object = {}) {
 }
 
 describe.concurrent("txn", () => {
-  test("begin, two keys, commit; explain and list tell of it", async () => {
+  test("begin, two keys, commit; explain and list show the transaction", async () => {
     const { code, stdout, stderr } = await shell(`
       set -e
       lockd() { eval "$LOCKD" '"$@"'; }
@@ -96,7 +96,7 @@ describe.concurrent("txn", () => {
     expect([await stateOf("s/a"), await stateOf("s/b")]).toEqual([{ n: 1 }, { n: 2 }]);
   });
 
-  test("long forms, and what is refused before anything is asked", async () => {
+  test("long forms work, and bad input is refused before any request", async () => {
     const { stdout } = await place.run(["txn", "begin", "--json"]);
     const { txn_id: txn } = JSON.parse(stdout) as { txn_id: string };
     const prepared = ["client", "txn", "prepare", "--txn-id", txn, "-p", "l/a,other:l/b"];
@@ -117,7 +117,7 @@ describe.concurrent("txn", () => {
     expect((await place.run(unknown)).code).toBe(3);
   });
 
-  test("acquire repeated with its key gets the same lease, from any process", async () => {
+  test("acquire with the same idempotency key gets the same lease in any process", async () => {
     const words = [
       "acquire",
       "i/a",
@@ -144,7 +144,7 @@ const both = (first: string, second: string, n: number) =>
   `{"n":${n}}\nE\n{"n":${n}}\nE\n`;
 
 describe.concurrent("run --also", () => {
-  test("0 commits all keys, anything else none; every key's lease is found", async () => {
+  test("exit 0 commits all keys, any other none; every key's lease is found", async () => {
     const words = ["run", "r/b", "--also", "r/a", "--", "sh", "-c"];
     const done = await place.run([...words, both("r/a", "r/b", 1)]);
     expect([done.code, done.stderr]).toEqual([0, ""]);
@@ -156,7 +156,7 @@ describe.concurrent("run --also", () => {
     expect(main.stdout).toBe("r/b\n");
   });
 
-  test("a busy key: 5, and the others are free", async () => {
+  test("a busy key is exit 5, and leaves the other keys free", async () => {
     const held = await place.acquire(["busy/b"]);
     const words = ["run", "busy/a", "--also", "busy/b", "--wait", "1s", "--", "true"];
     expect((await place.run(words)).code).toBe(5);

@@ -51,7 +51,7 @@ test("watch: JSON lines of a lease's life, ended by --count", async () => {
   expect(again.stdout).toMatch(/Z {2}released {3}default\/w\/a {2}me {2}token 1\n$/);
 });
 
-test("watch: what is there already, and exit code 10 when too little comes in time", async () => {
+test("watch: existing states, and exit code 10 when too few events arrive in time", async () => {
   const env = await place.acquire(["v/a", "-s", url]);
   await place.run(["update", "-s", url], { input: '{"a":1}', env });
   await place.run(["release", "-s", url], { env });
@@ -63,7 +63,7 @@ test("watch: what is there already, and exit code 10 when too little comes in ti
   expect(code).toBe(10);
 });
 
-test("watch goes on when the server of the store ends, and when another one begins", async () => {
+test("watch continues when the store's server stops, and when another one starts", async () => {
   const own = new Place();
   const first = await own.serve();
   const store = ["--store", own.storeUrl];
@@ -119,7 +119,7 @@ test("top: one table, and the same as JSON", async () => {
   });
 });
 
-test("a server counts on a listener of its own when asked to", async () => {
+test("a server serves metrics on a separate listener when configured", async () => {
   const own = new Place();
   const server = await own.serve(["--metrics-listen", "127.0.0.1:0"]);
   const at = /metrics\.listening".*?"address":"(http:[^"]+)"/.exec(server.stderr())?.[1];

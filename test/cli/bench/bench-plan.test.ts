@@ -1,4 +1,4 @@
-/** What a bench may do, and how it counts. */
+/** Limits of a benchmark, and its load generator. */
 import { expect, test } from "vitest";
 import {
   benchPlan,
@@ -21,7 +21,7 @@ test.each([
   expect(isOnThisMachine(endpoint)).toBe(expected);
 });
 
-test("somebody else's server has to be meant", () => {
+test("a remote server needs --yes", () => {
   const server = (endpoints: string) => ({ kind: "server", endpoints, source: "x" }) as const;
   const both = server("http://127.0.0.1:1, http://locks:9341");
   expect(() => refuseUnlessMeant(both, false)).toThrow(/http:\/\/locks:9341 is not on this/);
@@ -29,7 +29,7 @@ test("somebody else's server has to be meant", () => {
   refuseUnlessMeant(server("http://127.0.0.1:1"), false);
 });
 
-test("limits of the plan", () => {
+test("clients and seconds are limited", () => {
   const flags = { namespace: "n", clients: "8", seconds: "0.5", only: ["txn", "lease", "lease"] };
   expect(benchPlan(flags)).toMatchObject({ measureMs: 500, measures: ["lease", "txn"] });
   for (const wrong of [{ clients: "257" }, { clients: "0" }, { seconds: "61" }, { seconds: "" }]) {
@@ -45,7 +45,7 @@ test("percentiles and rate", () => {
   expect(loadOf([], 0, 0)).toMatchObject({ perSecond: 0, maxMs: 0 });
 });
 
-test("a failure of one client ends all, after what is under way", async () => {
+test("one client's failure stops all, after runs in progress have finished", async () => {
   const { signal } = new AbortController();
   let running = 0;
   let most = 0;
@@ -60,7 +60,7 @@ test("a failure of one client ends all, after what is under way", async () => {
   expect([running, most]).toEqual([0, 3]);
 });
 
-test("the signal ends it with its reason, between two rounds", async () => {
+test("an abort stops the load between runs and throws its reason", async () => {
   const controller = new AbortController();
   let under = 0;
   const once = async (): Promise<void> => {

@@ -28,7 +28,7 @@ test.each([
 });
 
 test.each(["", ":", "@", "x", "1:2:3", "10:5", "~", "1-2", "@:", "1e3", "5s"])(
-  "%j is no range",
+  "%j is not a range",
   (text) => {
     expect(() => parseRange(text, "--warning")).toThrow(/--warning ".*" is not a range/);
   },
@@ -62,7 +62,7 @@ test("the worst threshold decides; the line has all numbers", () => {
   });
 });
 
-test("without thresholds it is fine; findings count like thresholds", () => {
+test("without thresholds the status is OK; findings count like thresholds", () => {
   const none = thresholdsOf({}, names);
   expect(checkLine(judge("queue", facts, none))).toBe(
     "LOCKD QUEUE OK - default/jobs: 120 ready | ready=120;;;0 age=61.235s;;;0\n",

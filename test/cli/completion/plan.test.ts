@@ -1,4 +1,4 @@
-/** What could stand where the cursor is, and how it has to be written there. */
+/** What is offered at the cursor, and how it is quoted. */
 import { expect, test } from "vitest";
 import { isOfferable, readLine, writtenRest } from "../../../src/cli/completion/command-line.ts";
 import { type Outline, planCompletion } from "../../../src/cli/completion/plan.ts";
@@ -115,11 +115,11 @@ test.each([
 
 test.each([
   ["it's $(rm -rf ~)", "", "", true],
-  // Chosen by somebody else, it would be taken for a flag.
+  // An untrusted name like this would be parsed as a flag.
   ["--yes", "", "", false],
   ["-rf", "", "", false],
   ["--key=-rf", "--key=", "", true],
-  // History is expanded between double quotes, whatever stands in front of it.
+  // The shell expands history inside double quotes, whatever precedes the `!`.
   ["a!b", "a", '"', false],
   ["a!b", "a", "'", true],
   ["a!b", "a", "", true],

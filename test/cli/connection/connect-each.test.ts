@@ -1,4 +1,4 @@
-/** Which lockds are looked at side by side. */
+/** Which servers `connectEach` connects to. */
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,14 +31,14 @@ async function each(flags: ConnectFlags, more: { each?: boolean; allIslands?: bo
   ]);
 }
 
-test("one lockd, unless more are asked for", async () => {
+test("by default there is one connection", async () => {
   const server = "http://a:1,http://b:2";
   expect(await each({ server })).toEqual([[server, server]]);
   expect(await each({ store: "mem://" })).toEqual([["mem://", "mem://"]]);
   expect(await each({ island: "east" })).toEqual([["http://e:1", "http://e:1"]]);
 });
 
-test("every endpoint by itself, also those of an island", async () => {
+test("--each connects to every endpoint separately, also those of an island", async () => {
   const two = [
     ["http://a:1", "http://a:1"],
     ["http://b:2", "http://b:2"],
@@ -48,7 +48,7 @@ test("every endpoint by itself, also those of an island", async () => {
   expect(west.map(([label]) => label)).toEqual(["http://w:1", "http://w:2"]);
 });
 
-test("every island, whatever server is named besides", async () => {
+test("--all-islands connects to every island and ignores --server", async () => {
   const both = [
     ["east", "http://e:1"],
     ["west", "http://w:1,http://w:2"],
@@ -57,7 +57,7 @@ test("every island, whatever server is named besides", async () => {
   expect(await each({ server: "http://a:1" }, { allIslands: true })).toEqual(both);
 });
 
-test("too many are refused, and so is nothing", async () => {
+test("too many targets are refused, and so are none", async () => {
   const server = "http://a:1,http://b:1,http://c:1,http://d:1";
   await expect(each({ server }, { each: true })).rejects.toThrow("4 servers are too many");
   const empty = path.join(directory, "empty.yaml");

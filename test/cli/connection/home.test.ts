@@ -11,13 +11,13 @@ import {
 const known = userInfo().homedir;
 
 test.each([undefined, "", "somewhere", "./x"])(
-  "a HOME of %j is not taken from the directory",
+  "a HOME of %j is ignored in favour of the passwd entry",
   (HOME) => {
     expect(configDirectory({ HOME })).toBe(path.join(known, ".lockd"));
   },
 );
 
-test("a given directory goes before the home, and may start with ~", () => {
+test("LOCKD_CONFIG_DIR overrides the home directory, and may start with ~", () => {
   expect(configDirectory({ HOME: "/home/ada" })).toBe("/home/ada/.lockd");
   expect(configDirectory({ HOME: "/home/ada", LOCKD_CONFIG_DIR: "~/conf" })).toBe("/home/ada/conf");
   expect(expandHome("~ada/x", { HOME: "/home/ada" })).toBe("~ada/x");

@@ -1,4 +1,4 @@
-/** What each finding of the doctor says, for readings that a healthy machine does not give. */
+/** The doctor's findings for readings that a healthy machine does not produce. */
 
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,7 +31,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-test("a configuration directory that cannot be listed is a finding, not the end", () => {
+test("a configuration directory that cannot be listed is a finding, not a crash", () => {
   const file = path.join(directory, "no-directory");
   writeFileSync(file, "");
   const found = configFindings({ values: {}, path: undefined }, { LOCKD_CONFIG_DIR: file });
@@ -40,13 +40,13 @@ test("a configuration directory that cannot be listed is a finding, not the end"
   );
 });
 
-test("words of a server cannot move the cursor of a terminal", () => {
+test("text from a server cannot move the terminal's cursor", () => {
   const text = diagnosisText(diagnosisOf([fine("server", "v1\u001b[2J\nok")]));
   expect(text).not.toContain("\u001b");
   expect(text.split("\n")).toHaveLength(3);
 });
 
-test("the oldest Node is the one of package.json", () => {
+test("the minimum Node.js version is that of package.json", () => {
   const file = path.join(import.meta.dirname, "../../../package.json");
   const { engines } = JSON.parse(readFileSync(file, "utf8")) as { engines: { node: string } };
   expect(engines.node).toBe(`>=${nodeVersionMin}`);
@@ -59,7 +59,7 @@ test("the oldest Node is the one of package.json", () => {
 describe("clock and limits", () => {
   const before = { wallMs: 1_000, monotonicMs: 100 };
 
-  test("a wall clock that is set is noticed in both directions", () => {
+  test("a step of the wall clock is detected in both directions", () => {
     expect(clockFinding(before, { wallMs: 2_000, monotonicMs: 1_100 }).level).toBe("ok");
     for (const jump of [-500, 500]) {
       const after = { wallMs: 2_000 + jump, monotonicMs: 1_100 };
@@ -70,7 +70,7 @@ describe("clock and limits", () => {
     }
   });
 
-  test("few open files are a warning; an unknown limit is none", () => {
+  test("a low open-files limit is a warning; an unknown limit is not", () => {
     const line = (soft: string) => `Max open files            ${soft}     1048576   files\n`;
     expect(openFilesFinding(line("1024"))[0]?.level).toBe("warn");
     expect(openFilesFinding(line("65536"))[0]?.level).toBe("ok");
@@ -79,17 +79,17 @@ describe("clock and limits", () => {
   });
 });
 
-describe("the store's place", () => {
+describe("the store directory", () => {
   const system = { name: "x", trait: "local", totalBytes: 0, freeFiles: undefined } as const;
 
-  test("network file systems fail, what is lost or uncertain is a warning", () => {
+  test("network file systems fail; volatile and FUSE ones are a warning", () => {
     const levels = (["network", "memory", "container", "fuse", "local"] as const).map((trait) => {
       return fileSystemFinding("/d", { ...system, trait, freeBytes: 0 }).level;
     });
     expect(levels).toEqual(["fail", "warn", "warn", "warn", "ok"]);
   });
 
-  test("space and files", () => {
+  test("low free space or few free inodes warn or fail", () => {
     const level = (freeBytes: number, freeFiles?: number) =>
       spaceFinding("/d", { ...system, freeBytes, freeFiles }).level;
     expect([level(freeBytesFail - 1), level(freeBytesWarn - 1), level(freeBytesWarn)]).toEqual([
@@ -113,7 +113,7 @@ describe("the store's place", () => {
     await expect(fileSystemOf(path.join(directory, "no"))).rejects.toThrow("ENOENT");
   });
 
-  test("a directory that others may change fails; so does a socket for everybody", async () => {
+  test("a directory that others may change fails; so does a socket open to everybody", async () => {
     const store = path.join(directory, "store");
     mkdirSync(store);
     chmodSync(store, 0o777);
@@ -130,7 +130,7 @@ describe("the store's place", () => {
     expect(mended.find(({ name }) => name === "permissions")?.level).toBe("ok");
   });
 
-  test("nothing is made where there is no store yet", async () => {
+  test("a missing store is not created", async () => {
     const store = path.join(directory, "a", "b");
     expect(await storeFindings(`disk://${store}`)).toMatchObject([{ level: "ok" }]);
     await expect(fileSystemOf(path.join(directory, "a"))).rejects.toThrow("ENOENT");
@@ -148,7 +148,7 @@ describe("the configuration", () => {
     return configFindings({ path: file, values }, env());
   };
 
-  test("unknown keys come with what was meant", () => {
+  test("unknown keys come with a suggestion", () => {
     const found = check({ lisen: "x:1", colour: 1, "max-tll": "1m", client: { sever: "x" } });
     expect(found.map(({ level, fix }) => [level, fix])).toEqual([
       ["warn", "did you mean listen?"],
@@ -166,7 +166,7 @@ describe("the configuration", () => {
     expect(check(good)).toMatchObject([{ level: "ok" }]);
   });
 
-  test("who may read and write", () => {
+  test("permissions that let others read secrets or change the configuration fail", () => {
     const file = path.join(directory, "config.yaml");
     expect(check({}, 0o644)).toMatchObject([{ level: "ok" }]);
     expect(check({}, 0o666)).toMatchObject([{ level: "fail", fix: `chmod go-w ${file}` }]);
@@ -195,11 +195,11 @@ describe("servers", () => {
       answeredAtMs,
     }).map(({ name, level }) => `${name} ${level}`);
 
-  test("clock, version, speed, drain", () => {
+  test("clock offset, version, latency and draining are checked", () => {
     expect(levels({})).toEqual(["server ok", "server clock ok", "server version ok"]);
     expect(levels({ nowUnixMs: 12_500 })).toContain("server clock warn");
     expect(levels({ nowUnixMs: 7_500 })).toContain("server clock warn");
-    // Half of a slow request's time may be on either way.
+    // The server may have read its clock at any time during a slow request.
     expect(levels({ nowUnixMs: 12_500 }, 9_000, 11_500)).toEqual([
       "server warn",
       "server clock ok",
@@ -213,7 +213,7 @@ describe("servers", () => {
   });
 });
 
-test("the text has one line each, its fix below it, and a count", () => {
+test("the text has a line per finding, its fix below it, and a count", () => {
   const text = diagnosisText(diagnosisOf([fine("a", "good"), warned("bcd", "bad", "do it")]));
   expect(text).toBe(
     "ok    a    good\nwarn  bcd  bad\n           fix: do it\n0 failures, 1 warning\n",

@@ -87,7 +87,7 @@ describe("lines of messages", () => {
     ["UTF-8 with a mark", Buffer.from(`\ufeff${lines}`)],
     ["UTF-16, little end first", wide],
     ["UTF-16, big end first", Buffer.from(wide).swap16()],
-  ])("%s, however its bytes come", async (_name, bytes) => {
+  ])("%s, however it is split into chunks", async (_name, bytes) => {
     for (const size of [1, 2, 3, 5, 1000]) {
       expect(await enqueued(bytes, size)).toEqual(["Müller 🤖", "b"]);
     }

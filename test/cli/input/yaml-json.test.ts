@@ -1,4 +1,4 @@
-/** States as YAML: what is written is what is stored, and comes back so. */
+/** States survive the round trip between YAML and JSON. */
 import { describe, expect, test } from "vitest";
 import { compactInput, formatState } from "../../../src/cli/state/state-format.ts";
 
@@ -23,7 +23,7 @@ test("numbers, names and their order survive both ways", async () => {
 });
 
 describe("aliases", () => {
-  test("stand for what they name", async () => {
+  test("expand to their anchor's value", async () => {
     const shared = "base: &b {x: 1, y: [2]}\nother: *b\n*b2 : 1\n";
     await expect(json(shared)).rejects.toThrow(/&b2/);
     expect(await json("base: &b {x: 1, y: [2]}\nother: *b\n")).toBe(
@@ -31,7 +31,7 @@ describe("aliases", () => {
     );
   });
 
-  test("are merged by <<, behind what the map says itself", async () => {
+  test("are merged by <<, and the map's own members win", async () => {
     const base = "a: &a {x: 1, y: 1}\nb: &b {y: 2, z: 2}\n";
     expect(await json(`${base}c:\n  <<: *a\n  x: 3\nd:\n  <<: [*a, *b]\n`)).toBe(
       '{"a":{"x":1,"y":1},"b":{"y":2,"z":2},"c":{"x":3,"y":1},"d":{"x":1,"y":1,"z":2}}',

@@ -87,7 +87,7 @@ test.each([60, 80, 120])("no line is longer than a window of %d columns", (colum
   expect(text).toContain("1m 23s     2   17  staged");
 });
 
-test("nothing held, and what this process cannot know", () => {
+test("an empty inline overview says that waiters are unknown", () => {
   const counts = {
     ...overview.counts,
     keysHeld: 0,
@@ -128,7 +128,7 @@ test("an event is one line", () => {
   ).toBe("12:03:04.123Z  settled    default/mail/m1  ack");
 });
 
-test("a gap says what it means", () => {
+test("missed events are explained", () => {
   const at = { id: "x.1", atUnixMs: 0, kind: "missed" as const };
   expect(missedText({ ...at, missed: 12 }, false)).toBe("missed 12 events");
   expect(missedText(at, true)).toMatch(/^events may have been missed; states are told again/);

@@ -1,4 +1,4 @@
-/** What others chose is shown, not acted on: one line, whatever the owner of a key is called. */
+/** Untrusted text, such as a key's owner, cannot control the terminal or add lines. */
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { checkLine } from "../../../src/cli/check/judge.ts";
@@ -9,7 +9,7 @@ import { columns, plainLines, plainText } from "../../../src/cli/output/plain-te
 const evil = "bob\u001b]0;title\u0007\nstate  none\u202egnp.exe | held-for=0s";
 const harmless = /^[\x20-\x7e\n]*$/;
 
-test("control characters and those that turn a line around become question marks", () => {
+test("control characters and bidirectional overrides become question marks", () => {
   expect(plainText("Zoë \u{1f600} 東京")).toBe("Zoë \u{1f600} 東京");
   expect(plainText(evil)).toMatch(/^bob\?]0;title\?\?state {2}none\?gnp/);
   expect(plainLines("one\n\ttwo\u001b[2J")).toBe("one\n  two?[2J");
@@ -32,7 +32,7 @@ test("the owner of a key is one line of its status", () => {
   expect(text.split("\n").filter((line) => line.startsWith("state"))).toEqual([]);
 });
 
-test("nor do tables, probes and failures pass it on", () => {
+test("tables, probes and error reports are sanitized too", () => {
   expect(columns([["REASON"], [evil]]).split("\n")).toHaveLength(3);
   expect(columns([[evil]])).toMatch(harmless);
   const probed = { check: "key", status: "OK" as const, text: `held by ${evil}`, metrics: [] };
@@ -41,6 +41,6 @@ test("nor do tables, probes and failures pass it on", () => {
   const { text, json } = failureReport(failure("waiting", `held by ${evil}`));
   expect(text).toMatch(harmless);
   expect(text.split("\n")[0]).toContain("held-for");
-  // Programs get it as it is: JSON has its own escapes.
+  // JSON keeps the text unchanged: it has its own escapes.
   expect(json.detail).toContain(evil);
 });

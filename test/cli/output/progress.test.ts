@@ -9,7 +9,7 @@ import {
 
 const transfer = { label: "model.bin", done: 450 * 2 ** 20, total: 2 ** 30, elapsedMs: 3_000 };
 
-test("a bar with share, amount, speed and what is left", () => {
+test("a bar shows percentage, amount, speed and time left", () => {
   expect(progressLine(transfer, 100)).toBe(
     "model.bin  [##########--------------]   43%  450 MiB of 1.0 GiB  150 MiB/s  4s left",
   );
@@ -23,7 +23,7 @@ test("without a known length there is no bar to fill", () => {
   );
 });
 
-test("things are counted by their name, whole", () => {
+test("items are counted in whole numbers, with their unit", () => {
   const letters = { label: "redrive jobs", total: 1_000, counted: "letters", elapsedMs: 2_000 };
   expect(progressLine({ ...letters, done: 301 }, 100)).toBe(
     "redrive jobs  [#######-----------------]   30%  301 of 1000 letters  151/s  5s left",
@@ -31,7 +31,7 @@ test("things are counted by their name, whole", () => {
   expect(progressLine({ ...letters, total: undefined, done: 301 }, 100)).toBe(
     "redrive jobs  301 letters  151/s",
   );
-  // More than there were when it began.
+  // More items than the initial total.
   expect(progressLine({ ...letters, done: 1_200 }, 100)).toContain("100%  1200 of 1200 letters");
   expect(JSON.parse(progressJson({ ...letters, done: 300 }))).toEqual({
     progress: "redrive jobs",
@@ -62,7 +62,7 @@ test("sizes read well at every scale", () => {
   ]);
 });
 
-test("a bar is for people, lines are for who asks", () => {
+test("a bar needs a terminal; JSON lines must be requested", () => {
   const terminal = { isTerminal: true, json: false };
   expect(progressMode("auto", terminal)).toBe("bar");
   expect(progressMode("auto", { ...terminal, json: true })).toBe("off");
@@ -102,7 +102,7 @@ async function drawn(mode: "bar" | "json" | "off", pauseMs: number): Promise<str
   return written;
 }
 
-test("what is over soon shows nothing; what lasts is shown and wiped away again", async () => {
+test("short work shows nothing; long work shows a bar that is erased at the end", async () => {
   expect(await drawn("bar", 1)).toBe("");
   expect(await drawn("off", 1_500)).toBe("");
   const bar = await drawn("bar", 1_500);

@@ -1,4 +1,4 @@
-/** What `-o FILE` and its like leave behind: the whole of it, or what was there. */
+/** Output files are replaced atomically: either the new content in full, or the old. */
 import {
   chmodSync,
   lstatSync,
@@ -33,7 +33,7 @@ test("a new file is for its owner alone, an old one keeps its mode", async () =>
   expect(readFileSync(at("new"), "utf8")).toBe("two");
 });
 
-test("a content that breaks off leaves what was there", async () => {
+test("content that fails midway leaves the old file", async () => {
   writeFileSync(at("file"), "old");
   const broken = (async function* () {
     yield "half";
@@ -55,8 +55,8 @@ test("a link stays a link: the file it names is replaced", async () => {
   expect(readdirSync(at("elsewhere"))).toEqual(["file"]);
 });
 
-test("what is no file is written where it is, not replaced by a file", async () => {
-  // By a link of our own, so that not even the broken code can harm the machine's /dev/null.
+test("a device is written directly, not replaced by a file", async () => {
+  // Through a symlink, so that even broken code cannot replace the real /dev/null.
   symlinkSync("/dev/null", at("null"));
   await replaceFile(at("null"), "nothing");
   expect(lstatSync(at("null")).isSymbolicLink()).toBe(true);

@@ -14,7 +14,7 @@ test.each([
   expect(new DocumentNames().next(key)).toBe(name);
 });
 
-test("no name is given twice", () => {
+test("file names are unique", () => {
   const names = new DocumentNames();
   const given = ["a-b", "a/b", "a-b-1", "a b", "a-b"].map((key) => names.next(key));
   expect(given).toEqual(["a-b.json", "a-b-1.json", "a-b-1-1.json", "a-b-2.json", "a-b-3.json"]);

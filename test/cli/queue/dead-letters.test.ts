@@ -1,4 +1,4 @@
-/** Redrive and purge of many: in batches, each letter once, and with a word when it ends early. */
+/** Bulk redrive and purge: in batches, each letter once, reporting progress if stopped early. */
 import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { DeadLetterSelection, Queues } from "../../../src/api/queues.ts";
@@ -9,7 +9,7 @@ import { disabledQueues } from "../../support/disabled-queues.ts";
 
 const address = { namespace: "default", queue: "jobs" };
 
-/** A queue of so many dead letters, named by their number; `asked` holds the calls. */
+/** A queue of `count` dead letters with numeric ids; `asked` records the calls. */
 function deadQueue(count: number, beforeCall: (calls: number) => void = () => {}) {
   const asked: DeadLetterSelection[] = [];
   const redrive: Queues["redrive"] = async (request) => {
@@ -17,7 +17,7 @@ function deadQueue(count: number, beforeCall: (calls: number) => void = () => {}
     asked.push(request);
     const { limit = 1_000, cursor = "0" } = request;
     if (request.all !== true) return { changed: 1, damaged: [], more: false };
-    // None ever goes away: each dies again at once.
+    // No letter ever leaves: each fails again at once.
     const end = Math.min(count, Number(cursor) + limit);
     const more = end < count;
     return {
@@ -44,8 +44,8 @@ async function reported(queues: Queues, over: Partial<LetterWork> = {}) {
   return failureReport(error);
 }
 
-describe("all of a queue", () => {
-  test("goes through it once, in batches, though all of them die again", async () => {
+describe("all dead letters of a queue", () => {
+  test("are visited once, in batches, even if all of them fail again", async () => {
     const { queues, asked } = deadQueue(250);
     expect(await changeLetters(queues, work())).toBe(250);
     expect(asked.map(({ cursor, limit }) => [cursor, limit])).toEqual([
@@ -62,7 +62,7 @@ describe("all of a queue", () => {
     expect(left).toEqual([7]);
   });
 
-  test("a signal ends it behind the batch that runs, and the word is exact", async () => {
+  test("a signal stops the work after the current batch, and the count is exact", async () => {
     const stop = new AbortController();
     const { queues, asked } = deadQueue(1_000, (calls) => {
       if (calls === 2) stop.abort(new Interrupted("SIGINT"));
@@ -75,7 +75,7 @@ describe("all of a queue", () => {
     expect(asked).toHaveLength(3);
   });
 
-  test("what cannot be read is left alone and named, when all others are done", async () => {
+  test("unreadable letters are skipped, and named after all others are done", async () => {
     const cursors = ["1", undefined];
     const redrive: Queues["redrive"] = async () => {
       const cursor = cursors.shift();
@@ -91,7 +91,7 @@ describe("all of a queue", () => {
     expect(json).toMatchObject({ error: "store_corrupt", redriven: 10 });
   });
 
-  test("a failure in between says how far it came", async () => {
+  test("a failure midway reports how many were done", async () => {
     const { queues } = deadQueue(1_000, (calls) => {
       if (calls === 2) throw failure("store_full", "no space");
     });
@@ -104,7 +104,7 @@ describe("all of a queue", () => {
     expect(json).toMatchObject({ error: "store_full", redriven: 200 });
   });
 
-  test("what an unanswered call did is not known, and not hidden", async () => {
+  test("a call with an unknown outcome is reported as such", async () => {
     const { queues } = deadQueue(1_000, (calls) => {
       if (calls === 1) throw failure("store_unavailable", "gone", { outcomeUnknown: true });
     });
@@ -112,7 +112,7 @@ describe("all of a queue", () => {
     expect(text).toContain("redriven=100, and what the last call did on top of it; the same");
   });
 
-  test("a count for the bar that fails is missed by nobody", async () => {
+  test("a failure to count the total for the progress bar is ignored", async () => {
     const { queues, asked } = deadQueue(150);
     const list = (): never => {
       throw failure("not_found", "there is no /v1/x/queue/list here");
@@ -122,7 +122,7 @@ describe("all of a queue", () => {
     expect(asked).toHaveLength(2);
   });
 
-  test("before anything was done, a failure is nothing but itself", async () => {
+  test("a failure before any change is thrown unwrapped", async () => {
     const { queues } = deadQueue(10, () => {
       throw failure("store_full", "no space");
     });
@@ -132,7 +132,7 @@ describe("all of a queue", () => {
   });
 });
 
-test("of named letters those before a missing one are told", async () => {
+test("when a named letter is missing, those done before it are counted", async () => {
   const { queues } = deadQueue(10, (calls) => {
     if (calls === 2) throw failure("message_not_found", "jobs has no dead letter c");
   });

@@ -58,8 +58,8 @@ describe("queue and delivery", () => {
   });
 });
 
-describe("what goes with a message", () => {
-  test("attributes: texts by commas, JSON by itself, names that are there", () => {
+describe("message options", () => {
+  test("attributes: --attr splits at commas, --attr-json does not, names are required", () => {
     expect(attributesInput(["a=1, b = two ", "c="], ['d={"x":[1,2]}'])).toEqual({
       ...{ a: "1", b: "two", c: "", d: { x: [1, 2] } },
     });
@@ -69,7 +69,7 @@ describe("what goes with a message", () => {
     expect(() => attributesInput([], ["a={"])).toThrow(/--attr-json a is not JSON/);
   });
 
-  test("durations are rounded up; a limit of deliveries is on unless it is taken off", () => {
+  test("durations are rounded up; deliveries are limited by default", () => {
     expect(enqueueTerms({ delay: "1500ms", ttl: "1m" })).toMatchObject({
       ...{ delaySeconds: 2, ttlSeconds: 60, maxDeliveries: 100, maxAttempts: undefined },
     });
@@ -77,7 +77,7 @@ describe("what goes with a message", () => {
   });
 });
 
-describe("a line of messages", () => {
+describe("a JSONL line", () => {
   const read = (line: object | string) =>
     parseMessageLine(typeof line === "string" ? line : JSON.stringify(line), { ttlSeconds: 9 });
   const textOf = (bytes: Uint8Array) => Buffer.from(bytes).toString();
@@ -95,14 +95,14 @@ describe("a line of messages", () => {
     expect(read({}).payload.length).toBe(0);
   });
 
-  test("what it says wins over the flags, which fill what it leaves out", () => {
+  test("its fields override the flags, which supply the defaults", () => {
     const { terms } = read({ delay: "1m", ttl: 5, priority: -3, attributes: { a: null } });
     expect(terms).toMatchObject({ delaySeconds: 60, ttlSeconds: 5, priority: -3 });
     expect(terms.attributes).toEqual({ a: null });
     expect(read({}).terms.ttlSeconds).toBe(9);
   });
 
-  test("it is in the transaction of the flags", () => {
+  test("it joins the transaction named by the flags", () => {
     const { terms } = parseMessageLine("{}", { txnId: "dc50flng8vtes4sb7b0g" });
     expect(terms.txnId).toBe("dc50flng8vtes4sb7b0g");
   });
@@ -122,7 +122,7 @@ describe("a line of messages", () => {
     expect(() => read(line)).toThrow(message);
   });
 
-  test("lines do not depend on how their bytes come in pieces", async () => {
+  test("lines do not depend on chunk boundaries", async () => {
     const line = fc.string({ unit: "grapheme" }).map((text) => JSON.stringify({ payload: text }));
     const sizes = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1 });
     await fc.assert(
@@ -149,7 +149,7 @@ describe("bulk", () => {
     yield Buffer.from(lines.join("\n"));
   }
 
-  /** Enqueues all but "bad", and remembers. */
+  /** Enqueues every line except "bad", and records what happened. */
   function bulk(continueOnError: boolean, lines: string[]) {
     const payloads: string[] = [];
     const failures: number[] = [];
@@ -172,7 +172,7 @@ describe("bulk", () => {
   }
   const line = (payload: string) => JSON.stringify({ payload });
 
-  test("in order, and not a line further than the first failure", async () => {
+  test("enqueues in order and stops at the first failure", async () => {
     const lines = [line("a"), line("b"), line("bad"), line("c")];
     expect(await bulk(false, lines)).toMatchObject({
       ...{ enqueued: 2, failed: 1, payloads: ["a", "b"], failures: [3] },
@@ -180,7 +180,7 @@ describe("bulk", () => {
     });
   });
 
-  test("told to go on, it tells every failure and the first of them at the end", async () => {
+  test("with continueOnError it reports every failure and returns the first", async () => {
     const lines = [line("a"), "{", line("bad"), line("c")];
     expect(await bulk(true, lines)).toMatchObject({
       ...{ enqueued: 2, failed: 2, payloads: ["a", "c"], failures: [2, 3] },

@@ -22,7 +22,7 @@ const delivery: Delivery = {
 const state = { etag: "s", leaseId: "sl", leaseExpiresAtUnix: 30, fencingToken: 3, txnId: "t" };
 
 describe("a delivery", () => {
-  test("exports in the order of the contract; without a state an earlier one is taken back", () => {
+  test("exports in a fixed order; without a state, earlier state variables are unset", () => {
     expect(deliveryLines(delivery, "/tmp/it's").split("\n")).toEqual([
       'export LOCKD_QUEUE_NAMESPACE="shop"',
       'export LOCKD_QUEUE_NAME="jobs"',
@@ -39,7 +39,7 @@ describe("a delivery", () => {
     ]);
   });
 
-  test("with a state that is exported; ack takes all of it back", () => {
+  test("exports its state too; ack unsets everything", () => {
     const lines = deliveryLines({ ...delivery, state }, "/p");
     expect(lines).toContain('export LOCKD_QUEUE_STATE_FENCING_TOKEN="3"');
     expect(lines).not.toContain("unset");
@@ -47,7 +47,7 @@ describe("a delivery", () => {
     expect(settledLines().split("\n")).toEqual(expect.arrayContaining(exported));
   });
 
-  test("as JSON has the fields of the contract, those of a state only with one", () => {
+  test("as JSON has a fixed set of fields, the state fields only with a state", () => {
     const json = JSON.parse(JSON.stringify(deliveryJson(delivery, "/p")));
     expect(Object.keys(json)).toEqual([
       ...["namespace", "queue", "message_id", "attempts", "failure_attempts", "max_attempts"],
@@ -62,7 +62,7 @@ describe("a delivery", () => {
   });
 });
 
-test("the reason of a dead letter is found in what was left of it", () => {
+test("the reason of a dead letter is extracted from its last error", () => {
   const previous = { detail: "exit status 3" };
   expect(reasonText({ reason: "max_attempts", previous })).toBe("max_attempts: exit status 3");
   expect(reasonText({ reason: "max_deliveries" })).toBe("max_deliveries");
@@ -80,8 +80,8 @@ test("columns are as wide as their widest cell", () => {
   ).toBe("A    LONG\nbbb  x\n");
 });
 
-describe("going on after a failure", () => {
-  test("servers that are away or full pass; refusals do not", () => {
+describe("retrying after a failure", () => {
+  test("an unavailable or busy server is a transient failure; a refusal is not", () => {
     expect(isPassing(new LockdTransportError("transport", "reset"))).toBe(true);
     expect(isPassing(failure("queue_busy", ""))).toBe(true);
     expect(isPassing(failure("throttled", ""))).toBe(true);

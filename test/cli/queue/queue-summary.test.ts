@@ -1,4 +1,4 @@
-/** What is told of payloads that the store has lost. */
+/** Warnings about payloads that the store has lost. */
 import { expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { QueueListRequest, QueueSummary } from "../../../src/api/queues.ts";
@@ -16,7 +16,7 @@ test("a line for each queue that lost some", () => {
   ]);
 });
 
-test("servers that do not know the question are asked without it, page after page", async () => {
+test("a server that rejects checkPayloads is asked without it, page after page", async () => {
   const asked: QueueListRequest[] = [];
   const list = async (request: QueueListRequest) => {
     asked.push(request);

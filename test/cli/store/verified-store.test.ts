@@ -1,8 +1,8 @@
-/** `verify store` of transactions, of which there may be more than it reads. */
+/** The transaction check of `verify store`, and the warning about network file systems. */
 import { expect, test } from "vitest";
 import { checkTransactions, whyUnreliable } from "../../../src/cli/store/verified-store.ts";
 
-/** A list of so many pages, each with so many damaged records. */
+/** A transaction list of `pages` pages, each with `damagedEach` damaged records. */
 function listOf(pages: number, damagedEach: number) {
   let asked = 0;
   const list = async ({ cursor = "0" }: { readonly cursor?: string | undefined } = {}) => {
@@ -17,20 +17,20 @@ function listOf(pages: number, damagedEach: number) {
   return { list, asked: () => asked };
 }
 
-test("all that there are, on as many pages as are read", async () => {
+test("passes when all transactions fit within the page limit", async () => {
   const { list, asked } = listOf(100, 0);
   expect(await checkTransactions({ list })).toEqual({ name: "StoredTransactions", ok: true });
   expect(asked()).toBe(100);
 });
 
-test("of more than are read, nobody knows whether they are whole", async () => {
+test("fails when there are more transactions than it reads", async () => {
   const { list, asked } = listOf(101, 0);
   const error = "there are more than 100000; the rest was not read";
   expect(await checkTransactions({ list })).toMatchObject({ ok: false, error });
   expect(asked()).toBe(100);
 });
 
-test("damaged ones are named, many of them counted", async () => {
+test("the first damaged transactions are named, the rest counted", async () => {
   const few = await checkTransactions(listOf(2, 1));
   expect(few).toMatchObject({ ok: false, error: "page 0, record 0; page 1, record 0" });
   const many = await checkTransactions(listOf(101, 1));
