@@ -4,12 +4,12 @@ import { runningLease } from "./lease/lease-rules.ts";
 import { absentRecord, recordName } from "./record/key-record.ts";
 import { requireKey } from "./requests/checked.ts";
 
-/** Attributes as they are shown: only what differs from the usual. */
+/** A key's metadata for responses; default values are left out. */
 export function metadataOf(queryHidden: boolean | undefined): KeyMetadata {
   return queryHidden === true ? { queryHidden: true } : {};
 }
 
-/** What everybody may know of a key. */
+/** The public description of a key; needs no lease. */
 export async function describeKey(
   parts: EngineParts,
   request: KeyAddress,
@@ -17,7 +17,7 @@ export async function describeKey(
   return (await look(parts, request)).description;
 }
 
-/** The same, and who holds it. */
+/** The description of a key plus the status of its lease. */
 export async function keyStatus(parts: EngineParts, request: KeyAddress): Promise<StatusResult> {
   const { clock, store } = parts.options;
   const { name, record, running, description } = await look(parts, request);
@@ -48,7 +48,7 @@ async function look({ options, shell }: EngineParts, request: KeyAddress) {
     version: record.version,
     stateEtag: record.state?.etag,
     updatedAtUnix: record.updatedAtUnix === 0 ? undefined : record.updatedAtUnix,
-    // Attributes as they will be; of a lease that has ended nothing will come.
+    // Show the staged value, unless its lease has expired.
     metadata: metadataOf((running && staged?.queryHidden) ?? record.queryHidden),
   };
   return { name, record, running, description };

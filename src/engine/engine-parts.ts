@@ -7,20 +7,20 @@ import type { EngineQueues } from "./queue/engine-queues.ts";
 import type { RecordShell } from "./record/record-shell.ts";
 import type { EngineTransactions } from "./txn/engine-transactions.ts";
 
-/** What the faces of one engine (keys, attachments, queries, queues, transactions) share. */
+/** What the facets of one engine (keys, attachments, queries, queues, transactions) share. */
 export interface EngineParts {
   readonly options: EngineOptions;
   readonly shell: RecordShell;
   readonly tokenFloor: TokenFloor;
-  /** Made by the first call, as the next three. */
+  /** This and the next three are created on first use. */
   readonly index: () => NamespaceIndex | undefined;
   readonly transactions: () => EngineTransactions;
   readonly queues: () => EngineQueues;
   readonly room: () => WaitingRoom;
-  /** Deletes objects that nothing points at any more, a little later. */
+  /** Deletes unreferenced objects after a short delay. */
   readonly discard: (objects: readonly string[]) => void;
   /** Throws `shutdown_draining` while draining. */
   readonly refuseWhenDraining: () => void;
-  /** Reports a change to whoever watches; it is only made when somebody does. */
+  /** Publishes a change event; `make` is called only if a change stream was ever opened. */
   readonly publish: (make: () => ChangeDraft | undefined) => void;
 }

@@ -2,8 +2,8 @@
  * The engine: `Lockd` over a store in this process. Knows no transport, clock or process; all of
  * them come in through `EngineOptions`.
  *
- * Its parts are made when they are first used, because a command in a shell makes one call and
- * ends. A process that owns its store serves others: there all of them are made at the start.
+ * Its parts are created on first use, because a shell command makes one call and exits. A process
+ * that owns its store is long-lived, so it creates them all at startup.
  */
 import { failure } from "../api/errors.ts";
 import type * as api from "../api/lockd.ts";
@@ -50,9 +50,8 @@ import { LeasedTxns } from "./txn/joining.ts";
 
 const noCall: api.LockdCall = {};
 
-/** A part that is made when it is first used. */
 class Lazy<Part> {
-  /** Undefined while nobody has used it. */
+  /** Undefined until first use. */
   made: Part | undefined;
   readonly #make: () => Part;
 
@@ -177,14 +176,14 @@ export class Engine implements api.ServedLockd {
     const orphans = new Orphans(this.#options.clock);
     const ofQueues = this.queues.sweeper(orphans);
     return new Sweeper(this.#options, meter, [
-      // First: what transactions leave on keys is then swept with the keys.
+      // Transactions first, so that the key phase sweeps what they leave on keys.
       ...transactions.recovery.phases,
       ...keyPhases(this.#parts, meter, orphans, (name) => ofQueues.sweepState(name)),
       ...ofQueues.phases,
     ]);
   }
 
-  // What only passes on is not async: each layer would cost the hot path a few turns.
+  // Methods that only delegate are not async: each layer would cost the hot path microtasks.
   acquire(request: api.AcquireRequest, call: api.LockdCall = noCall): Promise<api.AcquireResult> {
     return acquireLease(this.#parts, request, call);
   }
@@ -290,7 +289,7 @@ export class Engine implements api.ServedLockd {
     return (this.#leases.made?.countOwn(nowUnix) ?? 0) + ofQueues;
   }
 
-  /** Tidies up within `budget`, going on where the last call stopped; one call at a time. */
+  /** Sweeps within `budget`, resuming where the last call stopped; one call at a time. */
   sweep(budget: SweepBudget): Promise<SweepSummary> {
     return this.#sweeper.get().sweep(budget);
   }

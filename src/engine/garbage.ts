@@ -1,7 +1,7 @@
 /**
- * Deletes objects of states and attachments that no record points at any more, a little later, so
- * that readers which just looked up the old pointer can still open it. Losing this list in a crash
- * loses no data: the sweeper finds what was left behind.
+ * Deletes state and attachment objects that no record references any more. The delay lets readers
+ * that just read the old record still open them. Losing the queue in a crash is harmless: the
+ * sweeper finds the leftovers.
  */
 import type { EngineOptions } from "./options.ts";
 import { pause } from "./ports/clock.ts";
@@ -18,7 +18,7 @@ const garbageQueueMax = 10_000;
 export class GarbageCollector {
   readonly #ports: Pick<EngineOptions, "store" | "clock" | "telemetry">;
   readonly #queue: { readonly name: string; readonly dueMs: number }[] = [];
-  /** Aborted when the rest is not to wait for its time. */
+  /** Aborted on close, to delete the rest without delay. */
   readonly #closing = new AbortController();
   #running: Promise<void> | undefined;
 
@@ -46,7 +46,7 @@ export class GarbageCollector {
     for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
       const leftMs = first.dueMs - clock.monotonicMs();
       if (leftMs > 0 && !signal.aborted) {
-        // A timer may fire a rounding early; then it must not fire again at once.
+        // A timer may fire slightly early; the minimum pause prevents a busy loop.
         await pause(clock, Math.max(garbagePauseMsMin, leftMs), signal);
         continue;
       }
@@ -69,8 +69,8 @@ export class GarbageCollector {
 }
 
 /**
- * Runs what may let a record point at `object`, and discards the object if it does not. After an
- * unknown outcome the record may point there all the same: then it is left to the sweeper.
+ * Runs `record`, which may store a reference to `object`, and discards the object if it did not.
+ * After an unknown outcome the reference may exist, so the object is left to the sweeper.
  */
 export function recording<Answer>(
   { discard }: { readonly discard: (objects: readonly string[]) => void },
@@ -78,7 +78,7 @@ export function recording<Answer>(
   record: () => Promise<Answer>,
   isUsed: (answer: Answer) => boolean,
 ): Promise<Answer> {
-  // Small bytes are inside the record: the usual call costs no promise more.
+  // Small states are inline and have no object: spare the usual call an extra promise.
   return object === undefined ? record() : recorded(record, isUsed, () => discard([object]));
 }
 

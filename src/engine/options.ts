@@ -7,7 +7,7 @@ import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queue/live-queue.ts";
 import type { TxnSettings } from "./txn/txn-parts.ts";
 
-/** Everything the engine may vary by; resolved once at the edge, complete inside. */
+/** The engine's configuration and ports; defaults are resolved by the caller. */
 export interface EngineOptions {
   readonly store: Store;
   readonly clock: Clock;
@@ -19,16 +19,16 @@ export interface EngineOptions {
   readonly defaultTtlSeconds: number;
   readonly maxTtlSeconds: number;
   readonly acquireBlockSeconds: number;
-  /** What of transactions is not as usual. */
+  /** Overrides of the default transaction settings. */
   readonly transactions?: Partial<TxnSettings> | undefined;
   /** Version of the program, for overviews. */
   readonly version?: string | undefined;
-  /** What differs from the defaults of queues. */
+  /** Overrides of the default queue settings. */
   readonly queues?: Partial<QueueSettings> | undefined;
-  /** Opens what finds keys by content, once; without it queries scan. */
+  /** Opens the query index; called once. Without it queries scan. */
   readonly index?: (() => NamespaceIndex) | undefined;
-  /** Puts another content in the place of the store's; absent where nobody could. */
+  /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;
-  /** Engine of namespaces that chose none; the index where there is one. */
+  /** Query engine of unconfigured namespaces; defaults to the index if there is one. */
   readonly queryEngineDefault?: "index" | "scan" | undefined;
 }

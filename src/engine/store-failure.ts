@@ -32,8 +32,8 @@ export function isDamage(error: unknown): boolean {
 }
 
 /**
- * What one stored object says, or what is wrong with it: in a list a damaged one must not hide the
- * others. @throws whatever is not about this one object
+ * Runs `read` and returns its value, or the reason if the object is damaged: one damaged object
+ * must not hide the others in a list. @throws any other error
  */
 export function unlessDamaged<Value>(
   read: () => Value,

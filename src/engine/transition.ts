@@ -59,28 +59,28 @@ export type ViewTransition<Answer> = (
 ) => Decision<Answer>;
 
 export interface ShellObserver {
-  /** A record changed; `before` and `after` are neighbours in its history as seen here. */
+  /** A record changed from `before` to `after`, consecutive versions as this process saw them. */
   changed(name: string, before: KeyRecord | undefined, after: KeyRecord): void;
   /** State objects that nothing points at any more. */
   garbage(objects: readonly string[]): void;
   /** A record was deleted; whatever it pointed at is garbage. */
   erased(name: string, last: KeyRecord | undefined): void;
   /**
-   * Finds out what becomes of an expired lease of a joint transaction, and sees to it. Called
-   * outside the key's turn; the record is looked at again afterwards.
+   * Finds out the outcome of an expired lease's joint transaction and applies it. Called outside
+   * the key's turn; the record is read again afterwards.
    */
   resolve(name: string, undecided: KeyRecord): Promise<void>;
 }
 
 export interface ChangeExtras {
   /**
-   * What the change lets the record point at, if anything. When an attempt may have counted and the
-   * object is not to be seen any more, somebody may have replaced and deleted it: then the change
-   * is not repeated, its outcome stays unknown.
+   * The object that the change makes the record reference, if any. If an earlier attempt may have
+   * been applied and the record does not reference the object now, another writer may have deleted
+   * it: the change is then not retried, and its outcome stays unknown.
    */
   readonly object?: string | undefined;
-  /** What is written in one plan with the next record. */
+  /** Further writes for the same plan as the next record. */
   readonly also?: (view: View, next: KeyRecord) => readonly Write[];
-  /** "never": the caller knows what becomes of an undecided lease. */
+  /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */
   readonly asks?: "never" | undefined;
 }

@@ -1,4 +1,4 @@
-/** Threads that do what they are asked, one thing after the other: for the journal, the index. */
+/** Request and response over a worker thread, one request at a time; for journal and index. */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { type MessagePort, Worker } from "node:worker_threads";
@@ -14,13 +14,13 @@ type Answered =
   | { readonly id: number; readonly value: unknown }
   | { readonly id: number; readonly why: StoreFailureKind; readonly message: string };
 
-/** What is used of a worker; a channel to this thread can do the same. */
+/** The part of `Worker` that is used; an in-thread message channel can stand in for it. */
 export interface ThreadPort extends Pick<Worker, "postMessage" | "ref" | "unref"> {
   on(event: "message", heard: (message: Answered) => void): unknown;
   terminate(): unknown;
 }
 
-/** For the thread: answers every request with what `perform` resolves to, or failed with. */
+/** The worker's side: answers each request with the result or the error of `perform`. */
 export function answerRequests<R>(
   port: MessagePort,
   place: string,
@@ -40,9 +40,9 @@ export function answerRequests<R>(
 }
 
 /**
- * Starts a thread with the first request, and another one with the next after it died. It keeps the
- * process alive while somebody waits for an answer, and only then: whoever closes a store waits for
- * nothing else, and the process would end under him.
+ * Starts a thread on the first request, and a new one on the next request after it died. The thread
+ * keeps the process alive only while an answer is pending: a caller that closes a store may be
+ * waiting for nothing else, and the process would otherwise exit.
  */
 export class AskedThread<R> {
   readonly #open: (died: (reason: string) => void) => ThreadPort;
@@ -51,7 +51,7 @@ export class AskedThread<R> {
   #port: ThreadPort | undefined;
   #requests = 0;
 
-  /** `death`: what requests fail with whose thread died. */
+  /** `death` creates the error for requests whose thread died. */
   constructor(
     open: (died: (reason: string) => void) => ThreadPort,
     death: (reason: string) => StoreFailure,
@@ -111,9 +111,9 @@ export function openThread(
 }
 
 /**
- * The file of a thread or process that a module starts: next to the module in the sources, at the
- * top of the built bundle. Undefined when somebody bundled lockd into one file of his own; of a
- * CommonJS bundle not even the module's URL is known.
+ * Finds the entry file of a worker or child process: next to the module in the sources, at the top
+ * of the built bundle. Undefined if an application bundled lockd into a single file; a CommonJS
+ * bundle does not even have a module URL.
  */
 export function findProgram(name: string, moduleUrl: string | undefined): URL | undefined {
   if (moduleUrl === undefined) return undefined;
@@ -122,7 +122,7 @@ export function findProgram(name: string, moduleUrl: string | undefined): URL | 
     .find((url) => existsSync(fileURLToPath(url)));
 }
 
-/** The same where nothing works without it. @throws StoreFailure */
+/** Like `findProgram`, for a file that is required. @throws StoreFailure */
 export function programFile(name: string, moduleUrl: string): URL {
   const found = findProgram(name, moduleUrl);
   if (found !== undefined) return found;

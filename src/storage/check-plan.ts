@@ -1,6 +1,6 @@
 import type { Plan, Precondition, VersionTag } from "../engine/ports/store.ts";
 
-/** Tag that an earlier step of the same plan will give: unlike any known one. */
+/** Stands for the tag that an earlier step of the same plan will assign; equals no real tag. */
 const tagToCome = "?" as VersionTag;
 
 /**

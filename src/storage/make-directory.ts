@@ -2,9 +2,9 @@ import { mkdirSync, statSync } from "node:fs";
 import path from "node:path";
 
 /**
- * Makes a directory and what is missing above it; nothing when it is there. Not by Node's own
- * `recursive`: below a directory that exists and yet says ENOENT to whoever makes one in it (/proc
- * does), that tries again and again for ever. @throws what the file system says
+ * Creates a directory and its missing parents. Avoids Node's `recursive` option, which loops
+ * forever below a directory that exists but answers mkdir with ENOENT, as /proc does.
+ * @throws file system errors
  */
 export function makeDirectory(directory: string, mode: number): void {
   if (makeOne(directory, mode)) return;
@@ -12,7 +12,7 @@ export function makeDirectory(directory: string, mode: number): void {
   if (!makeOne(directory, mode)) mkdirSync(directory, { mode });
 }
 
-/** False when something above it seems to be missing. */
+/** False when a parent seems to be missing. */
 function makeOne(directory: string, mode: number): boolean {
   try {
     mkdirSync(directory, { mode });

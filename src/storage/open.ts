@@ -30,7 +30,7 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
   return openDiskStore({ directory: parsed.directory, ...options });
 }
 
-/** Its package has native code, which bundlers leave behind. @throws store_unusable */
+/** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */
 function databaseMissing(cause: unknown): never {
   const reason = cause instanceof Error ? cause.message : String(cause);
   const advice = "install it beside the program, and let a bundler leave it out (external)";
@@ -39,13 +39,13 @@ function databaseMissing(cause: unknown): never {
   });
 }
 
-/** The object that holds the name of an island. */
+/** The object that holds the store's backend hash. */
 export const backendIdName = ".lockd/backend-id";
 
 /**
- * The name of an island: the hash that says which servers share one store. It is kept in the store,
- * so that a directory that is moved stays the island it was; what is derived from the place is only
- * the first proposal. Never fails: a name that cannot be kept is told by `onNotice`.
+ * The backend hash, which identifies an island: the servers that share one store. It is derived
+ * from the path at first and then kept in the store, so that it survives moving the directory.
+ * If the hash cannot be saved, this calls `onNotice` instead of failing.
  */
 export async function backendHash(
   options: Pick<OpenStoreOptions, "onNotice"> & {
@@ -66,12 +66,12 @@ export async function backendHash(
   }
 }
 
-/** Of two processes that open an empty store at once, the second takes the first one's name. */
+/** If two processes open an empty store at once, the second adopts the first one's hash. */
 async function keepHash(store: Store, proposal: string): Promise<string> {
   const put = { kind: "put", name: backendIdName, bytes: Buffer.from(proposal) } as const;
   const { kind } = await store.apply([{ ...put, when: { kind: "absent" } }]);
   if (kind === "applied") return proposal;
-  // Somebody else was first, or nobody can say: what is there now is the name.
+  // Another process was first, or the outcome is unknown: use whatever is stored now.
   const found = await storedHash(store);
   if (found === undefined) throw new Error("the name of the island could not be written");
   return found;

@@ -7,8 +7,8 @@ import {
 } from "../engine/ports/store.ts";
 
 /**
- * The sequence that a cursor of changes stands for; 0 = from the beginning. A sequence the store
- * has not come to yet was given out by another store, or by this one before it was set back.
+ * The sequence that a change cursor stands for; 0 is the beginning. A sequence that the store has
+ * not reached was issued by another store, or by this one before it was reset to an older state.
  * @throws StoreFailure "corrupt"
  */
 export function sequenceOf(cursor: string | undefined, last: number, label: string): number {
@@ -18,7 +18,7 @@ export function sequenceOf(cursor: string | undefined, last: number, label: stri
   throw new StoreFailure("corrupt", `${label}: the order of changes does not reach ${cursor}`);
 }
 
-/** A page of changes: its cursor is its last object, or with the last page all that happened. */
+/** A page of changes. Its cursor is its last object's sequence, or `last` on the final page. */
 export function changePage(
   page: ObjectPage,
   last: number,
@@ -31,8 +31,8 @@ export function changePage(
 }
 
 /**
- * The page with as many of the objects as `limit` and {@link scanBytesMax} allow, and at least one.
- * `more`: there are others behind them.
+ * A page of as many objects as `limit` and {@link scanBytesMax} allow, and at least one. Pass
+ * `more` if further objects follow the given ones.
  */
 export function scanPage(objects: Iterable<NamedObject>, limit: number, more = false): ObjectPage {
   const page: NamedObject[] = [];

@@ -8,7 +8,7 @@ const examples = "for example disk:///var/lib/lockd or mem://";
 const later = new Set(["s3", "aws", "azure"]);
 
 /**
- * @throws invalid_store with an example of a right one
+ * @throws invalid_store with an example of a valid URL
  * @example parseStoreUrl("disk:///var/lib/lockd") // { kind: "disk", directory: "/var/lib/lockd" }
  */
 export function parseStoreUrl(text: string): StoreUrl {

@@ -4,7 +4,7 @@ export interface StoreCheck {
   readonly name: string;
   readonly ok: boolean;
   readonly error?: string;
-  /** What is worth knowing although it passed. */
+  /** A remark on a check that passed. */
   readonly info?: string;
 }
 
@@ -16,8 +16,8 @@ export interface StoreReport {
 }
 
 /**
- * Checks a store as its users need it. Leaves nothing behind and does not disturb a server that
- * owns the store.
+ * Checks that a store's location has what lockd needs. Leaves nothing behind and does not disturb a
+ * server that owns the store.
  * @throws invalid_store
  */
 export async function verifyStore(url: string): Promise<StoreReport> {

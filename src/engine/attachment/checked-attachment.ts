@@ -1,4 +1,4 @@
-/** Requests about attachments, checked. The order decides which error a caller sees. */
+/** Validates attachment requests. The order of the checks decides which error a caller sees. */
 import type {
   AttachmentSelector,
   AttachRequest,
@@ -19,10 +19,10 @@ import {
 } from "../requests/checked.ts";
 import type { EntrySelector } from "./stage-attachment.ts";
 
-/** Bytes of UTF-8 of an attachment's name: it goes into the record and into one header line. */
+/** Longest attachment name in UTF-8 bytes: it goes into the record and into one HTTP header. */
 const attachmentNameBytesMax = 1_024;
 
-/** Characters of an attachment's content type; real ones are far below. */
+/** Longest content type in characters; real ones are far shorter. */
 const attachmentTypeLengthMax = 255;
 
 /** Bytes. Longest attachment when the upload names no limit of its own. */
@@ -32,7 +32,7 @@ export type CheckedAttach = ReturnType<typeof checkAttach>;
 
 const typeDefault = "application/octet-stream";
 
-/** A header line has to carry it. */
+/** Printable ASCII: the content type must fit into an HTTP header. */
 const typePattern = /^[\x20-\x7e]+$/;
 
 export function checkAttach(request: AttachRequest, defaultNamespace: string) {
@@ -81,7 +81,7 @@ function checkName(name: string): void {
   }
 }
 
-/** Keeps a message readable whatever the name is. */
+/** The name for error messages: shortened, without control characters. */
 function shown(name: string): string {
   const printable = name.toWellFormed().replace(/\p{Cc}/gu, " ");
   return printable.length > 80 ? `${printable.slice(0, 77).toWellFormed()}...` : printable;

@@ -22,8 +22,8 @@ import {
 } from "./stage-attachment.ts";
 
 /**
- * Milliseconds between the last byte of a payload and the record that names it, far below the age
- * at which the sweeper takes an object nobody names for an orphan.
+ * Max milliseconds between storing a payload and writing the record that references it; far below
+ * the age at which the sweeper deletes an unreferenced object as an orphan.
  */
 export const payloadUnnamedMsMax = 2 * 60_000;
 
@@ -38,8 +38,8 @@ function infoOf({ object: _object, ...info }: AttachmentEntry): api.AttachmentIn
 }
 
 /**
- * Attachments over a store. A payload is written first, under a name of its own, and recorded
- * afterwards: until then nobody can find it, and whatever goes wrong leaves the record as it was.
+ * Attachments over a store. A payload is first written under a unique name, then referenced in the
+ * record: until then it is invisible, and a failure leaves the record unchanged.
  */
 export class EngineAttachments implements api.Attachments {
   readonly #parts: EngineParts;
@@ -62,7 +62,7 @@ export class EngineAttachments implements api.Attachments {
     );
     if (taken !== undefined) return answerOf(taken, claim);
     const object = stateObjectName(claim.namespace, claim.key, random.xid());
-    // Only a stream can be waited for; asking for the signal costs the carrier an object.
+    // Only a stream can block, and reading `call.signal` may allocate one.
     const signal = body instanceof Uint8Array ? undefined : call.signal;
     const payload = await this.#takeIn(checked, object, body, signal);
     const upload = { ...checked, ...payload, object, freshId: random.uuid() };
@@ -81,8 +81,8 @@ export class EngineAttachments implements api.Attachments {
   }
 
   /**
-   * Takes a payload in: counts it, hashes it and hands it on to an object of its own as it comes,
-   * so that nothing of it is held. Durable when it resolves; nothing is left when it rejects.
+   * Streams a payload into its own object, counting and hashing it without buffering. Durable when
+   * it resolves; leaves nothing behind when it rejects.
    * @throws attachment_too_large at the first byte too many, store errors, what the body throws
    */
   async #takeIn(
@@ -125,7 +125,7 @@ export class EngineAttachments implements api.Attachments {
       if (entry === undefined) break;
       const opened = await callStore(() => store.getStream(entry.object));
       if (opened !== undefined) return { attachment: infoOf(entry), body: opened.body };
-      // Replaced between the two reads? Then the next look finds the new one.
+      // The payload may have been replaced between the two reads: try again.
     }
     throw failure("attachment_not_found", `${request.key} has no attachment "${wanted}" here`);
   }
@@ -163,8 +163,8 @@ function answerOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): ap
 }
 
 /**
- * A process that was stopped for long must not name a payload that another one's sweeper took for
- * left behind; with renewals in between the lease alone would not tell.
+ * A process that was paused for long must not reference a payload that another one's sweeper
+ * deleted as an orphan. The lease does not rule that out, since it may have been renewed.
  */
 function tooLate(name: string): Error {
   const seconds = payloadUnnamedMsMax / 1000;

@@ -13,7 +13,7 @@ import {
 import { bindingError, withStaged } from "../state/stage.ts";
 import { type Decision, keep, refuse, write } from "../transition.ts";
 
-/** Attachments a holder sees in one key: all are named in its record, which every write carries. */
+/** Max attachments per key: all are listed in its record, which every write rewrites. */
 export const attachmentsPerKeyMax = 1_000;
 
 /** An upload as it is known before its first byte is read. */
@@ -24,7 +24,7 @@ export interface UploadIntent {
 }
 
 interface StoredUpload extends UploadIntent {
-  /** For a name that is new to the key. */
+  /** The id to use if the key has no attachment of this name yet. */
   readonly freshId: string;
   readonly contentType: string;
   readonly size: number;
@@ -41,9 +41,9 @@ export interface UploadStaged {
 const nothingStaged: StagedAttachments = { cleared: false, deleted: [], upserts: [] };
 
 /**
- * Whether the upload may begin: refused as it would be at its end, or answered already because its
- * name is taken; undefined means that the payload is wanted. Changes nothing, and everything is
- * checked again when the payload is recorded.
+ * Checks an upload before its payload is read. Refuses it, answers at once if the name is taken and
+ * must not be overwritten, or answers undefined: go ahead. Stages nothing; the checks are repeated
+ * when the payload is recorded.
  */
 export function admitUpload(
   record: KeyRecord,
@@ -55,7 +55,7 @@ export function admitUpload(
   const isNamed = ({ name }: AttachmentEntry): boolean => name === intent.name;
   const view = holderAttachments(record);
   const seen = view.find(isNamed);
-  // Also one that is committed although its deletion is staged.
+  // A committed attachment counts even if its deletion is staged.
   const entry = seen ?? record.attachments.find(isNamed);
   if (intent.preventOverwrite && entry !== undefined) {
     return keep({ entry, version: holderView(record).version, noop: true });
@@ -67,8 +67,8 @@ export function admitUpload(
 }
 
 /**
- * Records a stored payload under its name, in place of what this transaction staged there. A
- * payload that is recorded already was so by an earlier attempt of this very call.
+ * Stages a stored payload under its name, replacing what this transaction staged there. If the
+ * payload is staged already, an earlier attempt of this same call did it.
  */
 export function stageUpload(
   record: KeyRecord,
@@ -122,7 +122,7 @@ interface DeletionStaged {
   readonly version: number;
 }
 
-/** A staged upload is dropped; what is committed under the name is staged to go. */
+/** Drops a staged upload of the name, and stages the deletion of a committed one. */
 export function stageDeletion(
   record: KeyRecord,
   claim: LeaseClaim,
@@ -145,7 +145,7 @@ export function stageDeletion(
   return write(next, { deleted: 1, version: next.staged.version }, payloadObjects(dropped));
 }
 
-/** Everything goes: a change even when there is nothing, unless a removal takes it all anyway. */
+/** Stages deleting all attachments: a change even if there are none, unless a removal is staged. */
 export function stageClearing(
   record: KeyRecord,
   claim: LeaseClaim,
@@ -163,7 +163,7 @@ export function stageClearing(
   return write(next, { deleted, version: next.staged.version }, payloadObjects(dropped));
 }
 
-/** The holder's read: an expired lease is cleared on the way. */
+/** The attachments as the lease holder sees them; clears an expired lease. */
 export function findLeased(
   record: KeyRecord,
   claim: LeaseClaim,

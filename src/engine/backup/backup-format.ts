@@ -1,12 +1,12 @@
 /**
- * What a backup file holds, format 1; `docs/decisions/0013-backup-format.md` describes it for those
+ * The backup file, format 1; `docs/decisions/0013-backup-format.md` describes it for those
  * who write a reader of their own.
  *
  *     preamble:  0  "LOCKDBAK"    8  format version (u32 LE)    12  zero (4 bytes)
  *     frame:     0  kind, a letter, and zero (3 bytes)    4  length of the content (u32 LE)
  *                8  crc32 (u32 LE) of the 8 bytes before and of the content    12  content
  *
- * A small letter is a part that readers may skip when they do not know it.
+ * A lower-case kind marks an optional part, which readers skip if they do not know it.
  */
 
 import { createHash } from "node:crypto";
@@ -19,17 +19,17 @@ const formatVersion = 1;
 const preambleBytes = 16;
 const headBytes = 12;
 
-/** Bytes of a content at most: far above any record, far below what a damaged length can say. */
+/** Longest frame content in bytes: far above any record, far below most corrupt lengths. */
 const contentBytesMax = 256 * 1024 * 1024;
 
-/** Bytes that are handed on together. */
+/** Output is buffered into blocks of at least this many bytes. */
 const blockBytesMin = 256 * 1024;
 
 /** `H`eader, `R`ecord, `B`ody, `C`hunk of a body, `E`nd. */
 type FrameKind = "H" | "R" | "B" | "C" | "E";
 
 interface Frame {
-  /** Of a frame that is known; others were optional, and are not shown. */
+  /** Always a known kind: unknown optional frames are skipped. */
   readonly kind: FrameKind;
   /** Valid until the next frame is asked for. */
   readonly content: Buffer;
@@ -39,7 +39,7 @@ function damaged(detail: string): Error {
   return failure("backup_damaged", `this is no whole backup: ${detail}`);
 }
 
-/** Makes frames, and hands them on as blocks: small ones together. */
+/** Encodes frames and buffers them into blocks. */
 export class FrameWriter {
   readonly #hash = createHash("sha256");
   #pieces: Uint8Array[] = [];
@@ -52,7 +52,7 @@ export class FrameWriter {
     this.#add(preamble);
   }
 
-  /** The content is not copied before the block is taken. */
+  /** The content is not copied until `take`, so it must stay unchanged until then. */
   add(kind: FrameKind, ...content: readonly Uint8Array[]): void {
     const head = Buffer.alloc(headBytes);
     head.write(kind, "latin1");
@@ -67,7 +67,7 @@ export class FrameWriter {
     return this.#bytes >= blockBytesMin;
   }
 
-  /** What was added since the last time. */
+  /** Returns and clears the buffered bytes. */
   take(): Uint8Array {
     const block = Buffer.concat(this.#pieces, this.#bytes);
     this.#pieces = [];
@@ -87,7 +87,7 @@ export class FrameWriter {
   }
 }
 
-/** Takes a backup apart, checking every byte; skips what is optional and not known. */
+/** Parses a backup into frames, verifying checksums; skips unknown optional frames. */
 export class FrameReader {
   readonly #source: AsyncIterator<Uint8Array>;
   readonly #hash = createHash("sha256");
@@ -109,10 +109,10 @@ export class FrameReader {
     this.#hash.update(bytes);
   }
 
-  /** SHA-256 of everything up to the frame that was read last, which is not in it. */
+  /** SHA-256 of all bytes before the end frame; set when that frame is read. */
   before = "";
 
-  /** The next frame that is known. @throws backup_damaged, also at the end of the source */
+  /** The next frame of a known kind. @throws backup_damaged, also at the end of the source */
   async next(): Promise<Frame> {
     for (;;) {
       const head = Buffer.from((await this.#take(headBytes)) ?? throwEnd());
@@ -141,10 +141,10 @@ export class FrameReader {
     await this.#source.return?.();
   }
 
-  /** So many bytes, valid until the next call; undefined when there are fewer. */
+  /** The next `length` bytes, valid until the next call; undefined when fewer are left. */
   async #take(length: number): Promise<Buffer | undefined> {
     if (this.#chunk.length < length) {
-      // Copies: the source may use its memory again.
+      // Copy, because the source may reuse its buffers.
       const pieces = [Buffer.from(this.#chunk)];
       for (let missing = length - this.#chunk.length; missing > 0; ) {
         const { done, value } = await this.#source.next();
@@ -168,19 +168,19 @@ function throwEnd(): never {
   throw damaged("it breaks off before its end");
 }
 
-/** The first part. Members that a reader does not know mean nothing to it. */
+/** The first part. Readers ignore members that they do not know. */
 export interface BackupHeader {
-  /** Milliseconds: the moment it shows, on the clock that all its instants are of. */
+  /** When the snapshot was taken, by the same clock as all timestamps in the backup. */
   readonly createdAtMs: number;
-  /** Version of the program that wrote it, if it knew. */
+  /** Version of the lockd that wrote it, if known. */
   readonly lockd?: string;
   /** How the contents of all other parts are written; this lockd knows `plain`. */
   readonly encoding: string;
-  /** Absent: all there were. */
+  /** Absent: all namespaces. */
   readonly namespaces?: readonly string[];
-  /** What participants of transactions call the store. */
+  /** The store's backend hash, by which transaction participants refer to it. */
   readonly island: string;
-  /** Fencing tokens of keys that are not in it may go up to here. */
+  /** Keys missing from the backup may have had fencing tokens up to this one. */
   readonly tokenFloor: number;
 }
 
@@ -192,7 +192,7 @@ export interface BackupEnd extends BackupCounts {
 
 export type BackupPart =
   | { readonly kind: "record"; readonly name: string; readonly bytes: Uint8Array }
-  /** A body of the record before it; its chunks are read to their end, or not at all. */
+  /** A body of the preceding record; read its chunks to the end or not at all. */
   | {
       readonly kind: "body";
       readonly name: string;
@@ -201,7 +201,7 @@ export type BackupPart =
     }
   | { readonly kind: "end"; readonly end: BackupEnd };
 
-/** A name in front of the rest of a content. */
+/** Encodes a name with its length prefix, for the start of a frame's content. */
 export function named(name: string): Uint8Array {
   const length = Buffer.byteLength(name);
   const bytes = Buffer.alloc(2 + length);
@@ -216,7 +216,7 @@ function parted(content: Buffer): { readonly name: string; readonly rest: Buffer
   return { name: content.toString("utf8", 2, end), rest: content.subarray(end) };
 }
 
-/** Opens a backup up to its first record. @throws backup_damaged, backup_version_unknown */
+/** Reads the preamble and the header. @throws backup_damaged, backup_version_unknown */
 export async function readHeader(frames: FrameReader): Promise<BackupHeader> {
   await frames.preamble();
   const { kind, content } = await frames.next();
@@ -227,8 +227,8 @@ export async function readHeader(frames: FrameReader): Promise<BackupHeader> {
 }
 
 /**
- * Everything behind the header, the end included; only then is the backup known to be whole. Bytes
- * are valid until the next part, or chunk, is asked for. @throws backup_damaged
+ * All parts after the header. The backup is known to be intact only once the end part is yielded.
+ * Bytes are valid until the next part or chunk is requested. @throws backup_damaged
  */
 export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart> {
   for (;;) {
@@ -241,7 +241,7 @@ export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart
       const size = Number(rest.readBigUInt64LE());
       const chunks = chunksOf(frames, size);
       yield { kind: "body", name, size, chunks };
-      // What its reader left.
+      // Skip the chunks that the consumer did not read.
       for await (const _chunk of chunks);
     } else if (kind === "E") {
       const end = JSON.parse(content.toString()) as BackupEnd;

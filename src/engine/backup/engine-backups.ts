@@ -1,4 +1,4 @@
-/** Backups of one engine: their bytes are made from a snapshot, as fast as they are taken. */
+/** Backups of one engine, streamed from a snapshot as fast as the consumer reads. */
 import type { BackupRequest, Backups, RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import type { BodyIn, BodyOutStream, LockdCall } from "../../api/lockd.ts";
@@ -16,10 +16,10 @@ import { type BackupEnd, type BackupHeader, FrameWriter, named } from "./backup-
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { kindOf, storedKinds } from "./stored-kinds.ts";
 
-/** Records read at once, which others wait for: 2 ms when each has the largest state it can. */
+/** Records read at once. Reading blocks other work: 2 ms with the largest inline states. */
 const recordsPerPage = 50;
 
-/** Replaces the store's content and whatever was known of it; who owns the store knows how. */
+/** Replaces the store's content and drops all caches of it; supplied by the store's owner. */
 export type RestoreStore = (
   source: AsyncIterable<Uint8Array>,
   call: LockdCall,
@@ -97,7 +97,7 @@ async function* writeBackup(snapshot: Snapshot, header: BackupHeader): AsyncGene
     if (frames.isFull) yield frames.take();
     for (const bodyName of read.value) {
       const found = await callStore(() => snapshot.getStream(bodyName));
-      // Lost before: its record tells whoever asks for it.
+      // The body was lost before the backup; reading it through its record reports that.
       if (found === undefined) continue;
       counts.bodies += 1;
       counts.bodyBytes += found.size;
@@ -121,7 +121,7 @@ async function* chosen(
 ): AsyncGenerator<NamedObject> {
   for (const { prefix } of storedKinds) {
     const isGlobal = prefix === txnPrefix || prefix === markerPrefix;
-    // One behind the other: the names of a namespace may begin like those of another.
+    // Scan namespaces one by one and filter: one's name may be a prefix of another's.
     const parts = isGlobal
       ? undefined
       : namespaces?.map((one) => ({ from: prefix + one, of: [one] }));

@@ -1,6 +1,6 @@
 /**
- * Fills an empty store from a backup. A mark says that it is not whole until everything is there
- * and every checksum was right; whoever opens a store looks at it.
+ * Fills an empty store from a backup. A restore mark, checked whenever a store is opened, flags it
+ * as incomplete until everything is written and every checksum has matched.
  */
 
 import type { RestoreResult } from "../../api/backups.ts";
@@ -15,11 +15,11 @@ import { FrameReader, readHeader, readParts } from "./backup-format.ts";
 import { markStep, type RestoreMark, readRestoreMark } from "./restore-mark.ts";
 import { kindOf, type NamedBytes } from "./stored-kinds.ts";
 
-/** Tokens a key may have been given since the backup: so many, and more when it is an old one. */
+/** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
 const tokenJumpMin = 1_000_000;
 const tokensPerSecondMax = 10_000;
 
-/** Times a plan is written whose outcome nobody knows: the same steps again do no harm. */
+/** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
 const attemptsMax = 5;
 
 interface RestorePorts {
@@ -51,7 +51,7 @@ export async function restoreBackup(
     const writer = new PlanWriter(store);
     await writer.mark({ ...mark, isWhole: false });
     await empty(store, writer);
-    /** Those of the last record, which follow it. */
+    /** Names of the last record's bodies, which follow it in the backup. */
     let bodies: readonly string[] = [];
     for await (const part of readParts(frames)) {
       signal?.throwIfAborted();
@@ -83,7 +83,7 @@ export async function restoreBackup(
   }
 }
 
-/** The transaction whose commit goes on, if this is its record. @throws StoreFailure "corrupt" */
+/** The transaction's id, if this is the record of a commit. @throws StoreFailure "corrupt" */
 function committingTxn({ name, bytes }: NamedBytes): string | undefined {
   if (!name.startsWith(txnPrefix)) return undefined;
   const record = decodeTxn(name, bytes);
@@ -95,12 +95,12 @@ export async function refuseFilled(store: Store): Promise<void> {
   const [name] = await firstNames(store, 1);
   if (name === undefined) return;
   const mark = await readRestoreMark(store);
-  // What an interrupted restore left behind is nobody's.
+  // Leftovers of an interrupted restore may be overwritten.
   if (mark?.isWhole === false) return;
   throw failure("store_not_empty", `${store.label} has data already, such as ${name}`);
 }
 
-/** Gathers steps into plans as large as they may be. */
+/** Batches steps into plans of the largest allowed size. */
 class PlanWriter {
   readonly #store: Store;
   #steps: Step[] = [];
@@ -118,7 +118,7 @@ class PlanWriter {
     this.#bytes += bytes;
   }
 
-  /** Behind everything that was added before. @throws store errors */
+  /** Writes the mark after all steps added so far. @throws store errors */
   async mark(mark: RestoreMark): Promise<void> {
     await this.flush();
     await this.add(markStep(mark));
@@ -156,9 +156,9 @@ async function empty(store: Store, writer: PlanWriter): Promise<void> {
   }
 }
 
-/** Names of what users keep: all but what lockd keeps about the store itself. */
+/** The first names of user data: everything but lockd's own objects under `.lockd/`. */
 async function firstNames(store: Store, limit: number): Promise<readonly string[]> {
-  // The character behind the slash.
+  // "0" is the character after "/".
   const { names } = await callStore(() => store.list("", { after: ".lockd0", limit }));
   return names;
 }

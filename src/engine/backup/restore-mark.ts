@@ -1,6 +1,6 @@
 /**
- * What a store remembers of having been restored: whether that was finished, and where the fencing
- * tokens of new keys begin. Some were handed out after the backup, also for keys that it lacks.
+ * The mark that a restore leaves in a store: whether it finished, and where the fencing tokens of
+ * new keys start. Tokens were issued after the backup too, even for keys that the backup lacks.
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
@@ -11,11 +11,11 @@ const markName = ".lockd/restored";
 const formatVersion = 1;
 
 export interface RestoreMark {
-  /** False while records are missing that the backup has. */
+  /** False until all records of the backup are written. */
   readonly isWhole: boolean;
-  /** Of new keys every token is above it. */
+  /** Every token of a new key is above this. */
   readonly tokenFloor: number;
-  /** Milliseconds: the moment that was restored, and when it was. */
+  /** When the backup was taken, and when it was restored. */
   readonly createdAtMs: number;
   readonly restoredAtMs: number;
 }
@@ -34,7 +34,7 @@ export function markStep(mark: RestoreMark): Step {
   return { kind: "put", name: markName, bytes, when: { kind: "any" } };
 }
 
-/** Why a store may not be used that has only a part of its backup. */
+/** The error for a store that holds only part of its backup. */
 export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error {
   const began = new Date(restoredAtMs).toISOString();
   return failure(
@@ -46,7 +46,7 @@ export function unfinished(label: string, { restoredAtMs }: RestoreMark): Error 
 /** Where the tokens of new keys begin. */
 export class TokenFloor {
   readonly #store: Pick<Store, "get" | "capabilities">;
-  /** Once it is known and nobody else can change it. */
+  /** The cached floor; set only if no other process can change it. */
   known: number | undefined;
 
   constructor(store: Pick<Store, "get" | "capabilities">) {
@@ -61,19 +61,19 @@ export class TokenFloor {
   }
 }
 
-/** What is there for everybody at any time. */
+/** Members that stay usable during an unfinished restore. */
 const allowed: ReadonlySet<PropertyKey> = new Set([
   "backups",
   "beginDrain",
   "liveLeases",
   "close",
-  // Looked for in whatever is awaited.
+  // `await` reads this property of any object.
   "then",
 ]);
 
 /**
- * The same lockd. As long as there is a reason, nothing is left of it but to restore its store:
- * whatever else somebody calls fails, because half of a backup must not pass for all of it.
+ * Wraps a lockd so that, while `reason` returns an error, everything but restoring the store throws
+ * that error: a partly restored backup must not be mistaken for a complete one.
  */
 export function onlyRestorable<Target extends ServedLockd>(
   lockd: Target,

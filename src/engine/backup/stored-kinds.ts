@@ -1,11 +1,10 @@
 /**
- * Every kind of record that a backup has, in the order in which it has them: which bodies stand
- * beside one, and what a restore makes of it. What lockd keeps about the store itself, below
- * `.lockd/`, is no part of a backup. Pure.
+ * Every kind of record in a backup, in backup order: which bodies belong to it and how a restore
+ * transforms it. lockd's own objects under `.lockd/` are not backed up. Pure.
  *
- * Nobody holds anything in a restored store: leases are over, and what was staged under them is
- * rolled back. Instants keep their distance from now. Only what a commit had decided and not yet
- * carried out stays as it was, and the engine goes on with it.
+ * A restore ends all leases and rolls back what was staged under them. Timestamps are shifted by
+ * the age of the backup. The exception is a commit that was decided but not yet applied: its leases
+ * and staged changes are kept, and the engine finishes it.
  */
 
 import { rolledBack } from "../lease/lease-rules.ts";
@@ -47,11 +46,11 @@ interface RestoreTerms extends Pick<BackupHeader, "island" | "namespaces"> {
   readonly ageMs: number;
   /** How many tokens of a key may have been handed out since. */
   readonly tokenJump: number;
-  /** Transactions whose commit goes on. */
+  /** Transactions whose commit is decided and still has to be applied. */
   readonly committing: ReadonlySet<string>;
 }
 
-/** The time now that was `ms` then; what lies beyond all times stays there. */
+/** Shifts a timestamp by the age of the backup; `instantMsMax` (never) stays as it is. */
 function later(ms: number, { ageMs }: RestoreTerms): number {
   return ms >= instantMsMax ? ms : Math.min(Math.max(1, ms + ageMs), instantMsMax);
 }
@@ -72,7 +71,7 @@ function restoredKey(record: KeyRecord, terms: RestoreTerms): KeyRecord {
   return { ...free, lease: { ...lease, fencingToken, expiresAtUnix } };
 }
 
-/** Undefined for one that waits for a commit that will never come. */
+/** Undefined for a message staged by a transaction that will never commit. */
 function restoredMessage(message: Message, terms: RestoreTerms): Message | undefined {
   const { lease, staged, dedupe, expiresAtMs } = message;
   if (staged !== undefined && !terms.committing.has(staged.txnId)) return undefined;
@@ -100,7 +99,7 @@ function restoredDedupeKey(key: DedupeRecord, terms: RestoreTerms): DedupeRecord
   };
 }
 
-/** A commit that goes on, or the memory of a rollback: late callers must not commit it anew. */
+/** Keeps a decided commit; all else becomes a rollback marker, so late callers cannot commit it. */
 function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | DecisionMarker {
   const own = { ...record, participants: ownParticipants(record.participants, terms) };
   if (isDecided(record) && record.state === "commit") {
@@ -121,7 +120,7 @@ function restoredMarker(marker: DecisionMarker, terms: RestoreTerms): DecisionMa
   return { ...marker, participants, expiresAtUnix: laterUnix(marker.expiresAtUnix, terms) };
 }
 
-/** Those of this store, under no name: whatever the new store is called, they are its own. */
+/** Participants in the saved namespaces. Local ones lose their hash: the new store's may differ. */
 function ownParticipants(
   participants: readonly Participant[],
   { island, namespaces }: RestoreTerms,
@@ -140,7 +139,7 @@ interface StoredKind {
   readonly prefix: string;
   /** The bodies that belong to a record. @throws StoreFailure "corrupt" */
   readonly bodies: (record: NamedBytes) => readonly string[];
-  /** Undefined when nothing is left of it. @throws StoreFailure "corrupt" */
+  /** Undefined when the restore drops the record. @throws StoreFailure "corrupt" */
   readonly restored: (
     record: NamedBytes,
     terms: RestoreTerms,
@@ -148,7 +147,7 @@ interface StoredKind {
   ) => (NamedBytes & { readonly bodies: readonly string[] }) | undefined;
 }
 
-/** Records of one codec. A restore leaves them as they are unless it says otherwise. */
+/** The records of one codec; by default a restore leaves them unchanged. */
 function kind<T>(
   prefix: string,
   codec: Codec<T>,
@@ -176,7 +175,7 @@ function messagesBelow(prefix: string): StoredKind {
 }
 
 export const storedKinds: readonly StoredKind[] = [
-  // First: whoever reads the rest has to know which commits go on.
+  // Transactions first: restoring the other records depends on which ones are committing.
   {
     ...kind(txnPrefix, txnCodec),
     restored({ name, bytes }, terms, writeId) {

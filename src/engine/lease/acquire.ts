@@ -1,4 +1,4 @@
-/** Acquire: one attempt when nobody waits, else a place in line. */
+/** Acquire: try at once if nobody is waiting for the key, otherwise join its line. */
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../api/lockd.ts";
@@ -16,12 +16,12 @@ import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import { committedOf, isExpired, leaseEndUnix } from "./lease-rules.ts";
 import type { Waiter } from "./waiting-room.ts";
 
-/** Times a grant is repeated because it ran out while it was being written (a stalled store). */
+/** Attempts at a grant that keeps expiring while it is written (a stalled store). */
 const grantRetriesMax = 3;
 
 type CheckedAcquire = ReturnType<typeof checked>;
 
-/** @throws waiting, what a request is refused with, store errors */
+/** @throws waiting, validation errors, store errors */
 export async function acquireLease(
   parts: EngineParts,
   raw: AcquireRequest,
@@ -54,7 +54,7 @@ async function granted(
   const room = parts.room();
   const replayed = await replay(parts, request);
   if (replayed !== undefined) return replayed;
-  // Nobody overtakes a line; only create-only requests never stand in one.
+  // Waiters are never overtaken, except by create-only requests, which do not wait.
   const mayTry = room.waiting(request.name) === 0 || request.ifNotExists;
   const seen = mayTry ? await attempt(parts, request) : room.lastHeld(request.name);
   if (seen?.kind === "granted") return seen;
@@ -98,8 +98,8 @@ function checked(parts: EngineParts, raw: AcquireRequest) {
 }
 
 /**
- * The lease an earlier attempt of the request was granted, where a line would keep the request
- * from finding out by trying. @throws idempotency_conflict
+ * The lease granted to an earlier attempt of this request, looked up only when others are waiting,
+ * because the request then may not try the key itself. @throws idempotency_conflict
  */
 async function replay(
   { room, shell }: EngineParts,
@@ -123,7 +123,7 @@ function waitSecondsOf(
   return blockSeconds === 0 ? undefined : blockSeconds;
 }
 
-/** One try. A grant that ran out while it was being written is no grant: try again. */
+/** Tries to take the lease; retries if the grant expired while it was being written. */
 async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Granted | Held> {
   const { shell, options, transactions, tokenFloor } = parts;
   const { name, txnId, explicit, ttlSeconds } = request;
@@ -141,9 +141,9 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
         if (granted.kind !== "write" || !explicit) return granted;
         const openness = transactions().openness(view, txnId);
         if (openness === "open") return granted;
-        // Its deadline has passed: it has to be rolled back first.
+        // The transaction is past its deadline and must be rolled back first.
         if (openness === "overdue") return keep({ kind: "overdue" });
-        // The transaction that was asked for is over by now: this is another one.
+        // The requested transaction has ended: grant the lease under a new one.
         return grantLease(record, { ...asked, txnId: options.random.xid() }, nowUnix);
       })
       .catch(heldInDoubt);
@@ -201,14 +201,14 @@ async function withdraw(
   request: CheckedAcquire,
   granted: Granted,
 ): Promise<void> {
-  // Who gave an idempotency key comes back for the lease, and may have done so already.
+  // A caller with an idempotency key will retry to get this lease, or has done so already.
   if (request.binding !== undefined) return;
   await shell.transact(request.name, (record, nowUnix) =>
     withdrawGrant(record, granted.lease.id, nowUnix),
   );
 }
 
-/** The error of a caller that does not wait, with what is known of the holder now. */
+/** The `waiting` error for a caller that does not wait, naming the holder if known. */
 async function waiting(
   { shell, options }: EngineParts,
   request: CheckedAcquire,
@@ -233,7 +233,7 @@ function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: H
   );
 }
 
-/** A lease whose joint transaction nobody can tell about is as good as held. */
+/** Treats an expired lease as held while the outcome of its transaction is unknown. */
 function heldInDoubt(error: unknown): Held {
   if (!(error instanceof InDoubt) || error.record.lease === undefined) throw error;
   return { kind: "held", lease: error.record.lease, record: error.record };

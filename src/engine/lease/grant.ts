@@ -18,7 +18,7 @@ export interface GrantRequest {
   readonly leaseId: string;
   readonly txnId: string;
   readonly explicit: boolean;
-  /** Tokens of a key that has none yet go on from here. */
+  /** A new key's first token is this plus one. */
   readonly tokenFloor: number;
   /** Present when the request carries an idempotency key. */
   readonly binding?: RequestBinding | undefined;
@@ -40,8 +40,8 @@ export interface Granted {
 }
 
 /**
- * Grants the key to `request` when it is free or its lease ran out; the token counts up with every
- * grant, for ever. Not re-entrant: the same owner or transaction waits like anyone else.
+ * Grants the key to `request` when it is free or its lease has expired. Every grant increments the
+ * fencing token. Not re-entrant: the same owner or transaction waits like anyone else.
  */
 export function grantLease(
   record: KeyRecord,
@@ -91,8 +91,8 @@ export function grantLease(
 }
 
 /**
- * Takes a grant back whose caller has gone: the lease ends, the token stays used. Nothing happens
- * when the lease is no longer that one.
+ * Withdraws a grant whose caller has gone: the lease ends, its token is not reused. Does nothing if
+ * the key no longer has that lease.
  */
 export function withdrawGrant(record: KeyRecord, leaseId: string, nowUnix: number): Decision<void> {
   if (record.lease?.id !== leaseId) return keep(undefined);

@@ -8,11 +8,11 @@ import type { AcquireRequest } from "../../api/lockd.ts";
 import type { AcquireBinding, KeyRecord, Lease } from "../record/key-record.ts";
 import { isExpired } from "./lease-rules.ts";
 
-/** Characters of an idempotency key. Without certificates it is the only proof: not too short. */
+/** Length of an idempotency key. It alone proves who the caller is, so it must not be short. */
 const idempotencyKeyLengthMin = 16;
 const idempotencyKeyLengthMax = 128;
 
-/** Who repeats, and what. */
+/** Hashes that identify the caller and the request's parameters. */
 export type RequestBinding = Pick<AcquireBinding, "keyHash" | "requestHash">;
 
 const keyPattern = /^[\x21-\x7e]+$/;
@@ -40,7 +40,7 @@ export function bindingOf(
   };
 }
 
-/** A key made from the request, so that its repetition finds the same: a UUIDv8. */
+/** A UUIDv8 key derived from the request, so that a retry generates the same key. */
 export function derivedKey({ keyHash }: RequestBinding): string {
   const hex = hashOf(["generated key", keyHash]);
   const variant = ((Number.parseInt(hex.charAt(16), 16) & 0x3) | 0x8).toString(16);
@@ -58,7 +58,7 @@ type EarlierAttempt =
   | { readonly kind: "granted"; readonly lease: Lease }
   | { readonly kind: "conflict"; readonly detail: string };
 
-/** Pure. Outside the window, or for another lease than the last, there was none. */
+/** What an earlier attempt of the request got; only the last lease counts, within its window. */
 export function earlierAttempt(
   record: KeyRecord,
   request: RequestBinding | undefined,

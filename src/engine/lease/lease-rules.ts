@@ -24,7 +24,7 @@ export interface LeaseClaim {
   readonly txnId: string | undefined;
 }
 
-/** The end of a lease of so many seconds from now: a whole second, and never too early. */
+/** When a lease of `seconds` from now expires, rounded up to a whole second. */
 export function leaseEndUnix(nowMs: number, seconds: number): number {
   return Math.ceil(nowMs / 1000) + seconds;
 }
@@ -34,7 +34,7 @@ export function isExpired(lease: Lease, nowUnix: number): boolean {
   return lease.expiresAtUnix <= nowUnix;
 }
 
-/** The record with the lease that is left after the clock was set, dated as if by the new time. */
+/** Shifts the record's times after a clock step, so that the lease keeps its remaining time. */
 export function keepLeaseTime(record: KeyRecord, kept: Kept): KeyRecord {
   const { lease, binding, updatedAtUnix } = record;
   if (lease === undefined) return record;
@@ -56,8 +56,8 @@ export function keepLeaseTime(record: KeyRecord, kept: Kept): KeyRecord {
 const clocksApartSeconds = 2;
 
 /**
- * The record with a lease that was written by a clock far ahead of ours: nobody knows how much of
- * its time is over, so it begins anew now, and lasts as long as any lease may.
+ * Re-dates a lease written by a clock far ahead of ours. How much of it has elapsed is unknown, so
+ * it restarts now with its original duration, capped at `maxTtlSeconds`.
  */
 export function datedByUs(record: KeyRecord, nowUnix: number, maxTtlSeconds: number): KeyRecord {
   const { lease } = record;
@@ -75,8 +75,8 @@ export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefi
 }
 
 /**
- * True when an expired lease has staged changes whose fate is that of a joint transaction: they may
- * not be discarded without asking. States of messages follow their message instead.
+ * True when an expired lease has staged changes of a joint transaction: they must not be discarded
+ * before its outcome is known. The states of queue messages follow their message instead.
  */
 export function isUndecided(
   name: string,
@@ -89,7 +89,7 @@ export function isUndecided(
   return isExpired(record.lease, nowUnix) && !isQueueStateKey(keyOfRecordName(name));
 }
 
-/** Leases that a key remembers to have lost changes: who was late may ask long after others. */
+/** Lost leases remembered per key: a slow holder may release after several others held it. */
 const lostLeasesMax = 4;
 
 /** Clears lease and staging; the way every lease ends without a commit. */
@@ -100,7 +100,7 @@ export function rolledBack(record: KeyRecord, nowUnix: number): Cleaned {
   };
 }
 
-/** As `rolledBack`, where the holder may not know: the release of that lease reports the loss. */
+/** Like `rolledBack`, but records the loss so that the holder's release can report it. */
 export function discarded(record: KeyRecord, nowUnix: number): Cleaned {
   const { lease, staged, lostLeases = [] } = record;
   const ended = rolledBack(record, nowUnix);
@@ -113,11 +113,11 @@ export function discarded(record: KeyRecord, nowUnix: number): Cleaned {
 export function cleanedIfExpired(record: KeyRecord, nowUnix: number): Cleaned | undefined {
   if (record.lease === undefined || !isExpired(record.lease, nowUnix)) return undefined;
   const { record: cleaned, garbage } = discarded(record, nowUnix);
-  // Whoever lost the lease by its expiry asks for a new one, whatever the idempotency key.
+  // Drop the idempotency binding: after an expiry a retry is a new acquire.
   return { record: { ...cleaned, binding: undefined }, garbage };
 }
 
-/** What is wrong with a claim, the first in this order; undefined when it holds. */
+/** Checks lease id, expiry and fencing token, in this order; undefined when all are valid. */
 export function claimError(
   record: KeyRecord,
   claim: LeaseClaim,
@@ -141,7 +141,7 @@ export function claimError(
   return undefined;
 }
 
-/** Token and transaction, which a read need not name. */
+/** Checks that the claim names the lease's transaction. Reads skip this check. */
 export function txnError(record: KeyRecord, claim: LeaseClaim): LockdApiError | undefined {
   const name = `${claim.namespace}/${claim.key}`;
   if (claim.txnId === undefined) {
@@ -153,7 +153,7 @@ export function txnError(record: KeyRecord, claim: LeaseClaim): LockdApiError | 
   return undefined;
 }
 
-/** Staged changes of another transaction stand in the way. */
+/** Checks that no other transaction has staged changes on the key. */
 export function stagedTxnError(record: KeyRecord, claim: LeaseClaim): LockdApiError | undefined {
   if (record.staged === undefined || record.staged.txnId === claim.txnId) return undefined;
   return refusal(
@@ -171,7 +171,7 @@ function refusal(
   return failure(code, detail, committedOf(record));
 }
 
-/** What errors tell of a key as it is committed. */
+/** The committed version and etag, for error details. */
 export function committedOf({ version, state }: KeyRecord) {
   return { currentVersion: version, currentEtag: state?.etag ?? "" };
 }
@@ -214,8 +214,8 @@ export interface CasClaim {
 }
 
 /**
- * Which condition does not hold, version before etag; undefined when both do. A removal may name
- * the committed version also after an update: that is the one which others see.
+ * The first failed condition, version before etag; undefined when both hold. A removal may name the
+ * committed version even after a staged update, since that is the version others see.
  */
 export function casError(
   record: KeyRecord,

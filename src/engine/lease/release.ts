@@ -1,4 +1,4 @@
-/** What ends a lease, or moves its end. Pure. */
+/** Commit, release and renewal of a lease. Pure. */
 
 import assert from "node:assert";
 import {
@@ -23,8 +23,8 @@ import {
 
 /**
  * The record with its staged changes committed and its lease cleared: a pointer switch, no copy.
- * Whatever state and attachments stood there before become garbage. A removal takes all attachments
- * with it, staged ones too.
+ * The replaced state and attachments become garbage. A removal also drops all attachments,
+ * including staged ones.
  */
 export function committed(record: KeyRecord, nowUnix: number): Cleaned {
   const { staged, lease } = record;
@@ -66,7 +66,7 @@ export function committed(record: KeyRecord, nowUnix: number): Cleaned {
 export type Released =
   /** `lost`: what was staged under the lease had been discarded before. */
   | { readonly released: true; readonly lost?: true }
-  /** Nothing was changed: the fate of its transaction is to be decided first. */
+  /** Nothing was changed: the lease's transaction has to be decided first. */
   | { readonly released: false; readonly expiresAtUnix: number };
 
 const released: Released = { released: true };
@@ -74,7 +74,7 @@ const released: Released = { released: true };
 /**
  * Commits or discards what the lease staged and clears it, in one step. A lease that is already
  * gone, expired, or held with another token is no error: the caller no longer holds it either way.
- * Where the transaction is a joint one only a lease that changed nothing ends by itself.
+ * In a joint transaction only a commit with nothing staged ends the lease here.
  */
 export function releaseLease(
   record: KeyRecord,

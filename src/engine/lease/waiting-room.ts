@@ -1,10 +1,10 @@
 /**
- * Callers that wait for held keys, first in first out per key. Only the first of a key tries to
- * take it; the others cost memory only.
+ * Callers that wait for held keys, first in first out per key. Only the head of a line tries to
+ * take the key; the others cost only memory.
  *
- * Races won here: (1) lost wake-ups: a line that was woken while its head was trying tries once
- * more; (2) a head that gave up while its grant was being written gives the grant back before the
- * next one tries, so nobody who has gone is ever left holding a key.
+ * Two races are handled: (1) lost wake-ups: a line woken during its head's attempt tries again; (2)
+ * a head that gives up while its grant is being written withdraws the grant before the next waiter
+ * tries, so a caller that has gone never ends up holding the key.
  */
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { EngineOptions } from "../options.ts";
@@ -17,18 +17,18 @@ const waitersPerKeyMax = 10_000;
 /** Callers waiting in one process, over all keys. */
 const waitersMax = 50_000;
 
-/** Milliseconds. First and longest pause between two looks at a key other processes may change. */
+/** First and longest interval for polling a key that other processes may change. */
 const waitPollMsMin = 50;
 const waitPollMsMax = 1_000;
 
-/** Growth and jitter (a fraction, both ways) of that pause. */
+/** Growth factor and jitter (a fraction, both ways) of that interval. */
 const waitPollGrowth = 1.5;
 const waitPollJitter = 0.2;
 
-/** Milliseconds. Least pause between two looks at a lease that should be over by now. */
+/** Shortest interval for checking a lease that should have expired by now. */
 const waitLookMsMin = 2;
 
-/** Milliseconds. Even with a change feed a waiter looks again at least this often. */
+/** A waiter checks the key at least this often, even if nothing wakes it. */
 const waitRecheckMs = 5_000;
 
 export interface Waiter {
@@ -67,7 +67,7 @@ export class WaitingRoom {
     return this.#lines.get(name)?.waiters.length ?? 0;
   }
 
-  /** Who held the key when its line last looked; undefined without a line. */
+  /** Who held the key at the line's last attempt; undefined without a line. */
   lastHeld(name: string): Held | undefined {
     return this.#lines.get(name)?.lastHeld;
   }
@@ -96,7 +96,7 @@ export class WaitingRoom {
       lastHeld: seen,
     };
     this.#lines.set(name, fresh);
-    // The key may have been freed between the look that saw it held and this moment.
+    // The key may have been freed since the caller saw it held.
     void this.#advance(fresh);
   }
 
@@ -115,7 +115,7 @@ export class WaitingRoom {
     if (line !== undefined) this.#wakeLine(line);
   }
 
-  /** Something may have changed anywhere (another process wrote). */
+  /** Wakes every line: another process wrote, so any key may have changed. */
   wakeAll(): void {
     for (const line of [...this.#lines.values()]) this.#wakeLine(line);
   }
@@ -165,7 +165,7 @@ export class WaitingRoom {
     else this.#lookAgainLater(line);
   }
 
-  /** The lease that stands in the way, or undefined when the head is settled. */
+  /** The current holder, or undefined when the head is done (granted, withdrawn or failed). */
   async #tryHead(line: Line, head: Waiter): Promise<Held | undefined> {
     try {
       const result = await head.attempt();
@@ -182,10 +182,10 @@ export class WaitingRoom {
   #lookAgainLater(line: Line): void {
     const { clock, random, store } = this.#ports;
     const untilExpiryMs = line.lastHeld.lease.expiresAtUnix * 1000 - clock.wallMs();
-    // Wall clock and timer may run at different rates: look early rather than late, but never in
-    // ever smaller steps.
+    // The wall clock and the timer may run at different rates: prefer checking early to late, but
+    // keep a minimum interval.
     let delayMs = Math.min(Math.max(waitLookMsMin, untilExpiryMs), waitRecheckMs);
-    // Other processes may free the key without telling us.
+    // Other processes may free the key without waking us, so poll.
     if (!store.capabilities.exclusive) {
       const jitter = 1 + (random.fraction() * 2 - 1) * waitPollJitter;
       delayMs = Math.min(delayMs, line.pollMs * jitter);

@@ -7,7 +7,7 @@ import {
   type MeterReader,
 } from "../ports/metrics.ts";
 
-/** Series of one metric; values of labels beyond it count under `_other`. */
+/** Max series per metric; further label values are counted under `_other`. */
 const meterSeriesMax = 1_000;
 
 interface Bucketed {
@@ -17,15 +17,15 @@ interface Bucketed {
 }
 
 /**
- * Counts and times what the engine does, from its start on; whoever shows metrics reads it when
- * asked. Adding costs two look-ups. A metric has at most {@link meterSeriesMax} series: a client
- * that invents names must not fill the memory.
+ * The engine's counters and histograms since startup, read on demand by metrics exporters.
+ * Recording costs two map lookups. A metric has at most {@link meterSeriesMax} series, so that a
+ * client that invents names cannot exhaust the memory.
  */
 export class Meter implements MeterReader {
   readonly #counters = new Map<EngineCounter, Map<string, number>>();
   readonly #histograms = new Map<EngineHistogram, Map<string, Bucketed>>();
 
-  /** `values`: of the metric's labels, in its order. */
+  /** `values` are the label values, in the order of the metric's labels. */
   count(name: EngineCounter, values: readonly string[], by = 1): void {
     if (by === 0) return;
     const series = seriesOf(this.#counters, name);
@@ -78,7 +78,7 @@ function seriesOf<Name, Value>(all: Map<Name, Map<string, Value>>, name: Name) {
   return series;
 }
 
-/** Not a character of any label's value. */
+/** Occurs in no label value. */
 const separator = "\u0000";
 
 function boundedKey(series: ReadonlyMap<string, unknown>, values: readonly string[]): string {

@@ -5,7 +5,7 @@ import type { ChangesRequest } from "../../api/observation.ts";
 import { recordName, recordPrefix } from "../record/key-record.ts";
 import type { ChangeDraft } from "./record-changes.ts";
 
-/** Records of keys: the one of that name, or all whose names begin so. */
+/** Selects key records by exact name or by prefix. */
 export interface KeyRange {
   readonly name: string;
   readonly isPrefix: boolean;
@@ -42,9 +42,9 @@ export function checkChanges(request: ChangesRequest, defaultNamespace: string) 
     txnId: txnId?.trim(),
     after: request.after === "" ? undefined : request.after,
     fromVersion,
-    /** It tells of the states of these keys without a gap. */
+    /** True when the stream must report the latest state of these keys, even after a gap. */
     followsStates,
-    /** Where the records of everything that it may keep stand. */
+    /** The records that can match the filter. */
     records: {
       name: namespace === undefined ? recordPrefix : recordName(namespace, text),
       isPrefix: key === undefined,
@@ -60,7 +60,7 @@ function normalizePrefix(raw: string): string {
 
 export function matches(filter: ChangeFilter, change: ChangeDraft): boolean {
   const { namespace, key, prefix, queue, txnId } = filter;
-  // A decision is about keys of any namespace.
+  // A transaction can span namespaces, so its decision ignores the namespace filter.
   if (change.kind === "txn_decided" && txnId !== undefined) return change.txnId === txnId;
   if (namespace !== undefined && change.namespace !== namespace) return false;
   if (key !== undefined) return change.key === key;

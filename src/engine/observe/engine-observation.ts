@@ -1,4 +1,4 @@
-/** The observation facet of one engine: what is held, what happens, and one look at everything. */
+/** The observation facet of one engine: overview, change streams and name listings. */
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/observation.ts";
@@ -19,16 +19,16 @@ import {
 import { ChangeRing, RingStream } from "./ring-stream.ts";
 import { storedNames } from "./stored-names.ts";
 
-/** Events kept for streams that are behind or come back; about 5 MB, seconds of a busy server. */
+/** Events buffered for slow or resuming streams: about 5 MB, seconds of a busy server. */
 const changeRingMax = 16_384;
 
-/** Change streams open in one process; each costs a look at every event. */
+/** Max open change streams per process; each one has to filter every event. */
 const changeStreamsMax = 1_000;
 
-/** Milliseconds between two looks for leases that ran out, while somebody watches. */
+/** Interval of the check for expired leases while a stream is open. */
 const expiryTickMs = 1_000;
 
-/** What an engine shows of itself. */
+/** The engine internals that observation reads. */
 export interface ObservedEngine {
   readonly known: KnownLeases;
   readonly startedAt: Monotonic;
@@ -39,7 +39,7 @@ export interface ObservedEngine {
 export class EngineObservation implements api.Observation {
   readonly #parts: EngineParts;
   readonly #engine: ObservedEngine;
-  /** Made with the first stream; before, nobody could ask for an event. */
+  /** Created with the first stream; earlier events could not be requested anyway. */
   #ring: ChangeRing | undefined;
   #streams = 0;
   #tick: ScheduledCall | undefined;
@@ -81,35 +81,35 @@ export class EngineObservation implements api.Observation {
       ring.wakeAll();
     };
     const parts = { ring, store, clock, filter, ended: () => closed || this.#over };
-    // The expiry of leases from before the start is reported, too. A store that cannot be read now
-    // is read with the next stream or overview.
+    // Load leases from before startup, to report their expiry too. If the store cannot be read now,
+    // the next stream or overview tries again.
     if (exclusive) void this.#engine.known.load().catch(() => {});
     const source = exclusive ? new RingStream(parts) : new LookStream(parts);
     const events = this.#counted(source.events(), call?.signal, end);
     return { close: async () => end(), [Symbol.asyncIterator]: () => events };
   }
 
-  /** A record was written here; `known` does not have it yet. */
+  /** Called after this process wrote a record, before `known` is updated. */
   changed(name: string, before: KeyRecord | undefined, after: KeyRecord): void {
     if (this.#ring === undefined) return;
     const { known } = this.#engine;
     const knownId = known.get(name)?.lease.id;
     const place = placeOf(name, this.#parts.options.clock.wallMs());
     for (const change of recordChanges(place, seenKey(before), seenKey(after))) {
-      // The end of a lease was reported when it ran out, unless it was not known here.
+      // If `known` has dropped the lease, its expiry was reported already.
       const repeats =
         change.kind === "lease_expired" && known.isComplete && knownId !== change.leaseId;
       if (!repeats) this.#ring.publish(change);
     }
   }
 
-  /** Something other than a record's change happened; costs nothing while nobody ever watched. */
+  /** Publishes an event that is not a key's change; free until the first stream is opened. */
   publish(make: () => ChangeDraft | undefined): void {
     const change = this.#ring === undefined ? undefined : make();
     if (change !== undefined) this.#ring?.publish(change);
   }
 
-  /** Another process wrote something somewhere. */
+  /** Called when another process wrote to the store. */
   storeChanged(): void {
     this.#ring?.wakeAll();
   }
@@ -126,7 +126,7 @@ export class EngineObservation implements api.Observation {
     this.#engine.known.stop();
   }
 
-  /** Passes events on, and keeps account of the stream as long as somebody reads it. */
+  /** Yields the events, counting the stream as open while it is being read. */
   async *#counted(
     events: AsyncGenerator<api.ChangeEvent>,
     signal: AbortSignal | undefined,
@@ -148,7 +148,7 @@ export class EngineObservation implements api.Observation {
     }
   }
 
-  /** While somebody watches, a lease that runs out is reported about a second later. */
+  /** While a stream is open, an expired lease is reported within about a second. */
   #nextTick(): ScheduledCall {
     return this.#parts.options.clock.schedule(expiryTickMs, () => {
       void this.#reportExpired().finally(() => {

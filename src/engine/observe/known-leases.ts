@@ -1,19 +1,19 @@
 /**
- * Every held key, for those who look. Where this process is the only writer it knows them all once
- * it has read those that were held before it started; elsewhere each look reads the store.
+ * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
+ * after loading those held before it started; on a shared store each visit scans the records.
  */
 import type { EngineOptions } from "../options.ts";
 import { pause, within } from "../ports/clock.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../record/key-record.ts";
 import { walkRecords } from "./record-walk.ts";
 
-/** Held keys looked at in one go for an overview; about a millisecond. */
+/** Held keys visited before yielding to the event loop; about a millisecond. */
 const overviewSliceEntries = 5_000;
 
-/** Records that one overview reads from a store others write too, at most. */
+/** Max records that one overview reads from a shared store. */
 const overviewScanRecordsMax = 200_000;
 
-/** Milliseconds that the first overview waits for the held keys to be read in. */
+/** How long the first overview waits for the held keys to be loaded. */
 const overviewLoadWaitMs = 1_000;
 
 const everything = { name: recordPrefix, isPrefix: true };
@@ -24,7 +24,7 @@ export interface HeldKey {
   readonly lease: Lease;
   readonly version: number;
   readonly staged: boolean;
-  /** Seconds its last grant or renewal was for; undefined where its record does not tell. */
+  /** TTL of the last grant or renewal; undefined if the record does not reveal it. */
   readonly ttlSeconds: number | undefined;
   /** Granted or renewed through this object, so that a drain waits for it. */
   readonly own: boolean;
@@ -33,15 +33,15 @@ export interface HeldKey {
 export class KnownLeases {
   readonly #ports: Pick<EngineOptions, "store" | "clock">;
   /**
-   * By record name, unordered: leases change far more often than anybody looks at all of them.
-   * Those that ran out meanwhile are among them.
+   * By record name, unordered: leases change far more often than they are listed. May include
+   * leases that have expired.
    */
   readonly #held = new Map<string, HeldKey>();
   #loading: Promise<void> | undefined;
-  /** Every lease that runs is known: one that is not has ended. */
+  /** True once loading has finished: a lease that is not in the map has ended. */
   isComplete = false;
   #isStopped = false;
-  /** Names written while a page is being read: the page may be older than what is known. */
+  /** Names written while a page is being read; the page may be stale for them. */
   #written: Set<string> | undefined;
 
   constructor(ports: Pick<EngineOptions, "store" | "clock">) {
@@ -52,7 +52,7 @@ export class KnownLeases {
     return this.#held.get(name);
   }
 
-  /** A record was written here. */
+  /** Called after this process wrote a record. */
   note(name: string, record: KeyRecord): void {
     this.#written?.add(name);
     this.#set(name, record, true);
@@ -63,7 +63,7 @@ export class KnownLeases {
     this.#held.delete(name);
   }
 
-  /** Own leases that still run. */
+  /** Counts the unexpired leases that this process granted or renewed. */
   countOwn(nowUnix: number): number {
     let count = 0;
     for (const { own, lease } of this.#held.values()) {
@@ -76,7 +76,7 @@ export class KnownLeases {
     this.#isStopped = true;
   }
 
-  /** Offers every held key; true when that were all. @throws store errors */
+  /** Calls `offer` for each held key; false if some may be missing. @throws store errors */
   async visit(offer: (key: HeldKey) => void): Promise<boolean> {
     if (!this.#ports.store.capabilities.exclusive) return this.#visitStore(offer);
     await this.load();
@@ -84,7 +84,7 @@ export class KnownLeases {
     return this.isComplete;
   }
 
-  /** Forgets what ran out and answers it. */
+  /** Removes and returns the expired leases. */
   async takeExpired(nowUnix: number): Promise<readonly HeldKey[]> {
     const expired: HeldKey[] = [];
     await this.#forEach((key) => {
@@ -96,8 +96,8 @@ export class KnownLeases {
   }
 
   /**
-   * Begins to read what was held before this process started, once; waits for it a while. What
-   * takes longer goes on by itself. @throws store errors
+   * Starts loading the leases from before startup, once, and waits a limited time; a slow load
+   * continues in the background. @throws store errors
    */
   async load(): Promise<void> {
     if (this.isComplete) return;
@@ -125,7 +125,7 @@ export class KnownLeases {
     }
   }
 
-  /** Lets others have their turn in between; keys may come and go then. */
+  /** Yields to the event loop between slices, so keys may be added or removed meanwhile. */
   async #forEach(visit: (key: HeldKey) => void): Promise<void> {
     let count = 0;
     for (const key of this.#held.values()) {
@@ -155,7 +155,7 @@ export class KnownLeases {
   }
 }
 
-/** Undefined when nobody holds it; `known` is what was remembered of it. */
+/** Undefined when the key has no lease; `known` is its previous entry. */
 function heldKey(
   name: string,
   record: KeyRecord,
@@ -167,9 +167,9 @@ function heldKey(
   const staged = record.staged !== undefined;
   const isSame = known?.lease.id === lease.id && known.lease.expiresAtUnix === lease.expiresAtUnix;
   let ttlSeconds: number | undefined;
-  // A write that leaves the end where it is says nothing of the time the lease was given.
+  // A write that does not move the expiry says nothing about the TTL.
   if (isSame) ttlSeconds = known.ttlSeconds;
-  // What was staged before it was known has dated the record anew.
+  // On first sight of a record with staged changes, `updatedAtUnix` is not the grant's time.
   else if (known !== undefined || !staged) {
     ttlSeconds = Math.max(0, lease.expiresAtUnix - updatedAtUnix);
   }

@@ -1,7 +1,6 @@
 /**
- * A stream of changes on a store that others write too: it looks at the records again and again and
- * tells what differs. What happens and ends between two looks is not seen; of a state the newest
- * version always is.
+ * A change stream on a shared store: it polls the records and reports the differences. Changes that
+ * begin and end between two polls are missed, but the latest version of a state is always reported.
  */
 import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
@@ -27,22 +26,22 @@ import {
 import { walkRecords } from "./record-walk.ts";
 import { lookEventId, type StreamParts } from "./ring-stream.ts";
 
-/** Keys that a stream can compare from look to look on a store others write too. */
+/** Max keys that a stream can compare from poll to poll. */
 const watchedKeysMax = 100_000;
 
-/** Milliseconds. Pause between two looks of a stream at a store others write too. */
+/** Bounds of the pause between two polls. */
 const lookPauseMsMin = 200;
 const lookPauseMsMax = 5_000;
 
-/** A look that takes long is repeated so many times its duration later, to cost at most a fifth. */
+/** The pause is this multiple of a poll's duration: polling takes a fifth of the time at most. */
 const lookPauseShare = 4;
 
 export class LookStream {
   readonly #parts: StreamParts;
   readonly #seen = new Map<string, SeenKey>();
-  /** The decision of the transaction that is watched was reported. */
+  /** True once the watched transaction's decision was seen. */
   #isDecided = false;
-  /** The first look only finds out what there is. */
+  /** False during the first poll, which only records the initial state. */
   #begun = false;
 
   constructor(parts: StreamParts) {
@@ -65,7 +64,7 @@ export class LookStream {
     }
   }
 
-  /** A quick look is repeated early when something is known to have been written. */
+  /** If polling is cheap, a change notification ends the pause early. */
   async #pause(busyMs: number): Promise<void> {
     const { clock, ring } = this.#parts;
     const news = new AbortController();
@@ -87,11 +86,11 @@ export class LookStream {
     }
     const { txnId } = filter;
     if (txnId === undefined || this.#isDecided) return;
-    // Asked for after the keys, whose changes come after the decision: they are reported together.
+    // Read after the keys: they change after the decision, so one poll reports both.
     const outcome = await outcomeOf(store, txnId);
     if (outcome === undefined) return;
     this.#isDecided = true;
-    // What was decided before the stream began is news only to those who come back.
+    // A decision from before the stream began is reported only to a resuming client.
     if (!this.#begun && filter.after === undefined) return;
     yield txnDecided({ txnId, outcome }, clock.wallMs());
   }
@@ -126,14 +125,14 @@ export class LookStream {
   }
 }
 
-/** Between two looks there may have been more than the newest. */
+/** Flags a state change as coalesced: versions between two polls may have been skipped. */
 function coalesced(change: ChangeDraft): ChangeDraft {
   return isStateChange(change) ? { ...change, coalesced: true } : change;
 }
 
 /**
- * What a transaction was decided to, on a store that others write too; undefined: nothing yet. Its
- * record goes once its marker is there. @throws store errors
+ * A transaction's outcome as stored; undefined while undecided. Reads the record before the marker,
+ * because the record is deleted only after the marker is written. @throws store errors
  */
 async function outcomeOf(store: Store, txnId: string): Promise<Outcome | undefined> {
   const name = txnName(txnId);

@@ -1,4 +1,4 @@
-/** One bounded answer to "how is it going". A part that fails is named; the others are good. */
+/** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
 import { failure, LockdError } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import {
@@ -15,7 +15,7 @@ import type { ObservedEngine } from "./engine-observation.ts";
 import type { HeldKey } from "./known-leases.ts";
 import { placeOf } from "./record-changes.ts";
 
-/** Queues and transactions of one overview, each. */
+/** Max queues, and most transactions, in one overview. */
 const overviewRowsMax = 100;
 
 /** Characters of an overview's filter. */
@@ -34,7 +34,7 @@ export async function makeOverview(
   const window = checkWindow(request, namespaces);
   const selection = new LeaseWindow(window, Math.floor(clock.wallMs() / 1000));
   const trouble: OverviewTrouble[] = [];
-  /** An expected failure leaves its part out; anything else is a bug and is thrown on. */
+  /** An expected failure leaves its part out; anything else is a bug and is rethrown. */
   const without =
     <Answer>(part: OverviewTrouble["part"], otherwise: Answer) =>
     (error: unknown): Answer => {
@@ -96,7 +96,7 @@ function leaseRow({ options, room }: EngineParts, held: HeldKey): OverviewLease 
   };
 }
 
-/** Of several namespaces each gets its share, so that one full of queues hides no other. */
+/** Splits the limit among the namespaces, so that one with many queues hides no other. */
 async function queueRows({ queues }: EngineParts, namespaces: readonly string[]) {
   const asked: readonly (string | undefined)[] =
     namespaces.length === 0 ? [undefined] : namespaces.slice(0, overviewRowsMax);
@@ -109,7 +109,7 @@ async function queueRows({ queues }: EngineParts, namespaces: readonly string[])
   };
 }
 
-/** A damaged one is reported and does not hide the others. */
+/** A damaged transaction is reported in `trouble` and does not hide the others. */
 async function txnRows({ transactions }: EngineParts, trouble: OverviewTrouble[]) {
   const page = await transactions().list({ limit: overviewRowsMax });
   for (const { detail } of page.damaged) {
@@ -137,7 +137,7 @@ function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
     throw failure("invalid_observation", "the cursor is not one of this order");
   }
   return {
-    /** Of the record names that count; none: all. */
+    /** Prefixes of the record names to include; empty means all. */
     prefixes: namespaces.map((namespace) => recordName(namespace, "")),
     order,
     after,
@@ -149,12 +149,12 @@ function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
 type WindowRequest = ReturnType<typeof checkWindow>;
 
 interface Place {
-  /** 0 in the order of names. */
+  /** 0 when ordering by name. */
   readonly expiresAtUnix: number;
   readonly name: string;
 }
 
-/** Takes held keys in any order; keeps no more of them than the window shows. */
+/** Selects one sorted page from held keys offered in any order, keeping only that page. */
 class LeaseWindow {
   keysHeld = 0;
   keysMatching = 0;
@@ -178,7 +178,7 @@ class LeaseWindow {
     if (prefixes.length > 0 && !prefixes.some((prefix) => name.startsWith(prefix))) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
-    // An empty filter is in every name.
+    // An empty filter matches every name.
     const isNamed = name.includes(filter, 2) || lease.owner.toLowerCase().includes(filter);
     if (!isNamed) return;
     this.keysMatching += 1;
@@ -191,7 +191,7 @@ class LeaseWindow {
     if (this.#kept.length > limit + 1) this.#kept.pop();
   }
 
-  /** The rows, and the cursor behind them when there are more. */
+  /** The rows, and the cursor of the next page if there is one. */
   get rows(): { readonly keys: readonly HeldKey[]; readonly cursor: string | undefined } {
     const { limit, order } = this.#request;
     const shown = this.#kept.slice(0, limit);

@@ -1,13 +1,13 @@
-/** What happened to a key between two looks at its record, or to a message. Pure. */
+/** Derives change events from two versions of a key's or a message's record. Pure. */
 import type { ChangeEvent, ChangeKind } from "../../api/observation.ts";
 import { isExpired } from "../lease/lease-rules.ts";
 import type { Message, MessageAt, MessageLease } from "../queue/message.ts";
 import type { KeyRecord, Lease } from "../record/key-record.ts";
 
-/** An event before it has its place in a stream. */
+/** An event before a stream gives it an id. */
 export type ChangeDraft = Omit<ChangeEvent, "id">;
 
-/** What changes of a record are made from; small enough to be remembered for many keys. */
+/** The fields that events are derived from; small enough to keep for many keys. */
 export interface SeenKey {
   readonly version: number;
   readonly stateEtag: string | undefined;
@@ -21,17 +21,17 @@ export function seenKey(record: KeyRecord | undefined): SeenKey {
   return { version: record.version, stateEtag: record.state?.etag, lease: record.lease };
 }
 
-/** A key and when it was looked at, as every event of it begins. */
+/** The fields that all events of a key share. */
 type ChangePlace = ReturnType<typeof placeOf>;
 
-/** `k/<namespace>/<key>` taken apart. */
+/** Splits `k/<namespace>/<key>`. */
 export function placeOf(recordName: string, atUnixMs: number) {
   const slash = recordName.indexOf("/", 2);
   const [namespace, key] = [recordName.slice(2, slash), recordName.slice(slash + 1)];
   return { atUnixMs, namespace, key };
 }
 
-/** Under which lease it happened. */
+/** The event fields that identify a lease. */
 function heldBy(lease: Omit<MessageLease, "explicit"> | undefined) {
   return {
     owner: lease?.owner,
@@ -42,8 +42,8 @@ function heldBy(lease: Omit<MessageLease, "explicit"> | undefined) {
 }
 
 /**
- * In the order in which it must have happened: a commit belongs to the lease that ends with it, and
- * that one ends before the next begins.
+ * The events between two versions of a key, in causal order: the commit, then the end of its lease,
+ * then the next grant.
  */
 export function recordChanges(
   place: ChangePlace,
@@ -70,7 +70,7 @@ export function isStateChange({ kind }: ChangeDraft): boolean {
   return kind === "state_committed" || kind === "state_removed";
 }
 
-/** The state as it is now; the lease that ended with the commit is the one of `before`. */
+/** The event for the state in `after`, attributed to the lease in `before` that committed it. */
 export function stateChange(place: ChangePlace, before: SeenKey, after: SeenKey): ChangeDraft {
   const { version, stateEtag } = after;
   const kind = stateEtag === undefined ? "state_removed" : "state_committed";
@@ -81,7 +81,7 @@ export function leaseChange(place: ChangePlace, kind: ChangeKind, lease: Lease):
   return { kind, ...place, ...heldBy(lease), expiresAtUnix: lease.expiresAtUnix };
 }
 
-/** Its decision became durable: from now on every participant goes that way. */
+/** The event for a transaction whose decision became durable. */
 export function txnDecided(
   decision: { readonly txnId: string; readonly outcome: "commit" | "rollback" },
   nowMs: number,
@@ -98,8 +98,8 @@ interface MessageStep {
 }
 
 /**
- * undefined for what nobody watches for: an extension, a link of a group, whatever happens to a
- * message that waits for the decision of its transaction. It is enqueued when that is committed.
+ * Undefined for changes without an event: an extension, a group link, or any change to a message
+ * still staged in a transaction. Such a message is reported as enqueued when that commits.
  */
 export function messageChange(
   at: MessageAt,

@@ -9,8 +9,8 @@ import type { KeyRange } from "./change-filter.ts";
 const recordPageSize = 256;
 
 /**
- * Records as the store has them now, page by page in the order of their names, with a pause between
- * two pages so that leases are not delayed. Records of a page are of one moment at best.
+ * Reads records from the store page by page in name order, yielding to the event loop between pages
+ * so that leases are not delayed. The pages are not one snapshot.
  * @throws store errors
  */
 export async function* walkRecords(

@@ -1,7 +1,7 @@
 /**
- * A stream of changes where this process is the only writer: whatever happens passes through the
- * ring. The race it wins: a commit between a look at the store and the ring. The place in the ring
- * is taken before the look, so what the look does not see yet comes from there, perhaps twice.
+ * A change stream for the sole writer of a store, where every event passes through the ring. A
+ * commit could slip between a scan of the store and reading the ring, so the ring position is taken
+ * first: whatever the scan misses comes from the ring, possibly twice.
  */
 import type { ChangeEvent } from "../../api/observation.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -19,11 +19,11 @@ import {
 import { walkRecords } from "./record-walk.ts";
 
 /**
- * The last events of this process, numbered. Readers keep their own place and pull; nobody is ever
- * waited for; whoever falls behind the oldest event kept learns how many were missed.
+ * A ring buffer of this process's latest events, numbered. Readers pull from their own position and
+ * never block the writer; one that falls behind the oldest event learns how many it missed.
  */
 export class ChangeRing {
-  /** Tells the numbers of this process from those of another life or another server. */
+  /** Distinguishes this process's event ids from those of an earlier run or another server. */
   readonly epoch: string;
   readonly #length: number;
   readonly #events: ChangeDraft[] = [];
@@ -56,7 +56,7 @@ export class ChangeRing {
     return position >= this.tail ? this.#events[position % this.#length] : undefined;
   }
 
-  /** Where to go on behind an event id; undefined when that is not known here any more. */
+  /** The position after an event id; undefined if the id is foreign or too old. */
   positionAfter(id: string): number | undefined {
     const [epoch, number = ""] = id.split(".");
     if (epoch !== this.epoch || !/^\d{1,15}$/.test(number)) return undefined;
@@ -76,7 +76,7 @@ export class ChangeRing {
     });
   }
 
-  /** Calls `run` once, as `next`; the answered function forgets it. */
+  /** Like `next`, with a callback; returns a function that unregisters it. */
   onNext(run: () => void): () => void {
     this.#waiting.add(run);
     return () => this.#waiting.delete(run);
@@ -89,10 +89,10 @@ export class ChangeRing {
   }
 }
 
-/** Keys whose last version a stream remembers, so that a look repeats none; beyond it may. */
+/** Max keys whose last sent version a stream remembers; beyond that it may send duplicates. */
 const sentKeysMax = 100_000;
 
-/** The id of events found by a look: there is no place in the ring to go on from. */
+/** The id of events found by scanning the store; they have no ring position to resume from. */
 export const lookEventId = "look";
 
 export interface StreamParts {
@@ -110,7 +110,7 @@ export class RingStream {
   readonly #sent = new Map<string, number>();
   #position: number;
 
-  /** Takes its place in the ring at once: nothing that happens from now on is missed. */
+  /** Takes its ring position at once, so that no later event is missed. */
   constructor(parts: StreamParts) {
     this.#parts = parts;
     this.#position = parts.ring.head;
@@ -144,7 +144,7 @@ export class RingStream {
     }
   }
 
-  /** Sends every state that may not have been sent. The place in the ring stays as it is. */
+  /** Scans the store for states that may not have been sent. Leaves the ring position alone. */
   async *#look(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#parts;
     if (!filter.followsStates) return;
@@ -177,7 +177,7 @@ export class RingStream {
 
   #missed(missed: number | undefined): ChangeEvent {
     const { ring, clock, filter } = this.#parts;
-    // A stream of states is not done before its look is.
+    // A client that resumes from this event must repeat the scan for states that follows it.
     const id = filter.followsStates ? lookEventId : ring.idBefore(this.#position);
     return { id, kind: "missed", atUnixMs: clock.wallMs(), missed };
   }

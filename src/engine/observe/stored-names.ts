@@ -1,6 +1,6 @@
 /**
- * Names of what is stored, as a completion wants them. Never walks over everything: a page of names
- * when they fit into the answer, else one look-up for each beginning that they have in common.
+ * Lists stored names for completion without a full scan: one page of names if they fit into the
+ * answer, otherwise one lookup for each common prefix.
  */
 import { failure } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";
@@ -19,7 +19,7 @@ import { isInternalKey, recordPrefix } from "../record/key-record.ts";
 import { callStore } from "../store-failure.ts";
 import { txnPrefix } from "../txn/txn-record.ts";
 
-/** Sorts behind every character a name may have. */
+/** Sorts after every character that a name may contain. */
 const behindAllNames = "\u{10ffff}";
 
 /** Characters of a prefix; longer than any name. */
@@ -27,7 +27,7 @@ const prefixLengthMax = 256;
 
 interface Look {
   readonly store: Store;
-  /** Where the names of this kind stand in the store. */
+  /** The store prefixes of this kind of name. */
   readonly roots: readonly string[];
   readonly prefix: string;
   readonly limit: number;
@@ -69,7 +69,7 @@ function rootsOf(kind: NameKind, namespace: string): readonly string[] {
   return [`${messagePrefix}${namespace}/`, `${deadLetterPrefix}${namespace}/`];
 }
 
-/** Whole keys when all of them fit, else their common beginnings. */
+/** Whole keys if all fit within the limit, otherwise their common prefixes. */
 async function keysOf(look: Look): Promise<string[]> {
   const { store, roots, prefix, limit } = look;
   const [root = ""] = roots;
@@ -87,12 +87,12 @@ export async function storedNamespaces(
   return (await firstSegments({ store, signal, ...all })).sort();
 }
 
-/** What stands in front of the first slash. */
+/** The distinct names up to their next slash, without the slash. */
 async function firstSegments(look: Look): Promise<string[]> {
   return (await segments(look)).map((segment) => segment.replace(/\/$/, ""));
 }
 
-/** The names up to their next slash, that included; one more than the limit if there are more. */
+/** The distinct names up to and including their next slash; over `limit` if there are more. */
 async function segments({ store, roots, prefix, limit, signal }: Look): Promise<string[]> {
   const found = new Set<string>();
   for (const root of roots) {

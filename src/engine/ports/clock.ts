@@ -5,11 +5,11 @@ export type Instant = number & { readonly __unit: "wall-ms" };
 export type Monotonic = number & { readonly __unit: "monotonic-ms" };
 
 export interface ScheduledCall {
-  /** Forgets the call; safe to repeat and safe after it ran. */
+  /** Cancels the call; safe to repeat and safe after it ran. */
   cancel(): void;
 }
 
-/** The clock was set: `byMs` (below 0: back) when it showed `atMs`. */
+/** A jump of the clock by `byMs` (negative: backwards) when it showed `atMs`. */
 export interface ClockStep {
   readonly atMs: number;
   readonly byMs: number;
@@ -23,7 +23,7 @@ export interface Clock {
   wallMs(): Instant;
   /** Elapsed time. Used for deadlines that never leave this process. */
   monotonicMs(): Monotonic;
-  /** Steps of `wallMs`, oldest first, while anything from before them may still run. */
+  /** Recent jumps of `wallMs`, oldest first; kept while a term from before them may still run. */
   readonly steps?: readonly ClockStep[];
   /**
    * Calls `run` once after `delayMs` (>= 0). A scheduled call keeps no process alive by itself.
@@ -33,15 +33,15 @@ export interface Clock {
 
 /** The clocks of a machine at one moment. */
 export interface MachineTime {
-  /** Which start of which machine; empty where the machine does not say. */
+  /** Identifies the machine and its current boot; empty if the system does not provide it. */
   readonly boot: string;
-  /** Milliseconds since then, sleep included: the same in all processes. */
+  /** Milliseconds since boot, including sleep; the same in all processes. */
   readonly upMs: number;
-  /** What the machine takes for the time: it may be wrong, and anybody may set it. */
+  /** The machine's wall clock: it may be wrong, and may be set at any time. */
   readonly wallMs: number;
 }
 
-/** The clocks of a machine, from which that of a store is made. */
+/** A machine's clocks, from which a store's clock is derived. */
 export interface MachineClock extends Clock {
   read(): MachineTime;
 }
@@ -64,7 +64,7 @@ export function pause(
   });
 }
 
-/** Resolves when the work is over, or has taken so long that it goes on by itself. */
+/** Waits for `work`, but at most `delayMs`; slower work continues in the background. */
 export async function within(clock: Clock, delayMs: number, work: Promise<unknown>): Promise<void> {
   const over = new AbortController();
   const abort = (): void => over.abort();

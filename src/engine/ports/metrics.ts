@@ -1,6 +1,6 @@
 /**
- * What the engine counts and times, without the prefix `lockd.`, and the labels of each in the
- * order in which their values are given. Whoever shows metrics makes its names from these.
+ * The engine's metrics, without the prefix `lockd.`, each with its labels in the order in which
+ * their values are passed. Exporters derive their metric names from these.
  */
 export const engineCounters = {
   "txn.decisions.recorded": { labels: ["txn.state"], help: "states recorded of transactions" },
@@ -98,7 +98,7 @@ export interface CounterSeries {
 
 export interface HistogramSeries {
   readonly values: readonly string[];
-  /** Observations up to each bound and above the one before; the last: above all bounds. */
+  /** Count per bucket, not cumulative; the last bucket is above all bounds. */
   readonly buckets: readonly number[];
   readonly sum: number;
   readonly count: number;
@@ -108,7 +108,7 @@ export interface HistogramSeries {
 export interface QueueConsumers {
   /** Waiting, trying or streaming, over all queues. */
   readonly total: number;
-  /** The queues at which some wait right now, and how many. */
+  /** The queues that have waiting consumers right now, and how many. */
   readonly queues: readonly {
     readonly namespace: string;
     readonly queue: string;
@@ -121,7 +121,7 @@ export interface MeterReader {
   histogramSeries(name: EngineHistogram): readonly HistogramSeries[];
 }
 
-/** Names of labels and their values; few values each, or the receiver bounds them. */
+/** Label names and values. Keep the values few, unless the receiver bounds them. */
 export type MeasureLabels = Readonly<Record<string, string>>;
 
 export interface IndexMeasures {
@@ -130,7 +130,7 @@ export interface IndexMeasures {
     by: number,
     labels: MeasureLabels,
   ): void;
-  /** Metrics of which the distribution counts; durations in milliseconds. */
+  /** Records a histogram value; durations are in milliseconds. */
   observe(
     name: "lockd.index.flush.duration_ms" | "lockd.index.segment.docs" | "lockd.index.segment.size",
     value: number,

@@ -34,15 +34,15 @@ export type Step =
   | { readonly kind: "delete"; readonly name: string; readonly when: Precondition };
 
 /**
- * Steps in the order in which they take effect, at most {@link planStepsMax}. On every store all of
- * them do or none, also for whoever reads meanwhile and whatever crashes.
+ * Steps in the order in which they take effect, at most {@link planStepsMax}. A plan is atomic on
+ * every store, for concurrent readers and across crashes.
  */
 export type Plan = readonly Step[];
 
-/** Bound of a plan: the largest transaction a later layer writes at once. */
+/** Max steps in a plan: enough for the largest transaction that the engine writes at once. */
 export const planStepsMax = 256;
 
-/** Bytes of all records of a plan at most, unless it is one alone. */
+/** Max bytes of all records in a plan; a plan of one step may exceed it. */
 export const planBytesMax = 4 * 1024 * 1024;
 
 /**
@@ -60,8 +60,8 @@ export type ApplyResult =
 /** A body being read. Closing early frees the file or connection; iterating to the end does too. */
 export interface BodyStream extends AsyncIterable<Uint8Array> {
   /**
-   * The same chunks in memory that is used again: each is valid until the next one is asked for.
-   * Without it, or when it is iterated itself, every chunk is the reader's for good.
+   * The same chunks in a reused buffer: each is valid only until the next one is requested. Chunks
+   * from iterating the stream itself belong to the reader.
    */
   lent?(): AsyncIterable<Uint8Array>;
   /** Frees the source; idempotent. */
@@ -97,15 +97,15 @@ export interface ObjectPage {
 export interface ChangePage {
   /** Each changed object once, as it is now, oldest change first. */
   readonly objects: readonly NamedObject[];
-  /** Where the next page starts. A reader that has all of this page never needs it again. */
+  /** Where the next page starts. A reader that has processed this page never needs it again. */
   readonly cursor: string;
   /** True when more changes are known already. */
   readonly more: boolean;
 }
 
 /**
- * Objects of this prefix have an order of changes; others do not pay for one. It is the prefix of
- * records, which are never deleted: deletes are no changes in this sense.
+ * Only objects under this prefix are tracked by `changesSince`, so others do not pay for it. It is
+ * the prefix of key records, which are never deleted; deletions are not reported.
  */
 export const changesPrefix = "k/";
 
@@ -116,7 +116,7 @@ export interface StreamPage {
   readonly next: string | undefined;
 }
 
-/** Bytes of a scan's page at most, unless its first object alone is larger. */
+/** Max bytes in a page of a scan, unless its first object alone is larger. */
 export const scanBytesMax = 4 * 1024 * 1024;
 
 /** What an adapter can do; the engine is correct without any of these, only faster with them. */
@@ -138,10 +138,10 @@ export interface Snapshot {
   close(): Promise<void>;
 }
 
-/** Names of one {@link Store.getMany} at most. */
+/** Max names in one {@link Store.getMany}. */
 export const getManyMax = 256;
 
-/** Page of a listing at most. */
+/** Max entries in a page of a listing. */
 export const listLimitMax = 1000;
 
 /** Which page of a listing: strictly after `after`, 1 to {@link listLimitMax} entries. */
@@ -162,9 +162,9 @@ export interface Store {
   get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined>;
 
   /**
-   * Reads 1 to {@link getManyMax} objects whole, in the order of their names; undefined for those
-   * that are absent. As many calls of `get`, for little more than the price of one; the objects
-   * need not be of one moment.
+   * Reads 1 to {@link getManyMax} objects whole, in the order of `names`; undefined for absent
+   * ones. Equivalent to one `get` each, for little more than the cost of one; the objects need not
+   * be a consistent snapshot.
    * @throws StoreFailure when one of them cannot be read
    */
   getMany(
@@ -211,19 +211,19 @@ export interface Store {
   list(prefix: string, options: PageOptions): Promise<NamePage>;
 
   /**
-   * As `list`, with each object as it is at that moment; objects of a page need not be of one
-   * moment. A page ends early at {@link scanBytesMax} bytes, never without its first object.
+   * Like `list`, with the objects themselves; a page need not be a consistent snapshot. It ends
+   * early at {@link scanBytesMax} bytes, but always includes its first object.
    * @throws StoreFailure
    */
   scan(prefix: string, options: PageOptions): Promise<ObjectPage>;
 
   /**
-   * Objects under {@link changesPrefix} that were written after `cursor` (undefined: ever), of any
-   * writer, in an order in which nobody who takes every page ever misses a write: what becomes
-   * visible later comes later. A page ends early at {@link scanBytesMax} bytes. A cursor stays good
-   * for the life of the store; one from elsewhere (a copy, an older state) is refused.
-   * Present when `capabilities.changes`.
-   * @throws StoreFailure "corrupt" when the cursor is not of this store
+   * Objects under {@link changesPrefix} written after `cursor` (undefined: from the start) by any
+   * writer, in the order in which they became visible, so that a reader of every page misses no
+   * write. A page ends early at {@link scanBytesMax} bytes. A cursor stays valid for the life of
+   * the store; one from elsewhere (a copy, an older state) is refused. Present when
+   * `capabilities.changes`.
+   * @throws StoreFailure "corrupt" when the cursor is not from this store
    */
   changesSince?(cursor: string | undefined, limit: number): Promise<ChangePage>;
 
@@ -236,8 +236,8 @@ export interface Store {
   listStreams(prefix: string, options: PageOptions): Promise<StreamPage>;
 
   /**
-   * Everything that was acknowledged before the call, and nothing of a plan without the rest of it.
-   * Others read and write meanwhile as usual; what they replace takes its room until it is closed.
+   * A snapshot with every write acknowledged before the call, and only whole plans. Reads and
+   * writes continue as usual; replaced data keeps its disk space until the snapshot is closed.
    * @throws StoreFailure
    */
   snapshot(): Promise<Snapshot>;
@@ -252,7 +252,7 @@ export interface Store {
   close(): Promise<void>;
 }
 
-/** Why a store call failed with certainty that it changed nothing. */
+/** Why a store call failed. In each case it certainly changed nothing. */
 export type StoreFailureKind =
   /** No space, quota, or too many open files: reads still work. */
   | "full"

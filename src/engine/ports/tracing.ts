@@ -1,6 +1,6 @@
 /**
- * Spans of what happens in this process. Nobody makes one unless a collector was named: then there
- * is no `Tracing`, and nothing of it is loaded.
+ * The tracing port. A `Tracing` exists only when a collector is configured; otherwise no spans are
+ * created and no tracing code is loaded.
  */
 
 type SpanValue = string | number | boolean;
@@ -16,13 +16,13 @@ export interface SpanStart {
   readonly name: string;
   readonly kind: "server" | "internal" | "client";
   readonly attributes: SpanAttributes;
-  /** Headers of a request: the span goes on with the trace they name. */
+  /** Request headers: the span continues the trace that they name. */
   readonly headers?: Readonly<Record<string, string | readonly string[] | undefined>>;
-  /** Of everything below this span. */
+  /** Inherited by all child spans. */
   readonly correlationId?: string;
 }
 
-/** Where this code runs, as far as spans are concerned. */
+/** The span that the calling code runs in. */
 interface ActiveSpan {
   readonly traceId: string;
   readonly spanId: string;
@@ -30,10 +30,10 @@ interface ActiveSpan {
 }
 
 export interface Tracing {
-  /** Runs `work` inside a new span, which ends with it. Answers and throws what `work` does. */
+  /** Runs `work` inside a new span that ends with it; returns or throws what `work` does. */
   within<T>(start: SpanStart, work: (span: RunningSpan) => Promise<T>): Promise<T>;
   /** Undefined outside of every span. */
   active(): ActiveSpan | undefined;
-  /** Sends what is left, for a few seconds at most. Never rejects. */
+  /** Flushes pending spans, for a few seconds at most. Never rejects. */
   stop(): Promise<void>;
 }

@@ -2,18 +2,18 @@ import type { CheckedSelector } from "../../lql/selector/selector.ts";
 
 export interface RebuildOptions {
   readonly signal?: AbortSignal;
-  /** Told of documents done so far, now and then. */
+  /** Called periodically with the number of documents indexed so far. */
   readonly onProgress?: (documents: number) => void;
 }
 
-/** Where a namespace's index stands; `pending` counts documents committed but not in it. */
+/** The status of a namespace's index; `pending` counts documents committed but not indexed. */
 export interface IndexStand {
   readonly seq: number;
   readonly updatedAtMs: number | undefined;
   readonly pending: number;
 }
 
-/** Keys that may match, and the index they come from as it stood then. */
+/** Keys that may match, and the status of the index when they were read. */
 export interface CandidatePage {
   readonly keys: readonly string[];
   readonly more: boolean;
@@ -28,7 +28,7 @@ export interface CandidateQuery {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Where candidate keys come from. Supersets are fine, misses are not (within what it has seen). */
+/** Finds candidate keys. False positives are fine; missing an indexed match is not. */
 export interface NamespaceIndex {
   /**
    * Keys in byte order strictly after `after` that may match; at most `limit`. Each candidate is
@@ -42,15 +42,15 @@ export interface NamespaceIndex {
   flush(namespace: string, signal?: AbortSignal): Promise<{ readonly seq: number }>;
 
   /**
-   * Makes the namespace's index anew; queries use the old one until it is there. `rebuilt` is false
-   * when another rebuild of it is under way.
+   * Rebuilds the namespace's index; queries use the old one meanwhile. `rebuilt` is false when
+   * another rebuild is already running.
    */
   rebuild(
     namespace: string,
     options: RebuildOptions,
   ): Promise<{ readonly seq: number; readonly rebuilt: boolean }>;
 
-  /** Told of every commit of this process, after it became durable. Costs next to nothing. */
+  /** Called after each commit of this process became durable. Must be cheap. */
   noteCommit?(namespace: string): void;
 
   /** Publishes what is pending, if it publishes by itself, and frees its files; idempotent. */

@@ -1,4 +1,4 @@
-/** Flushes of the index on request, some in the background. */
+/** Index flushes on request, synchronous or in the background. */
 import { failure, LockdTimeoutError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
@@ -8,10 +8,10 @@ import { callStore } from "../store-failure.ts";
 import type { NamespaceIndex } from "./candidates.ts";
 import { wordOf } from "./query-request.ts";
 
-/** Namespaces whose index is being flushed in the background at once. */
+/** Max namespaces being flushed in the background at once. */
 const backgroundFlushesMax = 8;
 
-/** Milliseconds such a flush may take. */
+/** Timeout of a background flush. */
 const backgroundFlushMsMax = 2 * 60_000;
 
 interface BackgroundFlush {
@@ -50,14 +50,14 @@ export class IndexFlushes {
     return { namespace, mode, flushed: mode === "wait", pending: pending > 0, indexSeq, flushId };
   }
 
-  /** Ends what runs in the background; its documents stay pending. */
+  /** Aborts background flushes; their documents stay pending. */
   async close(): Promise<void> {
     const running = [...this.#background.values()];
     for (const { abort } of running) abort.abort(new Error("the store is being closed"));
     await Promise.all(running.map(({ done }) => done));
   }
 
-  /** The id of the flush that runs for the namespace, started now or before. */
+  /** Starts a flush unless one is running for the namespace; returns its id. */
   #startInBackground(index: NamespaceIndex, namespace: string): string {
     const running = this.#background.get(namespace);
     if (running !== undefined) return running.id;

@@ -11,8 +11,8 @@ import type { CandidateQuery, IndexStand, NamespaceIndex } from "./candidates.ts
 const scanPageRecords = 128;
 
 /**
- * Records of candidates read at once, as many as a scan does; the first time no more than the page
- * of the query can show, because most candidates of a good index are hits.
+ * Max candidate records read at once, the same as for a scan. The first read is limited to the
+ * query's page size, because most candidates of a good index match.
  */
 const candidateRecordsMax = 128;
 
@@ -30,13 +30,13 @@ interface SourcePage {
 }
 
 export interface PageSource {
-  /** Where the index stood when it was first asked; undefined for a scan. */
+  /** The index's status at the first lookup; undefined for a scan. */
   readonly stand?: IndexStand | undefined;
   /** Keys in byte order strictly after `after`. A page without entries is the last. */
   page(after: string | undefined, signal: AbortSignal | undefined): Promise<SourcePage>;
 }
 
-/** Every record of the namespace, past the cache: a scan must not push out what is in use. */
+/** Every record of the namespace, bypassing the cache so that a scan evicts nothing. */
 export function scanSource(store: Store, namespace: string): PageSource {
   const prefix = recordName(namespace, "");
   return {
@@ -53,16 +53,16 @@ export function scanSource(store: Store, namespace: string): PageSource {
   };
 }
 
-/** What the index proposes, with the records that tell whether it is true. */
+/** The index's candidates, each with its current record so that the match can be verified. */
 export class IndexSource implements PageSource {
   stand: IndexStand | undefined;
   readonly #index: NamespaceIndex;
   readonly #store: Store;
   readonly #asked: Pick<CandidateQuery, "namespace" | "selector">;
-  /** Candidates in byte order: names only, which may be as old as the index. */
+  /** Candidate keys in byte order; they may be as stale as the index. */
   #keys: readonly string[] = [];
   #moreKeys = true;
-  /** Records read at once: one more than the page shows, to see whether something follows. */
+  /** Records to read next: at first the query's limit plus one, to see whether more follow. */
   #count: number;
 
   /** `asked.limit`: rows of the query's page. */
@@ -96,13 +96,13 @@ export class IndexSource implements PageSource {
     }
   }
 
-  /** The candidates behind a key that are known, or the next ones of the index. */
+  /** The buffered candidates after a key; fetches more from the index when none are left. */
   async #keysAfter(
     after: string | undefined,
     signal: AbortSignal | undefined,
   ): Promise<readonly string[]> {
     if (after !== undefined) {
-      // Keys are ASCII: their order as texts is their order as bytes.
+      // Keys are ASCII, so string order equals byte order.
       const at = this.#keys.findIndex((key) => key > after);
       this.#keys = at === -1 ? [] : this.#keys.slice(at);
     }

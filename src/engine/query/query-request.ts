@@ -34,12 +34,12 @@ export function checkQuery(request: QueryRequest, defaultNamespace: string) {
   return { namespace, selector, limit: rows, cursor, engine, waitsForIndex: refresh !== "" };
 }
 
-/** A word of a request as it is compared. */
+/** Normalises a keyword of a request for comparison. */
 export function wordOf(text: string | undefined): string {
   return text?.trim().toLowerCase() ?? "";
 }
 
-/** The text that continues after `key`; opaque to callers. */
+/** The opaque cursor that continues after `key`. */
 export function cursorAfter(engine: QueryEngine, key: string): string {
   return `${engine}v1:${Buffer.from(key).toString("base64url")}`;
 }
@@ -56,7 +56,7 @@ export function keyOfCursor(engine: QueryEngine, cursor: string | undefined): st
     throw failure("invalid_cursor", `the cursor is not one of the ${engine} engine (${prefix}...)`);
   }
   const key = Buffer.from(text.slice(prefix.length), "base64url").toString();
-  // Whatever does not encode to itself again was damaged on its way.
+  // A cursor that does not round-trip is damaged.
   if (cursorAfter(engine, key) !== text || !isKey(key)) {
     throw failure("invalid_cursor", "the cursor is damaged; start again without one");
   }

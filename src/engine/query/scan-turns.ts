@@ -1,12 +1,12 @@
 import type { Clock, Monotonic } from "../ports/clock.ts";
 
-/** Milliseconds a walk may use at a stretch; then leases, others and other walks have theirs. */
+/** The time slice of a walk, after which it yields to leases, other calls and other walks. */
 const scanSliceMs = 5;
 
 /**
- * Keeps long walks from holding up everybody else. A walk works in slices of time, and of all walks
- * in a process only one has its slice at a time: however many there are, what else is ready to run
- * (leases above all) waits for one slice at most.
+ * Keeps long walks from blocking the event loop. A walk works in time slices, and only one walk of
+ * the process gets a slice at a time, so other work (above all leases) waits for at most one slice
+ * however many walks are running.
  */
 export class ScanTurns {
   readonly #clock: Clock;
@@ -17,7 +17,7 @@ export class ScanTurns {
     this.#clock = clock;
   }
 
-  /** A walk's share; it begins with a slice at once unless others wait for theirs. */
+  /** The pacer for a new walk, which gets a slice at once unless other walks are waiting. */
   newcomer(): Pacer {
     return new Pacer(this.#clock, this, this.#waiting.length > 0);
   }
@@ -43,7 +43,7 @@ export class ScanTurns {
   }
 }
 
-/** One walk's share of the time. */
+/** Tracks one walk's time slice. */
 export class Pacer {
   readonly #clock: Clock;
   readonly #turns: ScanTurns;
@@ -62,8 +62,8 @@ export class Pacer {
   }
 
   /**
-   * When the slice is used up, lets everything run that is ready to. A walk that only begins may be
-   * short and goes first.
+   * If the slice is used up, yields to the event loop and waits for the next one. A new walk may be
+   * short, so it goes to the front of the line once.
    */
   async restIfDue(): Promise<void> {
     if (!this.isDue(this.#clock.monotonicMs())) return;

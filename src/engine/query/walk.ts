@@ -1,7 +1,7 @@
 /**
- * The walk of a query: candidates in byte order of their keys, each judged by its committed
- * document, until a page of rows is full. Holds one page of records at a time, whatever the
- * namespace's size.
+ * Executes a query: visits candidates in byte order of their keys and matches each against its
+ * committed document until a page of rows is full. Holds one page of records at a time, whatever
+ * the namespace's size.
  */
 import type { BodyOut } from "../../api/lockd.ts";
 import type { QueryEnd, QueryEngine } from "../../api/queries.ts";
@@ -15,14 +15,14 @@ import type { PageEntry, PageSource } from "./page-source.ts";
 import { cursorAfter } from "./query-request.ts";
 import type { Pacer } from "./scan-turns.ts";
 
-/** Milliseconds. What was read longer ago is read again before it is shown. */
+/** A page of records older than this is read again before its rows are returned. */
 const pageAgeMsMax = 250;
 
 export interface Match {
   readonly key: string;
   readonly version: number;
   readonly size: number;
-  /** The very bytes that were judged; only when the plan opens them. */
+  /** Exactly the bytes that matched; present only when the plan has `opens`. */
   readonly body: BodyOut | undefined;
 }
 
@@ -43,7 +43,7 @@ interface WalkPlan {
 }
 
 export class Walk {
-  /** Undefined until {@link next} said that the page is over. */
+  /** Set once {@link next} has reached the end of the query's page. */
   end: QueryEnd | undefined;
   readonly #ports: Pick<EngineOptions, "store" | "clock" | "telemetry">;
   readonly #plan: WalkPlan;
@@ -62,7 +62,7 @@ export class Walk {
     this.#after = plan.after;
   }
 
-  /** The next row if it can be had without waiting; only {@link next} knows the end. */
+  /** The next row if it needs no waiting. Undefined does not mean the end: call {@link next}. */
   ready(): Match | undefined {
     if (this.end !== undefined || this.#matched === this.#plan.limit) return undefined;
     for (let entry = this.#current(); entry !== undefined; entry = this.#current()) {
@@ -132,14 +132,14 @@ export class Walk {
     if (document !== undefined) this.#seen += 1;
   }
 
-  /** The entry whose turn it is; undefined when the page is used up, too old, or the slice is. */
+  /** The current entry; undefined if the page is exhausted or stale, or the time slice is over. */
   #current(): PageEntry | undefined {
     const nowMs = this.#ports.clock.monotonicMs();
     const isOver = this.#plan.pacer.isDue(nowMs) || nowMs - this.#readAtMs > pageAgeMsMax;
     return isOver ? undefined : this.#entries[this.#at];
   }
 
-  /** Lets others have their turn when it is time, then goes on where the walk stands. */
+  /** Yields if the slice is over, then returns the current entry, reading a page if needed. */
   async #turnPage(): Promise<PageEntry | undefined> {
     const { source, signal, pacer } = this.#plan;
     const { clock } = this.#ports;
@@ -156,7 +156,7 @@ export class Walk {
     return page.entries[0];
   }
 
-  /** A damaged record hides one key, not the whole answer; the log says so. */
+  /** A damaged record is logged and skipped instead of failing the query. */
   #published(key: string, record: Uint8Array): Document | undefined {
     if (isInternalKey(key)) return undefined;
     const name = recordName(this.#plan.namespace, key);
@@ -166,7 +166,7 @@ export class Walk {
     return undefined;
   }
 
-  /** A document whose bytes are in its record. */
+  /** Matches a document that is stored inline in its record. */
   #judge(key: string, { version, state }: Document): Match | undefined {
     const { matcher, opens } = this.#plan;
     const { size, place } = state;
@@ -174,7 +174,7 @@ export class Walk {
     return { key, version, size, body: opens ? place.bytes : undefined };
   }
 
-  /** Judges and opens a document of its own; one that was replaced meanwhile is looked at again. */
+  /** Matches and opens a document stored as an object; retries if it was replaced meanwhile. */
   async #judgeObject(key: string, found: Document, opens: boolean): Promise<Match | undefined> {
     const { store } = this.#ports;
     const { signal, namespace } = this.#plan;

@@ -74,7 +74,7 @@ function entriesOf(list: readonly EntryHeader[], { p = "" }: AttachmentHeader): 
   );
 }
 
-/** A name stands once in a list, and nothing comes and goes at once. */
+/** True if names are unique in each list and none is staged as both upserted and deleted. */
 export function isConsistentList(
   committed: readonly AttachmentEntry[],
   staged: StagedAttachments | undefined,

@@ -21,7 +21,7 @@ export interface Lease {
   readonly id: string;
   readonly owner: string;
   readonly txnId: string;
-  /** True when the caller chose the transaction id. */
+  /** True when the caller chose the transaction id, which other keys may share: a joint one. */
   readonly explicit: boolean;
   readonly fencingToken: number;
   readonly acquiredAtUnix: number;
@@ -41,7 +41,7 @@ export interface Staged {
   readonly attachments: StagedAttachments | undefined;
 }
 
-/** The last commit, so that a repeated fused call can be answered again (exactly once). */
+/** The last commit, so that a retried update-and-release gets the same answer (exactly once). */
 interface LastCommit {
   readonly leaseId: string;
   readonly version: number;
@@ -49,12 +49,12 @@ interface LastCommit {
   readonly bytes: number;
 }
 
-/** Which request the last lease was granted to, so that its repetition finds it. */
+/** Identifies the request that got the last lease, so that a retry gets the same lease. */
 export interface AcquireBinding {
   readonly keyHash: string;
   readonly requestHash: string;
   readonly leaseId: string;
-  /** Seconds. From then on it means nothing. */
+  /** The end of the idempotency window. */
   readonly untilUnix: number;
 }
 
@@ -71,9 +71,9 @@ export interface KeyRecord {
   readonly lease: Lease | undefined;
   readonly staged: Staged | undefined;
   readonly lastCommit: LastCommit | undefined;
-  /** Of the last lease, if it was asked for with an idempotency key; outlives its release. */
+  /** Set if the last lease was acquired with an idempotency key; outlives its release. */
   readonly binding: AcquireBinding | undefined;
-  /** The last leases that ended without a commit although something was staged under them. */
+  /** Ids of the latest leases whose staged changes were discarded without their holder asking. */
   readonly lostLeases?: readonly string[] | undefined;
 }
 
@@ -98,7 +98,7 @@ export function exists(record: KeyRecord): boolean {
   return record.fencingToken > 0;
 }
 
-/** What queries find of the key may have changed. */
+/** True when the write may have changed what queries see of the key. */
 export function publishesAnew(before: KeyRecord | undefined, after: KeyRecord): boolean {
   return after.version !== (before?.version ?? 0) || after.queryHidden !== before?.queryHidden;
 }
@@ -125,7 +125,7 @@ export function isInternalKey(key: string): boolean {
 
 export const recordPrefix = "k/";
 
-/** A name never used before for bytes beside the record; it tells which key it belongs to. */
+/** The name of an object stored outside the key's record; it reveals the owning key. */
 export function stateObjectName(namespace: string, key: string, unique: string): string {
   return `b/${namespace}/${key}/${unique}`;
 }
@@ -133,7 +133,7 @@ export function stateObjectName(namespace: string, key: string, unique: string):
 export const stateObjectPrefix = "b/";
 
 export interface AttachmentEntry {
-  /** UUIDv7; belongs to the name, not to the content. */
+  /** UUIDv7; stays the same when the content under this name is replaced. */
   readonly id: string;
   readonly name: string;
   readonly size: number;
@@ -142,19 +142,19 @@ export interface AttachmentEntry {
   readonly contentType: string;
   readonly createdAtUnix: number;
   readonly updatedAtUnix: number;
-  /** Name of the object that holds the payload; of this upload alone. */
+  /** Name of the object that holds the payload; unique to this upload. */
   readonly object: string;
 }
 
 /**
- * Changes to the attachments of one transaction, in the order in which commit applies them. Being
- * there at all is a change: its commit counts the version up, as the answers said it would.
+ * One transaction's attachment changes, in the order in which a commit applies them. Even an empty
+ * one increments the version on commit, as the responses promised.
  */
 export interface StagedAttachments {
   readonly cleared: boolean;
-  /** Names of committed ones that go; none that is in `upserts` as well. */
+  /** Names of committed attachments to delete; none of them is also in `upserts`. */
   readonly deleted: readonly string[];
-  /** Those that come, each in place of a committed one of its name; sorted by name. */
+  /** Attachments to add, each replacing a committed one of the same name; sorted by name. */
   readonly upserts: readonly AttachmentEntry[];
 }
 
@@ -183,12 +183,12 @@ export function referencedObjects(record: KeyRecord): readonly string[] {
   ];
 }
 
-/** By the bytes of the names, as lists are answered; equal names do not meet. */
+/** Sorts in byte order of the names, the order of listings. Names are unique. */
 export function sortedByName(entries: Iterable<AttachmentEntry>): readonly AttachmentEntry[] {
   return [...entries].sort((one, other) => byBytes(one.name, other.name));
 }
 
-/** Committed minus what is staged to go, plus what is staged to come; empty under a removal. */
+/** The committed attachments with the staged changes applied; empty if a removal is staged. */
 export function holderAttachments(record: KeyRecord): readonly AttachmentEntry[] {
   const { staged } = record;
   if (staged?.removed === true) return noAttachments;
@@ -200,7 +200,7 @@ export function holderAttachments(record: KeyRecord): readonly AttachmentEntry[]
   return sortedByName([...kept, ...changes.upserts]);
 }
 
-/** The entry of a name wherever it is, staged before committed: an upload keeps its identity. */
+/** The entry of a name, staged before committed; a new upload takes over its id. */
 export function knownAttachment(record: KeyRecord, name: string): AttachmentEntry | undefined {
   return (
     record.staged?.attachments?.upserts.find((entry) => entry.name === name) ??

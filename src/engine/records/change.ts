@@ -1,15 +1,15 @@
 /**
- * One change of records, from its first look to a sure answer.
+ * Carries out one change of records, from the first read to a definite answer.
  *
- * The store may not know what became of a plan. Then the records are read back:
+ * When the store reports the outcome of a plan as unknown, the records are read back:
  *
- * - One of them carries the id of the write: the plan counts, all of it.
- * - One is still the version the plan was based on: it does not count yet, and never will beside
- *   another plan with the same condition. So it is safe to decide again.
- * - Others have written since: it will not count any more, but it may have. The decision is made
- *   again with `isOvertaken`, and if it refuses now, the outcome is reported as unknown.
- * - Something new is not there: it may have come and gone, or may come yet. After a few looks the
- *   outcome is reported as unknown. Nothing is ever written twice.
+ * - One of them carries the write's id: the whole plan was applied.
+ * - One still has the version the plan was based on: the plan is not applied yet, and cannot be
+ *   applied as well as another plan with the same precondition. So it is safe to decide again.
+ * - Others have written since: the plan can no longer be applied, but it may have been. The change
+ *   decides again with `isOvertaken`; if it now refuses, the outcome is reported as unknown.
+ * - A record to be created is absent: it may have been created and deleted, or may yet appear.
+ *   After a few reads the outcome is reported as unknown. Nothing is ever written twice.
  */
 import { failure } from "../../api/errors.ts";
 import {
@@ -47,24 +47,24 @@ interface Ended<Answer> {
   readonly answer: Answer;
 }
 
-/** What became of an attempt whose outcome the store did not know. */
+/** What reading back showed about an attempt of unknown outcome; "counts" means applied. */
 type Fate = "counts" | "may count yet" | "overtaken" | "unseen";
 
-/** Thrown through a decision that has to wait for a record. */
+/** Thrown to abort a decision that needs a record that is busy or not loaded yet. */
 const notYet = Symbol("not yet");
 
 export class Change<Answer> implements View {
   nowMs = 0;
   isOvertaken = false;
   readonly #ports: RecordPorts;
-  /** Records that are this change's until it ends. */
+  /** Records whose turn this change holds until it ends. */
   readonly #held: Cell<unknown>[] = [];
   /** A record that somebody else is changing. */
   #busy: Cell<unknown> | undefined;
   #writeId: string | undefined;
   /** Plans of unknown outcome. */
   #open: Attempt<Answer>[] | undefined;
-  /** Those of them that may still count. */
+  /** The open attempts that may still be applied. */
   #late: readonly Attempt<Answer>[] = [];
 
   constructor(ports: RecordPorts) {
@@ -98,13 +98,13 @@ export class Change<Answer> implements View {
       const detail = `${this.#names()}: other writers won ${attemptsMax} times in a row`;
       throw failure("cas_mismatch", detail);
     } catch (error) {
-      // A refusal, or a failure of this attempt, says nothing about an earlier one that may count.
+      // This error does not rule out that an earlier attempt of unknown outcome was applied.
       const open = this.#open?.filter(hasAnswer) ?? [];
       if (open.length === 0) throw engineErrorOf(error);
       for (const { decision } of open) for (const write of decision.writes ?? []) write.unsure?.();
       throw this.#unknownOutcome(error);
     } finally {
-      // What an open attempt may still change is read again by whoever comes next.
+      // An open attempt may still change these records, so the next change must reread them.
       if (this.#open !== undefined) this.#forgetHeld();
       this.#leave();
     }
@@ -123,7 +123,7 @@ export class Change<Answer> implements View {
       const steps: Step[] = [];
       for (const write of writes) {
         const { ref, unseen } = write;
-        // Others may find a new record before this write is acknowledged: it is not held.
+        // A new record is not held: others may find it before this write is acknowledged.
         const cell = unseen === "new" ? ref.kind.cell(ref.name) : this.#hold(ref);
         if (unseen === undefined && !cell.loaded) throw notYet;
         cells.push(cell);
@@ -147,12 +147,12 @@ export class Change<Answer> implements View {
     }
   }
 
-  /** The answer, if this attempt counts or an earlier one does; undefined: decide again. */
+  /** The answer if this attempt or an earlier one was applied; undefined: decide again. */
   async #carriedOut(attempt: Attempt<Answer>): Promise<Ended<Answer> | undefined> {
     let result: ApplyResult | undefined;
     try {
       if (!this.#late.every((one) => excludes(attempt, one))) throw this.#unknownOutcome(undefined);
-      // A failure here says that certainly nothing happened: what is remembered stays right.
+      // If this throws, nothing was written, so the cached records stay valid.
       result = await this.#ports.store.apply(attempt.steps);
     } finally {
       if (result?.kind !== "applied") forgetNew(attempt.cells);
@@ -168,7 +168,7 @@ export class Change<Answer> implements View {
 
   #counted({ decision }: Attempt<Answer>): Ended<Answer> {
     for (const { done } of decision.writes ?? []) done?.();
-    // Earlier attempts were based on the same versions: they cannot count any more.
+    // Earlier attempts were based on the same versions, so they can no longer be applied.
     if (decision.kind === "write" || !this.isOvertaken) this.#open = undefined;
     return endedBy(decision);
   }
@@ -199,7 +199,7 @@ export class Change<Answer> implements View {
       const now = await this.#now(ref);
       if (now.damage !== undefined) throw now.damage;
       if (next !== undefined && now.writeId === writeId) return "counts";
-      // Nobody else uses a new name, so whatever it is by now, it was made by this.
+      // Nobody else creates this name, so if the record exists at all, this attempt made it.
       if (unseen === "new" && now.value !== undefined) return "counts";
       if (unseen === "new" && fate === "overtaken") fate = "unseen";
       if (unseen === undefined && isUntouched(ref, now, steps[at])) fate = "may count yet";
@@ -216,7 +216,7 @@ export class Change<Answer> implements View {
     return cell;
   }
 
-  /** Has the record for this change, if nobody else does. */
+  /** Takes the record's turn for this change. @throws notYet if another change has it */
   #hold<T>({ kind, name }: Ref<T>): Cell<T> {
     const cell = kind.cell(name);
     if (this.#held.includes(cell)) return cell;
@@ -229,7 +229,7 @@ export class Change<Answer> implements View {
     return cell;
   }
 
-  /** All turns anew, in the order of names: else two changes could wait for each other. */
+  /** Gives up all turns and retakes them in name order, so that two changes cannot deadlock. */
   async #wait(busy: Cell<unknown>): Promise<void> {
     this.#busy = undefined;
     const wanted = [...this.#held, busy].sort((one, other) => (one.name < other.name ? -1 : 1));
@@ -279,13 +279,13 @@ export class Change<Answer> implements View {
   }
 }
 
-/** The record is the version the step was based on. */
+/** True if the record still has the version that the step was based on. */
 function isUntouched({ kind }: Ref<unknown>, { tag }: Stored<unknown>, step?: Step): boolean {
   if (step?.when.kind === "tag") return step.when.tag === tag;
   return step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isLasting;
 }
 
-/** At most one of both plans can count: they want the same version of one record. */
+/** True if at most one of the plans can be applied: both require the same version of a record. */
 function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   return other.steps.some(({ name, when }, at) => {
     const same = one.steps.find((step) => step.name === name)?.when;
@@ -326,7 +326,7 @@ function remember(
   }
 }
 
-/** What was to be new is not there, as far as is known: nothing is remembered of it. */
+/** Drops the cells of records that a plan was to create but is not known to have created. */
 function forgetNew(cells: readonly Cell<unknown>[]): void {
   for (const cell of cells) if (!cell.busy) cell.kind.leave(cell, false);
 }

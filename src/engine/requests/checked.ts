@@ -1,6 +1,6 @@
 /**
- * Requests as carriers hand them over, checked before anything is done. The order of the checks is
- * the same for all carriers, so that each reports the same mistake first.
+ * Validates requests before anything is done. The order of the checks is the same for inline and
+ * HTTP callers, so that both report the same mistake first.
  */
 
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
@@ -65,7 +65,7 @@ export function chosenTxnId(raw: string | undefined): string | undefined {
   throw failure("invalid_txn", `"${txnId.slice(0, 40)}" is not an xid`);
 }
 
-/** What a holder names of its lease, whatever becomes of it. */
+/** Checks the fields that renewal and release share. */
 function checkHolder(
   request: api.LeaseAddress,
   defaultNamespace: string,
@@ -76,7 +76,7 @@ function checkHolder(
   return { namespace, key, leaseId: requireLeaseId(request), fencingToken };
 }
 
-/** A missing transaction id is the lease check's business. */
+/** A missing transaction id is reported later, by the lease check. */
 export function checkKeepAlive(
   request: api.KeepAliveRequest,
   defaultNamespace: string,
@@ -95,14 +95,14 @@ export function checkRelease(request: api.ReleaseRequest, defaultNamespace: stri
   return { ...checkHolder(request, defaultNamespace), txnId: requireTxnId(request) };
 }
 
-/** Who reads: everybody, or the holder of a lease. */
+/** A validated read, either public or by the lease holder. */
 export interface CheckedRead {
   readonly target: CheckedKey;
   /** Undefined: only what is committed is read. */
   readonly claim: LeaseClaim | undefined;
 }
 
-/** The key of a public read; a lease id always wins. */
+/** The key of a public read; undefined if the read is not public or names a lease id. */
 export function publicTarget(
   request: Pick<api.GetRequest, "leaseId" | "namespace" | "public">,
   text: string,
@@ -113,7 +113,7 @@ export function publicTarget(
   return { namespace, key: normalizeKey(text) };
 }
 
-/** Neither lease, token nor public reports the token. */
+/** A read that is not public and names neither lease nor token fails for the missing token. */
 export function checkGet(request: api.GetRequest, defaultNamespace: string): CheckedRead {
   const text = present(request.key);
   if (text === "") throw failure("missing_params", "no key given");
@@ -129,7 +129,7 @@ export function checkGet(request: api.GetRequest, defaultNamespace: string): Che
   return { target, claim: { ...target, leaseId, fencingToken, txnId: undefined } };
 }
 
-/** What every change of a key checks before anything of its own. */
+/** The checks that every write to a key makes first. */
 export function checkWriteClaim(request: api.LeaseAddress, defaultNamespace: string): LeaseClaim {
   const { namespace, key } = requireKey(request, defaultNamespace);
   const leaseId = requireLeaseId(request);
@@ -202,7 +202,7 @@ function parsedMutations(expressions: readonly string[], now: Date): readonly Mu
   }
 }
 
-/** The only request whose names are looked at last. */
+/** Unlike other requests, validates the namespace and the key last. */
 export function checkUpdateMetadata(request: api.UpdateMetadataRequest, defaultNamespace: string) {
   const text = requireKeyText(request);
   const leaseId = requireLeaseId(request);

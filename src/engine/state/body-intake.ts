@@ -1,7 +1,7 @@
 /**
- * Takes a state in: checks and compacts the JSON, hashes it, and puts it where it belongs, all in
- * one pass over the bytes. Small states stay in memory for the record; a large one streams into an
- * object of its own and is never held whole.
+ * Ingests a state: validates and compacts the JSON, hashes it and stores it, all in one pass. A
+ * small state stays in memory to be inlined in the record; a large one streams into its own object
+ * and is never buffered whole.
  */
 import { createHash, hash as hashOnce } from "node:crypto";
 import { failure } from "../../api/errors.ts";
@@ -22,8 +22,8 @@ interface IntakeTerms {
   readonly expectedBytes?: number | undefined;
   readonly expectedSha256?: string | undefined;
   /**
-   * A stored document that was changed: valid compact JSON, which is hashed and put away as it
-   * comes.
+   * Set for the result of a mutation, which is already valid compact JSON and is only hashed and
+   * stored.
    */
   readonly isChanged?: true;
   readonly signal?: AbortSignal | undefined;
@@ -76,8 +76,8 @@ function takeInSmall(raw: Uint8Array, bytesMax: number, terms: IntakeTerms): Sto
 }
 
 /**
- * The compacted bytes; `state` is complete when they are at their end. The checks come before that,
- * so that a bad body leaves no object behind.
+ * Yields the compacted bytes and fills in `state`. All checks run before the generator finishes, so
+ * that a bad body leaves no object behind.
  */
 async function* compacted(
   source: AsyncIterable<Uint8Array>,

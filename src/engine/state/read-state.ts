@@ -26,7 +26,7 @@ function noState(fencingToken: number | undefined): StateResult {
   return { exists: false, version: 0, etag: "", size: 0, body: noBytes, fencingToken };
 }
 
-/** The committed state of a record just read, if it is small enough to be at hand. */
+/** The committed state of a record; undefined if it is too large to be inline. */
 export function inlineState(record: KeyRecord, fencingToken: number): StateResult | undefined {
   const { state } = record;
   if (state === undefined) return noState(fencingToken);
@@ -35,7 +35,7 @@ export function inlineState(record: KeyRecord, fencingToken: number): StateResul
   return { exists: true, version: record.version, etag, size, body: place.bytes, fencingToken };
 }
 
-/** @throws what the request is refused with, lease errors, staged_state_missing, store errors */
+/** @throws validation errors, lease errors, staged_state_missing, store errors */
 export async function readState(parts: EngineParts, raw: GetRequest): Promise<StateResult> {
   const request = checkGet(raw, parts.options.defaultNamespace);
   const fencingToken = request.claim?.fencingToken;
@@ -47,7 +47,7 @@ export async function readState(parts: EngineParts, raw: GetRequest): Promise<St
     if (place.kind === "inline") return { ...base, body: place.bytes };
     const opened = await callStore(() => parts.options.store.getStream(place.name));
     if (opened !== undefined) return { ...base, body: opened.body };
-    // Replaced between the two reads? Then the next look finds the new one.
+    // The state may have been replaced between the two reads: try again.
     if (attempt + 1 >= stateOpenAttemptsMax) {
       const code = staged ? "staged_state_missing" : "store_corrupt";
       throw failure(code, `the bytes of ${place.name} are gone`);
@@ -64,7 +64,7 @@ async function find({ shell }: EngineParts, { target, claim }: CheckedRead): Pro
   return { state, version, staged: false };
 }
 
-/** The holder's read: an expired lease is cleared on the way. */
+/** The state as the lease holder sees it; clears an expired lease. */
 function findLeased(record: KeyRecord, claim: LeaseClaim, nowUnix: number): Decision<Found> {
   const error = claimError(record, claim, nowUnix);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));

@@ -26,8 +26,8 @@ export interface StateStaged {
   /** False also when the release was asked for but a joint transaction has to be decided. */
   readonly released: boolean;
   /**
-   * False when an earlier call did exactly this already, with bytes of its own: then the bytes of
-   * this call are not needed. An earlier attempt of this very call counts as this call.
+   * False when an earlier call already committed this state with its own object, so that this
+   * call's object is not needed. An earlier attempt of this same call does not make it false.
    */
   readonly usesBytes: boolean;
 }
@@ -60,7 +60,7 @@ export function withStaged(
   return { ...record, staged, updatedAtUnix: nowUnix };
 }
 
-/** The error of a lease-bound change, or undefined when it may be. */
+/** Why the claim may not change the key; undefined when it may. */
 export function bindingError(
   record: KeyRecord,
   claim: LeaseClaim,
@@ -103,8 +103,8 @@ export function stageState(
 }
 
 /**
- * A fused update-and-release that is repeated after its answer was lost: the record still shows
- * that this very lease committed this very state, so the answer is the same again.
+ * Detects the retry of an update-and-release whose answer was lost: the record still shows that
+ * this lease committed this state, so the same answer is given again.
  */
 function repeatedCommit(
   record: KeyRecord,
@@ -131,8 +131,8 @@ function isSamePlace(one: StoredState | undefined, other: StoredState): boolean 
 }
 
 /**
- * Drops the staged state and attributes, flags the removal and counts the staged version up. Staged
- * attachments stay recorded, out of sight, for a later update may cancel the removal.
+ * Drops the staged state and attributes, flags the removal and increments the staged version.
+ * Staged attachments stay in the record, hidden, because a later update may cancel the removal.
  */
 export function stageRemoval(
   record: KeyRecord,

@@ -1,10 +1,10 @@
 /**
- * Writing a state: a whole new one, or a changed one. A change reads what the holder sees, works
- * out the new document and stages it, as if in one step.
+ * Writes a state: an update replaces it, a mutation edits it. A mutation reads the holder's view,
+ * computes the new document and stages it, as if in one step.
  *
- * The race it exists to win: another write under the same lease while the document streams by. What
- * was read is therefore part of the decision that stages the result; if the holder sees something
- * else by then, everything is done again on that.
+ * Another write under the same lease may arrive while the document is streaming. So the decision
+ * that stages the result checks that the holder's view is still the one that was read; if not, the
+ * mutation starts over.
  */
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import type * as api from "../../api/lockd.ts";
@@ -27,19 +27,19 @@ import { type Decision, keep, refuse, type Transition } from "../transition.ts";
 import { takeIn } from "./body-intake.ts";
 import { type StageStateRequest, type StateStaged, stageState } from "./stage.ts";
 
-/** Times a mutation is worked out anew because the state changed under it meanwhile. */
+/** Attempts at a mutation whose state keeps changing while it is computed. */
 export const mutateAttemptsMax = 16;
 
 const emptyObject = Buffer.from("{}");
 
-/** The bytes of a state that was seen are gone: it was replaced meanwhile, or the store lost it. */
+/** The object of a state is missing: it was replaced meanwhile, or the store lost it. */
 class BytesGone extends Error {
   override readonly name = "BytesGone";
 }
 
 export class StateWriter {
   readonly #parts: EngineParts;
-  /** Mutations of one key go one by one here: at once, most would be worked out in vain. */
+  /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
   readonly #turns = new SerialTurns();
 
   constructor(parts: EngineParts) {
@@ -54,7 +54,7 @@ export class StateWriter {
   ): Promise<api.UpdateResult> {
     const { options } = this.#parts;
     const checked = checkUpdate(request, options.defaultNamespace);
-    // Only a stream can be waited for; asking for the signal costs the carrier an object.
+    // Only a stream can block, and reading `call.signal` may allocate one.
     const signal = body instanceof Uint8Array ? undefined : call.signal;
     const state = await takeIn(options, checked.claim, body, { ...checked, signal });
     const stage = { ...checked, state };
@@ -116,7 +116,7 @@ export class StateWriter {
     }
   }
 
-  /** Stages a state that was taken in, and commits a joint transaction that is to be released. */
+  /** Stages a stored state; with `release`, also commits its joint transaction if it has one. */
   async #stage(
     { claim, state, release }: StageStateRequest,
     decide: Transition<StateStaged>,
@@ -133,7 +133,7 @@ export class StateWriter {
     return { ...staged, released: await transactions().commitStaged(claim) };
   }
 
-  /** The changed document, taken in like the body of an update. */
+  /** Applies the mutations and stores the result like the body of an update. */
   async #changed(
     { claim, mutations }: CheckedMutate,
     { state }: HolderView,
@@ -146,7 +146,7 @@ export class StateWriter {
       throw failure("document_too_large", detail);
     }
     const whole = await this.#inMemory(state);
-    // States are compact when they are stored, and the walk keeps them so.
+    // Stored states are compact, and mutations keep them so.
     const limits = { compact: true, bytesMax: jsonBytesMax };
     if (whole !== undefined) {
       const body = applyToBytes(whole, mutations, limits);
@@ -184,7 +184,7 @@ export class StateWriter {
     }
   }
 
-  /** What the holder sees, under lease validation; an expired lease is cleared on the way. */
+  /** Validates the lease and returns the holder's view; clears an expired lease. */
   #look(claim: LeaseClaim): Promise<HolderView> {
     const name = recordName(claim.namespace, claim.key);
     return this.#parts.shell.look(name, (record, nowUnix) => {
@@ -204,7 +204,7 @@ async function* readAhead(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uin
       const { done, value } = await next;
       if (done === true) return;
       next = chunks.next();
-      // Its failure shows when it is waited for; until then nobody listens.
+      // The error surfaces at the next await; this only prevents an unhandled rejection.
       next.catch(() => {});
       yield value;
     }
@@ -220,14 +220,14 @@ function leaseError(record: KeyRecord, claim: LeaseClaim, nowUnix: number) {
 interface StageOnRequest extends CheckedMutate {
   readonly state: StoredState;
   readonly seen: HolderView;
-  /** What to refuse with when the holder sees something else by now. */
+  /** The error to refuse with if the holder's view has changed. */
   readonly changed: LockdApiError;
 }
 
 /**
- * Stages the result if the holder still sees what it was worked out from. Pure. That it does not is
- * a refusal and no answer: after an attempt of unknown outcome the change may be our own, and to
- * work on it once more would make the step twice.
+ * Stages the result if the holder's view is still the one it was computed from. Pure. A changed
+ * view is a refusal rather than an answer: after an attempt of unknown outcome the change may be
+ * our own, and starting over would apply the mutation twice.
  */
 function stageOn(
   record: KeyRecord,
@@ -268,7 +268,7 @@ function mutatedOf(claim: LeaseClaim, seen: HolderView, staged: StateStaged): ap
   };
 }
 
-/** Lets calls about one thing run one after the other, first come first served. */
+/** Runs the calls for each name one after the other, first come first served. */
 class SerialTurns {
   readonly #last = new Map<string, Promise<unknown>>();
 

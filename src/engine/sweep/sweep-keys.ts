@@ -1,11 +1,10 @@
 /**
- * Sweeping of keys: clears leases that ran out on keys nobody touches, and deletes objects of
- * states and attachments that no record points at, left by a crash between writing a body and the
- * record.
+ * Sweeps keys: clears expired leases on keys that nobody touches, and deletes state and attachment
+ * objects that no record references, left by a crash between writing a body and its record.
  *
- * The race it must not lose: a body that was just written and whose record is still to come. Such
- * an object is old only after the longest lease: whoever wrote it can no longer hold a lease that
- * lets it point a record there.
+ * A body that was just written, and whose record is still to come, must survive. So an object is
+ * deleted only after being unreferenced for longer than the longest lease: by then its writer can
+ * no longer hold a lease under which to reference it.
  */
 import { isQueueStateKey } from "../../api/names.ts";
 import type { EngineParts } from "../engine-parts.ts";
@@ -32,7 +31,7 @@ export const orphanAgeMsMin = 10 * 60_000;
 /** Milliseconds on top of the longest lease before an unreferenced object counts as an orphan. */
 export const sweepSafetyMarginMs = 5 * 60_000;
 
-/** `alsoRecord` is called with the name of every record, for what else depends on a key. */
+/** `alsoRecord` is called with the name of every key record, to sweep what depends on it. */
 export function keyPhases(
   { options, shell }: EngineParts,
   meter: Meter,
@@ -51,7 +50,7 @@ export function keyPhases(
         return cleaned === undefined ? keep(false) : write(cleaned.record, true, cleaned.garbage);
       })
       .catch((error: unknown) => {
-        // A joint transaction nobody can tell about: left for the next run.
+        // The outcome of its transaction is unknown: leave it for the next run.
         if (error instanceof InDoubt) return false;
         throw error;
       });
@@ -74,13 +73,13 @@ export function keyPhases(
       async body(name, run, page) {
         if (await isReferenced(store, name, page)) return orphans.forget(name);
         if (!orphans.isOld(name, orphanAgeMs)) return;
-        // What was seen earlier in this page may be old by now: look once more before it is late.
+        // The page's cached record may be stale: read it again before deleting.
         if (await isReferenced(store, name, new Map())) return;
         await callStore(() => store.deleteStream(name));
         orphans.forget(name);
         run.orphansDeleted += 1;
         meter.count("txn.staging.orphans", []);
-        // States and attachments are objects alike: by their names nobody can tell which this was.
+        // An object's name does not show whether it was a state or an attachment.
         meter.count("staging.orphans", ["object"]);
       },
     },
@@ -88,8 +87,8 @@ export function keyPhases(
 }
 
 /**
- * A key may have a thousand payloads on one page: its record is read once for all of them, and past
- * the cache, so that a sweep does not push out what is in use.
+ * One page may list a thousand payloads of a key, so its record is read once per page. The read
+ * bypasses the cache, so that a sweep evicts nothing.
  */
 async function isReferenced(store: Store, name: string, page: PageMemory): Promise<boolean> {
   // b/<namespace>/<key...>/<id>

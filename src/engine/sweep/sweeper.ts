@@ -1,7 +1,7 @@
 /**
- * Background tidying, never needed for correctness. Everything in the store is looked at, one kind
- * of things after the other and a page at a time. A run ends with its budget; the next one goes on
- * where it stopped.
+ * Background clean-up, never needed for correctness. Visits everything in the store, phase by phase
+ * and a page at a time. A run ends when its budget is spent, and the next one resumes where it
+ * stopped.
  */
 import type { Meter } from "../metering/meter.ts";
 import type { EngineOptions } from "../options.ts";
@@ -9,16 +9,16 @@ import type { Clock, Monotonic } from "../ports/clock.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, isDamage } from "../store-failure.ts";
 
-/** Names looked at between two pauses. */
+/** Names read per page. */
 const pageSize = 256;
 
-/** Objects remembered to be in doubt; the rest waits for a later run. */
+/** Max orphan candidates tracked; the rest wait for a later run. */
 const orphanCandidatesMax = 100_000;
 
 export interface SweepBudget {
-  /** Objects looked at in this run. */
+  /** Max objects to visit in this run. */
   readonly opsMax: number;
-  /** Asked before every object: the run is to end there. */
+  /** Checked before every object; ends the run when aborted. */
   readonly signal: { readonly aborted: boolean } | undefined;
   /** Milliseconds after which the run ends; none when absent. */
   readonly runtimeMsMax?: number;
@@ -32,11 +32,11 @@ export interface SweepRun {
 }
 
 export interface SweepSummary extends Readonly<SweepRun> {
-  /** True when the run ended because everything was looked at, not because of its budget. */
+  /** True when the run reached the end of the last phase rather than of its budget. */
   readonly complete: boolean;
 }
 
-/** One kind of things, by what their names begin with. */
+/** Sweeps the records, or the bodies, under one name prefix. */
 export type SweepPhase =
   | {
       readonly prefix: string;
@@ -44,7 +44,7 @@ export type SweepPhase =
     }
   | {
       readonly prefix: string;
-      /** An object with a body; `page` holds what the looks of one page share. */
+      /** Sweeps one body; `page` is a cache shared by the calls for one page. */
       readonly body: (name: string, run: SweepRun, page: PageMemory) => Promise<void>;
     };
 
@@ -52,8 +52,8 @@ export type SweepPhase =
 export type PageMemory = Map<string, ReadonlySet<string>>;
 
 /**
- * What nothing points at may only have been written a moment before the record that will. So it is
- * deleted when it was found so twice, far enough apart.
+ * Tracks unreferenced objects. One may have been written just before the record that will reference
+ * it, so it is deleted only when seen unreferenced twice, far enough apart.
  */
 export class Orphans {
   readonly #clock: Clock;
@@ -63,7 +63,7 @@ export class Orphans {
     this.#clock = clock;
   }
 
-  /** True when it was found so `ageMs` ago; from now on it is remembered. */
+  /** True if the object was first seen unreferenced `ageMs` ago or more; else tracks it. */
   isOld(name: string, ageMs: number): boolean {
     const now = this.#clock.monotonicMs();
     const since = this.#since.get(name);
@@ -72,7 +72,7 @@ export class Orphans {
     return false;
   }
 
-  /** It is gone, or has an owner after all. */
+  /** Stops tracking an object that was deleted or is referenced after all. */
   forget(name: string): void {
     this.#since.delete(name);
   }
@@ -115,7 +115,7 @@ export class Sweeper {
     }
   }
 
-  /** True when everything was looked at. */
+  /** True when the last phase was finished. */
   async #run(run: SweepRun, opsMax: number, isOver: () => boolean): Promise<boolean> {
     for (let phase = this.#phases[this.#at]; phase !== undefined; phase = this.#phases[this.#at]) {
       if (run.looked >= opsMax || isOver()) return false;
@@ -148,7 +148,7 @@ export class Sweeper {
     const { names, next } = await callStore(() => store.listStreams(phase.prefix, options));
     const page: PageMemory = new Map();
     for (const name of names) {
-      // A page that is broken off is looked at again from its start: nothing is done twice by it.
+      // An interrupted page is repeated from its start, which is harmless.
       if (isOver()) return false;
       await this.#sparing(name, run, () => phase.body(name, run, page));
     }
@@ -157,8 +157,8 @@ export class Sweeper {
   }
 
   /**
-   * A damaged object is reported and left as it is. Were it to end the run, every run would end
-   * there, and what stands behind it would never be swept.
+   * Logs and skips a damaged object. If it ended the run, every run would end there, and the
+   * objects after it would never be swept.
    */
   async #sparing(name: string, run: SweepRun, sweepOne: () => Promise<void>): Promise<void> {
     run.looked += 1;

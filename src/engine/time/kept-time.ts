@@ -1,23 +1,23 @@
 /**
- * What was running when the clock was set keeps the rest of its time: leases, deliveries, times to
- * live, what is remembered of a transaction. Only what waits to begin goes by the new time.
+ * When the clock jumps, whatever is running keeps its remaining time: leases, deliveries, TTLs, the
+ * retention of transaction outcomes. Only what is waiting to start follows the new time.
  */
 import type { ClockStep } from "../ports/clock.ts";
 
-/** Milliseconds: times are written in whole seconds. */
+/** Tolerance for timestamps, which are stored in whole seconds. */
 const roundedMs = 1_000;
 
-/** Something that ends; both in milliseconds of the store's clock. */
+/** A period with a deadline, in milliseconds of the store's clock. */
 export interface Term {
-  /** When its end was written, rounded down to a second at most. */
+  /** When the deadline was written; may be rounded down by up to a second. */
   readonly writtenMs: number;
   readonly endsMs: number;
 }
 
-/** The term as it would be if all of it had been written by the clock as it is now. */
+/** Translates a term to the current clock, undoing the steps since it was written. */
 export type Kept = (term: Term) => Term;
 
-/** The same for times in whole seconds. */
+/** Applies `kept` to times in whole seconds. */
 export function keptUnix(writtenUnix: number, endsUnix: number, kept: Kept) {
   const { writtenMs, endsMs } = kept({ writtenMs: writtenUnix * 1000, endsMs: endsUnix * 1000 });
   return { writtenUnix: Math.ceil(writtenMs / 1000), endsUnix: Math.ceil(endsMs / 1000) };
@@ -34,8 +34,8 @@ export function keptTerm(term: Term, steps: readonly ClockStep[], nowMs: number)
 }
 
 /**
- * How many steps there had been when the clock showed this. It may have shown a time twice: then
- * the last one is meant. What was written shortly before a crash can be later than the step knows.
+ * How many steps preceded `writtenMs`. If the clock showed that time twice, the later one counts. A
+ * write shortly before a crash may be later than the next step's `atMs`: the closest fit wins.
  */
 function stepsBefore(writtenMs: number, steps: readonly ClockStep[], nowMs: number): number {
   let [found, leastMs] = [0, Number.POSITIVE_INFINITY];

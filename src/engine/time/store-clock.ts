@@ -1,4 +1,4 @@
-/** The clock of a store: kept in it, so that every process goes on with the time of the last. */
+/** A store's clock, persisted in the store so that each process continues from the last one. */
 import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../ports/clock.ts";
 import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
 import { dedupePrefix, isMessageId, messagePrefix, timeOfMessageId } from "../queue/message.ts";
@@ -10,31 +10,31 @@ import {
   stepped,
 } from "./time-line.ts";
 
-/** The object that holds what the clock showed last. */
+/** The object that holds the clock's last reading. */
 export const storeTimeName = ".lockd/clock";
 
-/** Milliseconds of use after which it is written again. */
+/** While the clock is in use, its reading is saved at this interval. */
 const keepEveryMs = 60_000;
 
-/** Milliseconds by which a wall clock that was set has moved at least. */
+/** A wall clock that moved by more than this against the store's clock counts as set. */
 const setMsMin = 2_000;
 
 /**
- * Milliseconds. A smaller difference is closed slowly: a lease from before a step back is told from
- * one after it only until the clock has caught up.
+ * A smaller lead over the wall clock is slewed, not stepped: leases from before and after a step
+ * back can be told apart only until the clock has caught up.
  */
 const backMsMin = 60_000;
 
-/** Pages of messages that are looked at when a store gets its first clock. */
+/** Max pages of messages examined when a store gets its first clock. */
 const messagePagesMax = 100;
 
-/** Times it is read again because another process wrote it first. */
+/** Attempts to save the reading when other processes save theirs first. */
 const keepAttemptsMax = 3;
 
 interface StoreClockOptions {
   readonly store: Store;
   readonly machine: MachineClock;
-  /** Called when the clock was set: by how many milliseconds. */
+  /** Called with the size of the jump when the clock steps. */
   readonly onStep?: ((byMs: number) => void) | undefined;
 }
 
@@ -55,7 +55,7 @@ export class StoreClock implements Clock {
     this.#kept = this.#time;
   }
 
-  /** Goes on where the last process was. A store that cannot be written is no obstacle. */
+  /** Continues from the last saved reading. Works on a store that cannot be written, too. */
   static async open(options: StoreClockOptions): Promise<StoreClock> {
     const clock = new StoreClock(options);
     await clock.#goOn();
@@ -65,7 +65,7 @@ export class StoreClock implements Clock {
   wallMs(): Instant {
     let next = continued(this.#time, this.#machine.read());
     if (next.steps !== this.#time.steps) {
-      // The process may have stood still between the two readings: only a second pair is proof.
+      // The process may have been paused between reading uptime and wall time: confirm the step.
       next = continued(this.#time, this.#machine.read());
     }
     const hasStepped = next.steps !== this.#time.steps;
@@ -98,8 +98,8 @@ export class StoreClock implements Clock {
   }
 
   /**
-   * The first clock of a store is not behind the one that its messages were written by: they would
-   * be late by as much as that was ahead.
+   * Starts a store's first clock no earlier than its newest message. If messages were written by a
+   * clock that was ahead, they would otherwise be late by that much.
    */
   async #followMessages(): Promise<void> {
     let newestMs = 0;
@@ -115,7 +115,7 @@ export class StoreClock implements Clock {
     if (newestMs > storeMs + backMsMin) this.#time = { ...this.#time, storeMs: newestMs };
   }
 
-  /** undefined when there is nothing that can be read: then the wall clock has to do. */
+  /** Undefined if no saved reading can be read; the wall clock is then used. */
   async #read(): Promise<StoreTime | undefined> {
     try {
       const stored = await this.#store.get(storeTimeName);
@@ -126,7 +126,7 @@ export class StoreClock implements Clock {
     }
   }
 
-  /** Writes what the clock shows. A failure means only that the next process knows less. */
+  /** Saves the current reading. A failure only leaves the next process with an older one. */
   async #keep(): Promise<boolean> {
     this.#kept = this.#time;
     try {
@@ -143,7 +143,7 @@ export class StoreClock implements Clock {
           return true;
         }
         const other = await this.#read();
-        // Of two processes that go on from the same time, the one that wrote first is right.
+        // Another process saved first, so continue from its reading.
         if (other !== undefined) this.#time = continued(other, this.#machine.read());
       }
     } catch {
@@ -152,7 +152,7 @@ export class StoreClock implements Clock {
     return false;
   }
 
-  /** After a minute, and when the wall clock was set: it tells how long a machine was off. */
+  /** True after a minute, or if the wall clock was set: downtime is measured from its reading. */
   #isOutdated(): boolean {
     const { upMs, wallMs, storeMs } = this.#time;
     const kept = this.#kept;
@@ -161,8 +161,8 @@ export class StoreClock implements Clock {
   }
 
   /**
-   * Goes back to a wall clock that is behind. Only here, where nobody else goes by this clock, and
-   * only without messages: delays would be longer, and new ones would overtake the old.
+   * Steps back to a wall clock that is behind. Only on opening an exclusive store, and only if it
+   * has no messages: their delays would grow, and new ones would overtake the old.
    */
   async #returnToWall(): Promise<void> {
     const isAhead = this.#time.storeMs - this.#time.wallMs > backMsMin;
@@ -173,7 +173,7 @@ export class StoreClock implements Clock {
     }
     const before = this.#time;
     this.#time = stepped(before, before.wallMs - before.storeMs);
-    // Leases by a time that the next process does not know would end early.
+    // Undo an unsaved step: the next process would not know it and would end leases early.
     if (!(await this.#keep())) this.#time = continued(before, this.#machine.read());
     else this.#onStep(Math.round(before.wallMs - before.storeMs));
   }

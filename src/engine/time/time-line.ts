@@ -1,22 +1,22 @@
 /**
- * The time of a store: what its clock shows now, from what it showed last. All pure.
+ * Computes a store's current time from its clock's last reading. Pure.
  *
- * The wall clock of a machine may be wrong, is set at any moment, and says nothing of the time that
- * a lease has run. The time since boot, sleep included, does. So what the store's clock showed is
- * kept together with both, and the next process, or the next look, goes on from there:
+ * A machine's wall clock may be wrong or be set at any moment, so it cannot measure how long a
+ * lease has run. The uptime, sleep included, can. So each reading of the store's clock is saved
+ * with both, and the next reading, in this process or another, continues from it:
  *
- * - Within one boot exactly as much time has passed as the machine was up.
- * - After a reboot, or on another machine, nothing measured the time in between. Proven is only
- *   what the machine has been up since, and no more than its wall clock says.
+ * - Within one boot, the elapsed time is the difference in uptime.
+ * - After a reboot, or on another machine, the gap was not measured. Only the new uptime counts as
+ *   elapsed, and no more than the wall clock has advanced.
  *
- * A wall clock that is ahead of that by more than it can have drifted is followed in one step:
- * messages must not come hours late because a board started with yesterday's time. Whoever held
- * something keeps the rest of their time (`kept-time.ts`). A wall clock that is behind is only
- * approached slowly, unless nothing in the store depends on the order of time.
+ * If the wall clock is further ahead than drift explains, the store's clock steps forward to it:
+ * messages must not be hours late because a board booted with yesterday's time. Holders keep their
+ * remaining time (`kept-time.ts`). A wall clock that is behind is only approached slowly, unless
+ * nothing in the store depends on the order of time.
  */
 import type { ClockStep, MachineTime } from "../ports/clock.ts";
 
-/** Part of the elapsed time by which small differences are closed; holders' margins cover it. */
+/** Small differences are closed at this share of the elapsed time; holders' margins cover it. */
 const slewRate = 0.01;
 
 /** Milliseconds. A smaller difference is never worth a step. */
@@ -25,13 +25,13 @@ const stepMsMin = 2_000;
 /** Milliseconds by which two processes may read the same time since boot differently. */
 const coarseMs = 1_000;
 
-/** Milliseconds that a step is remembered; the fate of a transaction is kept for a day. */
+/** How long a step is remembered; a transaction's outcome is kept for a day. */
 const stepKeptMs = 2 * 86_400_000;
 
 /** Steps remembered at most. */
 const stepsMax = 16;
 
-/** What the clock of a store showed at that moment. */
+/** A reading of the store's clock, with the machine's clocks at the same moment. */
 export interface StoreTime extends MachineTime {
   readonly storeMs: number;
   readonly steps: readonly ClockStep[];
@@ -43,7 +43,7 @@ export function continued(last: StoreTime | undefined, now: MachineTime): StoreT
   const isSameBoot = last.boot === now.boot && now.upMs > last.upMs - coarseMs;
   const passedMs = isSameBoot ? Math.max(0, now.upMs - last.upMs) : provenMs(last, now);
   const storeMs = last.storeMs + passedMs;
-  // A clock that was ahead before a reboot still tells how long the machine was off.
+  // A wall clock that is wrong by a constant offset still measures the downtime.
   const offMs = isSameBoot ? 0 : now.wallMs - last.wallMs - passedMs;
   const aheadMs = Math.max(now.wallMs - storeMs, offMs);
   const slewMs = passedMs * slewRate;
@@ -52,12 +52,12 @@ export function continued(last: StoreTime | undefined, now: MachineTime): StoreT
   return { ...now, storeMs: storeMs + closerMs, steps: last.steps };
 }
 
-/** At least so much time has passed since another boot. */
+/** A lower bound of the time elapsed since a reading from another boot. */
 function provenMs(last: StoreTime, now: MachineTime): number {
   return Math.min(now.upMs, Math.max(0, now.wallMs - last.wallMs));
 }
 
-/** The same moment after the clock was set. */
+/** The same reading after a step of `byMs`. */
 export function stepped(time: StoreTime, byMs: number): StoreTime {
   const atMs = time.storeMs;
   const recent = time.steps.filter((step) => atMs - step.atMs - step.byMs < stepKeptMs);
@@ -71,7 +71,7 @@ export function encodeStoreTime({ boot, upMs, wallMs, storeMs, steps }: StoreTim
   return Buffer.from(JSON.stringify({ boot, ...times, steps: rounded }));
 }
 
-/** undefined when it cannot be understood: then the clock starts anew. */
+/** Undefined when the bytes are malformed; the clock then starts afresh. */
 export function decodeStoreTime(bytes: Uint8Array): StoreTime | undefined {
   try {
     const { boot, up, wall, store, steps } = JSON.parse(Buffer.from(bytes).toString("utf8"));

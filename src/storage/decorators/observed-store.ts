@@ -14,14 +14,14 @@ export interface StoreCall {
     | "scan"
     | "listStreams"
     | "changes";
-  /** The name, or the prefix, the call is about; of several its first. */
+  /** The name or prefix that the call is about; the first one if there are several. */
   readonly name: string;
 }
 
-/** Goes around a call of the store and answers what the call answers. */
+/** Wraps a store call and returns its result. */
 export type AroundStoreCall = <T>(call: StoreCall, run: () => Promise<T>) => Promise<T>;
 
-/** Lets somebody look at every call: metrics and traces. */
+/** Passes the store's calls through `around`, for metrics and traces. */
 export function observedStore(inner: Store, around: AroundStoreCall): Store {
   const { changesSince } = inner;
   return storeWith(inner, {
@@ -46,8 +46,8 @@ export function observedStore(inner: Store, around: AroundStoreCall): Store {
 }
 
 /**
- * A span for each call of the store that some other span asked for. What nobody asked for (sweeps,
- * publications of the index) would be traces of their own, and many.
+ * Creates a span for each store call made inside another span. Background calls (sweeps, index
+ * publications) are not traced: each would be a trace of its own, and they are many.
  */
 export function tracedStoreCalls(tracing: Tracing): AroundStoreCall {
   return ({ verb, name }, run) => {

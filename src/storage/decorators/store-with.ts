@@ -1,6 +1,6 @@
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 
-/** The store with some of its calls replaced; all others are handed on. */
+/** The store with some methods overridden; all others are delegated. */
 export function storeWith(inner: Store, calls: Partial<Store>): Store {
   return {
     label: inner.label,
@@ -23,8 +23,8 @@ export function storeWith(inner: Store, calls: Partial<Store>): Store {
 }
 
 /**
- * A store for somebody who closes it in the end, although others go on with it: from then on
- * nothing is written through here any more.
+ * A view of a store that its user can close while the store stays open for others. After `close`,
+ * writes through the view are refused.
  */
 export function keptOpen(inner: Store): Store {
   let isClosed = false;
@@ -40,12 +40,12 @@ export function keptOpen(inner: Store): Store {
       refuseWhenClosed();
       return inner.putStream(...given);
     },
-    /** Resolves when what was begun before is there to be seen: plans are carried out in order. */
+    /** Waits for earlier writes by applying a no-op plan: plans are applied in order. */
     async close() {
       if (isClosed) return;
       isClosed = true;
       const nothing = { kind: "delete", name: ".lockd/nothing", when: { kind: "any" } } as const;
-      // A store that cannot be written has nothing under way either.
+      // A store that cannot be written has no writes in flight either.
       await inner.apply([nothing]).catch(() => undefined);
     },
   });

@@ -19,7 +19,7 @@ import {
 } from "./kept-bodies.ts";
 import { storeFailureOf } from "./sqlite-failure.ts";
 
-/** Milliseconds after which a temporary file cannot belong to a running upload's last write. */
+/** A temporary file unmodified for this long cannot belong to a running upload. */
 const temporaryAgeMs = 60 * 60_000;
 
 /** Characters of an encoded name in one path component; file systems allow 255. */
@@ -27,7 +27,7 @@ const componentMax = 200;
 
 const shards = 256;
 
-/** Names of files tell the names of keys, and whoever may write a directory can swap its files. */
+/** Private: file names reveal key names, and write access would allow swapping files. */
 const directoryMode = 0o700;
 
 export class ContentFiles {
@@ -75,14 +75,14 @@ export class ContentFiles {
     });
   }
 
-  /** From now on deleted bodies can still be read, by the answer, until that is closed. */
+  /** Keeps bodies deleted from now on readable through the result, until it is closed. */
   async keepDeleted(): Promise<KeptBodies> {
     return this.#call(() => keepDeleted(this.#kept));
   }
 
   /**
-   * Names with a prefix, shard by shard: a page looks at no more directories than it needs. The
-   * place to go on is `<shard>/<last name of it>`.
+   * Lists the names with a prefix shard by shard, reading only the directories that the page needs.
+   * The cursor is `<shard>/<last name>`.
    */
   async list(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {
     const cut = after?.indexOf("/") ?? -1;
@@ -106,7 +106,7 @@ export class ContentFiles {
     return { names, next: undefined };
   }
 
-  /** Removes what crashed uploads left behind, and what an open umask left to everybody. */
+  /** Removes leftovers of crashed uploads, and makes a world-writable root private. */
   async clean(nowMs: number): Promise<void> {
     const root = await stat(this.#root).catch(() => undefined);
     if (((root?.mode ?? 0) & 0o002) !== 0) {

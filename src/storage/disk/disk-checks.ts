@@ -17,17 +17,17 @@ import { checkVersion } from "./rows-schema.ts";
 import { storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows, tagOf } from "./sqlite-rows.ts";
 
-/** Milliseconds the file system's clock may differ from ours without a word. */
+/** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
 
 const wayOut = "keep the store on a local disk, and reach it from other machines by lockd serve";
 
 type Check = () => Promise<string | undefined>;
 
-/** Without them those that write have nowhere to do it. */
+/** If one of these fails, the checks that write are skipped. */
 const firstOfAll = new Set(["RootExists", "RootWritable"]);
 
-/** They only read. */
+/** Read-only checks, which always run. */
 const independent = new Set(["NFS", "StoredData"]);
 
 /** Runs all checks in order; a failure does not stop later ones that can be made without it. */
@@ -132,7 +132,7 @@ const busyMs = 2_000;
 
 /**
  * Reads everything that opening the store would need, and changes nothing.
- * @returns what is worth knowing although it is readable
+ * @returns a remark for the report, if any
  * @throws StoreFailure naming the damaged file
  */
 export function checkStoredData(directory: string): string | undefined {
@@ -157,7 +157,7 @@ function checkDatabase(file: string): void {
   try {
     const isFull = !hasRoom(file, smallRoom);
     db = new Database(file, { readonly: !isFull, timeout: busyMs });
-    // Without shared memory, which a full disk may have no room for.
+    // Exclusive locking needs no shared memory, for which a full disk may have no room.
     if (isFull) db.pragma("locking_mode = EXCLUSIVE");
     const found: unknown = db.pragma("quick_check(1)", { simple: true });
     if (found !== "ok") throw new Error(`damaged: ${String(found)}`);
@@ -207,7 +207,7 @@ class Contender {
   }
 }
 
-/** One of two processes gets a lock; it is free again when its holder lets go or is killed. */
+/** Checks that a lock excludes a second process, and is freed on release and on a kill. */
 async function checkLocks(directory: string): Promise<undefined> {
   const first = OwnerLock.tryTake(directory);
   if (first === undefined) throw new Error("a fresh lock could not be taken");

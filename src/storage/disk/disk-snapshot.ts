@@ -10,13 +10,13 @@ import { SqliteRows } from "./sqlite-rows.ts";
 export async function takeSnapshot(moment: {
   readonly file: string;
   readonly content: ContentFiles;
-  /** Resolves when the database has everything that was acknowledged. */
+  /** Resolves when the database contains every acknowledged write. */
   readonly before: () => Promise<void>;
-  /** Refuses what the database has become since. */
+  /** Checks the database as the snapshot sees it; throws to refuse. */
   readonly check?: (rows: SqliteRows) => void;
 }): Promise<Snapshot> {
   const { file, content, before, check } = moment;
-  // First: what is deleted from now on may belong to the moment that is to come.
+  // Must come first: a body deleted from now on may still be referenced by the snapshot.
   const kept = await content.keepDeleted();
   let rows: SqliteRows;
   try {

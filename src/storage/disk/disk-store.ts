@@ -16,7 +16,7 @@ import {
 import type { ContentFiles } from "./content-files.ts";
 import type { JournaledRows } from "./journal/journaled-rows.ts";
 
-/** What both gears of a disk store have in common: reading, large bodies, and being closed. */
+/** The base of the shared and the exclusive disk store: reads, large bodies and closing. */
 export abstract class DiskStore implements Store {
   readonly label: string;
   abstract readonly capabilities: StoreCapabilities;
@@ -31,10 +31,10 @@ export abstract class DiskStore implements Store {
   abstract apply(plan: Plan): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
 
-  /** Looks at everything that was acknowledged, as it is at one moment. */
+  /** Runs `look` on a consistent view of all acknowledged writes. */
   protected abstract read<T>(look: (stored: JournaledRows) => T): T | Promise<T>;
 
-  /** What the first `close` does. */
+  /** Called once, by the first `close`. */
   protected abstract finish(): Promise<void>;
 
   async get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {

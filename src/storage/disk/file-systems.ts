@@ -14,7 +14,7 @@ export type FileSystemTrait =
   | "memory"
   /** The writable layer of a container: gone with the container. */
   | "container"
-  /** A program that is not known here, and may promise more than it keeps. */
+  /** An unknown FUSE driver, whose locks and syncs may not be reliable. */
   | "fuse"
   | "local";
 
@@ -64,7 +64,7 @@ const known: ReadonlyMap<number, readonly [string, FileSystemTrait, string?]> = 
   [0x2fc12fc1, ["ZFS", "local"]],
 ]);
 
-/** Names of FUSE programs -> trait and what goes wrong; the first that fits. */
+/** Names of FUSE drivers -> trait and what goes wrong; the first match wins. */
 const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
   [/^(s3fs|rclone|goofys|geesefs|gcsfuse|blobfuse2?|mountpoint-s3)$/, "network", objects],
   [/^(google-drive-ocamlfuse|onedriver|davfs2?|https?:.*)$/, "network", objects],
@@ -75,11 +75,11 @@ const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
   [/^(fuseblk|ntfs(-3g)?|exfat|(fuse-)?ext2|zfs|bindfs|encfs|gocryptfs|cryfs)$/, "local"],
 ];
 
-/** @throws what the system says of the directory */
+/** @throws file system errors */
 export async function fileSystemOf(directory: string): Promise<FileSystem> {
   const { type, bsize, bavail, blocks, files, ffree } = await promisify(statfs)(directory);
   return {
-    // The type is a 32-bit word that some systems hand out with its sign.
+    // The type is an unsigned 32-bit word that some systems report as signed.
     ...(type >>> 0 === fuseType ? fuseOf(directory) : kindOf(type >>> 0)),
     freeBytes: bavail * bsize,
     totalBytes: blocks * bsize,
@@ -101,12 +101,12 @@ function fuseOf(directory: string): Kind {
   }
 }
 
-/** What Linux lists as mounted from a device number; exported for its test. */
+/** Classifies the FUSE mount of a device number in `mountinfo`; exported for its test. */
 export function fuseMounted(mounts: string, device: number): Kind {
   const minor = (device & 0xff) | ((device >>> 12) & ~0xff);
   const place = `${(device >>> 8) & 0xfff}:${minor}`;
   const line = mounts.split("\n").find((one) => one.split(" ")[2] === place) ?? "";
-  // `… - fuse.sshfs host:/path options`; a program may leave its name to the second word.
+  // `… - fuse.sshfs host:/path options`; some drivers put their name in the second field.
   const [type = "", source = ""] = (line.split(" - ")[1] ?? "").split(" ");
   const program = type === "fuse" ? source : type.replace(/^fuse\./, "");
   const found = fusePrograms.find(([pattern]) => pattern.test(program.toLowerCase()));
@@ -114,29 +114,29 @@ export function fuseMounted(mounts: string, device: number): Kind {
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };
 }
 
-/** Why a database must not be in the directory, and what to do; undefined when it may. */
+/** Why the directory is unsafe for a database; undefined when it is safe. */
 export function whyNoDatabase(directory: string, { name, fault }: Kind): string | undefined {
   if (fault === undefined) return undefined;
   return `${directory} is on ${name}: ${fault}`;
 }
 
 /**
- * `statfs` types of file systems that copy on write: Btrfs, bcachefs. The processes of a database
- * share memory by a mapped file, which SQLite changes when it writes, when it closes, and now and
- * then when it reads. Changing a mapped page needs new room there; if there is none, no call fails,
- * but the kernel ends the process (SIGBUS). So there has to be room before.
+ * `statfs` types of copy-on-write file systems: Btrfs, bcachefs. SQLite's processes share memory
+ * through a mapped file, which changes on writes, on close and sometimes on reads. Changing a
+ * mapped page needs free space there; without it no call fails, but the kernel kills the process
+ * (SIGBUS). So free space has to be checked beforehand.
  */
 const copying: ReadonlySet<number> = new Set([0x9123683e, 0xca451a4e]);
 
-/** Bytes that a small transaction and its checkpoint have to find free there. */
+/** Free bytes that a small transaction and its checkpoint need on such a file system. */
 export const smallRoom = 4 * 1024 * 1024;
 
-/** True where a mapped file is never quite safe. */
+/** True on a copy-on-write file system, where writing to a mapped file can raise SIGBUS. */
 export function copiesOnWrite(directory: string): boolean {
   return copying.has(statfsSync(directory).type >>> 0);
 }
 
-/** Also true where the directory is gone: then nothing is mapped from it that could grow. */
+/** False only on a copy-on-write file system with less than `bytes` free; true if it is gone. */
 export function hasRoom(file: string, bytes: number): boolean {
   try {
     const { type, bavail, bsize } = statfsSync(path.dirname(file));

@@ -1,16 +1,16 @@
 import type { FileHandle } from "node:fs/promises";
 import { freeBytes } from "../../bytes/free-bytes.ts";
 
-/** Bytes gathered before they are written, so that small chunks do not cost a call each. */
+/** Bytes buffered per write, so that small chunks do not cost a system call each. */
 const writeBytes = 1024 * 1024;
 
-/** Bytes written before a sync begins behind the writer's back: the last one finds little to do. */
+/** A background sync starts after this many bytes, so that the final sync has little to do. */
 const syncAheadBytes = 4 * 1024 * 1024;
 
 /**
- * Writes chunks to a new file in large pieces, one while the next is gathered, and syncs some of
- * them ahead. The chunks are copied; the two buffers are freed at the end, because many uploads
- * one after the other would otherwise leave two megabytes each to the garbage collector.
+ * Writes chunks to a new file with double buffering, and syncs in the background as it goes. The
+ * chunks are copied. Both buffers are freed explicitly at the end, because a series of uploads
+ * would otherwise leave two megabytes each to the garbage collector.
  */
 export class GatheredWrites {
   readonly #handle: FileHandle;
@@ -26,7 +26,7 @@ export class GatheredWrites {
     this.#handle = handle;
   }
 
-  /** Resolves when the next chunk may come. @throws what a write before failed with */
+  /** Resolves when ready for the next chunk. @throws the error of an earlier write */
   async add(chunk: Uint8Array): Promise<void> {
     for (let at = 0; at < chunk.length; ) {
       const take = Math.min(chunk.length - at, writeBytes - this.#filled);
@@ -37,7 +37,7 @@ export class GatheredWrites {
     }
   }
 
-  /** Writes the rest. A failed sync is told of here, once: the last one would succeed after it. */
+  /** Writes the rest. Throws if a background sync failed, which the final sync would not report. */
   async end(): Promise<void> {
     if (this.#filled > 0) await this.#flush();
     await this.#writing;

@@ -1,6 +1,6 @@
 /**
- * Bodies that were deleted while somebody reads a snapshot. Each snapshot has a directory; whoever
- * deletes a body, in whatever process, links it there first.
+ * Keeps bodies that are deleted while a snapshot is open. Each snapshot has a directory, and any
+ * process that deletes a body first links it there.
  */
 import { hash, randomUUID } from "node:crypto";
 import {
@@ -17,7 +17,7 @@ import path from "node:path";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
-/** Behind the name of a directory whose snapshot is over. */
+/** Suffix of the directory of a closed snapshot. */
 const over = ".over";
 
 export interface KeptBodies {
@@ -25,13 +25,13 @@ export interface KeptBodies {
   close(): Promise<void>;
 }
 
-/** From now on what is deleted can still be read, by the answer; `root` is where it is kept. */
+/** Keeps bodies deleted from now on in a directory below `root`, until the result is closed. */
 export async function keepDeleted(root: string): Promise<KeptBodies> {
   const directory = path.join(root, `${process.pid}-${randomUUID()}`);
   await mkdir(directory, { recursive: true, mode: 0o700 });
   return {
     read: (name) => openBody(path.join(directory, hash("sha256", name))),
-    // Moved first: who is just linking something there would keep it from being empty.
+    // Rename first: a concurrent link into the directory would make its removal fail.
     async close() {
       await rename(directory, directory + over);
       await rm(directory + over, { recursive: true, force: true });
@@ -52,7 +52,7 @@ export async function keepForReaders(root: string, name: string, file: string): 
     try {
       await link(file, kept).catch(() => copyFile(file, kept));
     } catch (error) {
-      // It is deleted already, or the snapshot is over.
+      // The body is deleted already, or the snapshot was closed.
       if (codeOf(error) !== "ENOENT") throw error;
     }
   }

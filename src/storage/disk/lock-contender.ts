@@ -1,6 +1,6 @@
 /**
- * A process of its own that contends with `verify store` for locks and writes. Within one process
- * SQLite keeps two connections apart by itself, whether the file system has locks or not.
+ * A child process that competes with `verify store` for locks and writes. Within one process SQLite
+ * isolates two connections by itself, whether or not the file system's locks work.
  */
 import type { VersionTag } from "../../engine/ports/store.ts";
 import { OwnerLock } from "./ownership.ts";

@@ -22,7 +22,7 @@ import { SqliteRows } from "./sqlite-rows.ts";
 type OpenDiskOptions = OpenStoreOptions & { readonly directory: string };
 
 /**
- * Opens a disk store in the gear asked for, after finishing what a dead owner left behind.
+ * Opens a disk store, shared or exclusive, after recovering what a dead owner left behind.
  * @throws store_unusable, store_owned, store_version_unknown
  */
 export async function openDiskStore(options: OpenDiskOptions): Promise<Store> {
@@ -74,7 +74,7 @@ function sharedStore(directory: string, rows: SharedRows): Store {
   return new SharedStore({ directory, rows, content, takeOver });
 }
 
-/** Without room for it, what a dead owner left is read where it is. */
+/** Ignores a full disk: a dead owner's journal is then read in place instead of recovered. */
 function unlessFull(error: unknown): void {
   if (!(error instanceof StoreFailure) || error.kind !== "full") throw error;
 }
@@ -120,7 +120,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<St
           // The claim of an owner that left a journal behind makes the next opener recover it.
           if (clean) clearClaim(rows);
         } catch (error) {
-          // Without room for that, too: he will find it dead.
+          // On a full disk the claim stays too; the next opener finds that its owner is dead.
           unlessFull(error);
         } finally {
           rows.close();
@@ -134,7 +134,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<St
   }
 }
 
-/** What opening a store failed with, as an error that names the place and the reason. */
+/** Wraps a failure to open a store in an error that names the place and the reason. */
 export function errorOfStore(place: string, error: unknown): unknown {
   if (error instanceof LockdError) return error;
   if (error instanceof StoreFailure) {
@@ -150,9 +150,9 @@ const markText =
   "delete this file only to start anew, with fencing tokens that begin at 1 again.\n";
 
 /**
- * A store whose database was deleted or emptied looks like a new one, and its fencing tokens would
- * start again at 1: every fence that was ever set up would be open. So a directory remembers that a
- * database was made in it. @throws StoreFailure "corrupt" when there was one and there is none now
+ * A store whose database was deleted or emptied looks new, and its fencing tokens would restart at
+ * 1, which defeats fencing. So a marker file records that the directory once had a database.
+ * @throws StoreFailure "corrupt" when the marker exists but the database does not
  */
 function refuseLostDatabase(directory: string): void {
   if (sizeOf(path.join(directory, markName)) === undefined) return;
@@ -166,7 +166,7 @@ function refuseLostDatabase(directory: string): void {
   );
 }
 
-/** Once the database is there; a mark that stands already is left alone. */
+/** Writes the marker file if it is missing. Call only once the database exists. */
 async function markDatabaseMade(directory: string): Promise<void> {
   const file = path.join(directory, markName);
   if (sizeOf(file) !== undefined) return;
@@ -174,7 +174,7 @@ async function markDatabaseMade(directory: string): Promise<void> {
     writeFileSync(file, markText, { flag: "wx", mode: 0o600, flush: true });
     await syncDirectory(directory);
   } catch (error) {
-    // Somebody else was faster; or there is no room for it now, and the next opener makes it.
+    // Another process was faster, or the disk is full and the next opener writes it.
     if (codeOf(error) === "EEXIST" || codeOf(error) === "ENOSPC") return;
     throw storeFailureOf(error, file);
   }

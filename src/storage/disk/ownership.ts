@@ -1,8 +1,8 @@
 /**
- * Who owns a store directory. At most one process may own it (the exclusive gear): it holds the
- * lock of `owner.db` for its life, which the operating system takes away when it dies, and its
- * claim stands in the database, where every write of the shared gear looks for it inside its own
- * transaction. So an owner and a shared writer can never both write.
+ * Ownership of a store directory. At most one process owns it (the exclusive gear). The owner holds
+ * the lock on `owner.db`, which the operating system releases when it dies, and writes a claim into
+ * the database, which every shared-gear write checks inside its own transaction. So an owner and a
+ * shared writer can never both write.
  */
 import { statSync } from "node:fs";
 import path from "node:path";
@@ -76,8 +76,8 @@ export function ownedElsewhere(directory: string, claim: OwnerClaim | undefined)
 }
 
 /**
- * True when the database stands elsewhere than where it was made: the directory was copied or
- * restored. Its claim and journal then belong to a process that is not its owner.
+ * Records the database file's device and inode. True if they changed: the directory was copied or
+ * restored, so its claim and journal come from the original's owner.
  */
 export function noteWhereabouts(rows: SqliteRows): boolean {
   const { dev, ino } = statSync(rows.path);

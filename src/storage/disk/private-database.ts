@@ -1,8 +1,8 @@
 /**
- * Opens the database files of a store. Nothing but SQLite may open or close them, not even to make
- * one: a process that closes any descriptor of a file loses all locks it has on it, those of other
- * threads too. The next program that looks at the database would then take it for unused, and
- * delete its log with everything that was acknowledged since.
+ * Opens the database files of a store. Only SQLite may open or close them, even to create one: a
+ * process that closes any descriptor of a file loses all its locks on that file, including those of
+ * other threads. The next process to open the database would then consider it unused and delete its
+ * log, with every write acknowledged since.
  */
 import { randomUUID } from "node:crypto";
 import {
@@ -18,12 +18,12 @@ import {
 import Database from "better-sqlite3";
 import { codeOf } from "./sqlite-failure.ts";
 
-/** What a file system without hard links answers: SQLite then makes the file itself. */
+/** Error codes of file systems without hard links; SQLite then creates the file itself. */
 const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
 
 /**
- * Opens a file for reading and writing; a new one can be read by its owner only, and SQLite's side
- * files follow suit. @throws what the system or SQLite says
+ * Opens a database for reading and writing. A new file is readable only by its owner, and SQLite's
+ * side files inherit that mode. @throws file system and SQLite errors
  */
 export function openPrivate(
   file: string,
@@ -37,8 +37,8 @@ export function openPrivate(
 }
 
 /**
- * The same for a file that serves as a lock: whoever may read it could take the lock and keep its
- * owner out, so reading is left only to those who were also given the right to write.
+ * Like `openPrivate`, for a lock file. Anyone who can read it could take the lock and block its
+ * owner, so read permission is removed from those without write permission.
  */
 export function openPrivateLock(
   file: string,
@@ -50,13 +50,13 @@ export function openPrivateLock(
   try {
     if (readOnly !== 0) chmodSync(file, mode & 0o777 & ~readOnly);
   } catch (error) {
-    // It belongs to somebody else, who mends it when he opens it.
+    // The file belongs to another user, whose process fixes the mode when it opens it.
     if (codeOf(error) !== "EPERM") throw error;
   }
   return db;
 }
 
-/** @throws when it may not be written, which SQLite itself would say at the first write only */
+/** @throws if the file is not writable, which SQLite would report only at the first write */
 function isThere(file: string): boolean {
   try {
     accessSync(file, constants.R_OK | constants.W_OK);
@@ -67,7 +67,7 @@ function isThere(file: string): boolean {
   }
 }
 
-/** Made and closed under a name of its own, then linked to its place unless there is one by now. */
+/** Creates and closes a temporary file, then links it into place unless `file` exists by now. */
 function makeEmpty(file: string): void {
   const fresh = `${file}.new-${randomUUID()}`;
   closeSync(openSync(fresh, "wx", 0o600));

@@ -1,14 +1,14 @@
 /**
- * The tables of a disk store's database. Objects have row ids, with an index on their names: SQLite
- * stores up to 4 KiB of a row in one piece there. In a table WITHOUT ROWID half of a row above
- * 1,002 bytes goes to a page of its own, which every comparison on the way to a name reads again.
+ * The tables of a disk store's database. `objects` is a rowid table with an index on the name,
+ * since SQLite then keeps up to 4 KiB of a row in one page. In a WITHOUT ROWID table a row above
+ * 1,002 bytes spills to an overflow page, which every comparison during a lookup reads again.
  */
 import assert from "node:assert";
 import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { changesPrefix } from "../../engine/ports/store.ts";
 
-/** Meaning of the database; another number is refused, never touched. */
+/** The database format; a database with another one is refused. */
 const formatVersion = 1;
 
 const schema = `
@@ -18,19 +18,19 @@ const schema = `
   CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
 `;
 
-/** Part of every statement that is to use the index below, which has only tracked objects. */
+/** The condition of the partial index below; a statement must repeat it to use the index. */
 export const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || char(1114111)`;
 
-/** Kibibytes of pages that a connection keeps; the system keeps them, too. */
+/** Page cache per connection, in KiB; the operating system caches the pages too. */
 const cacheKib = 8 * 1024;
 
-/** Only the last sequence of a name is in it; an update of a tracked row costs one entry more. */
+/** Indexes the latest sequence of each tracked name, at one more index write per update. */
 const changesIndex = `CREATE INDEX IF NOT EXISTS changes ON objects(seq) WHERE ${isTracked}`;
 
 export function prepareForWriting(db: Database.Database, path: string): void {
   db.pragma("journal_mode = WAL");
-  // better-sqlite3 opens an existing WAL database with NORMAL, which may lose what was
-  // acknowledged; so it is set and looked at every time.
+  // better-sqlite3 opens an existing WAL database with NORMAL, which may lose acknowledged writes;
+  // so FULL is set and verified every time.
   db.pragma("synchronous = FULL");
   db.pragma(`cache_size = -${cacheKib}`);
   assert.equal(db.pragma("journal_mode", { simple: true }), "wal", `${path} is not in WAL mode`);

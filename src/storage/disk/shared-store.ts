@@ -20,7 +20,7 @@ import { readClaim, refuseWhenOwned } from "./ownership.ts";
 import { busyMsMax, whenFree } from "./sqlite-failure.ts";
 import { CommitOutcomeUnknown, SqliteRows } from "./sqlite-rows.ts";
 
-/** Milliseconds an owner's claim is waited for: its holder may just be finishing for a dead one. */
+/** How long to wait for a claim to clear: the lock's holder may be recovering for a dead owner. */
 const ownedMsMax = 500;
 
 /** Milliseconds between two reports of changes. */
@@ -36,7 +36,7 @@ export interface SharedStoreParts {
   readonly directory: string;
   readonly rows: SharedRows;
   readonly content: ContentFiles;
-  /** Called when an owner's claim stands in the way; true when it was dead and is cleared now. */
+  /** Called when an owner's claim is in the way; true if the owner was dead and it is cleared. */
   readonly takeOver: () => Promise<boolean>;
 }
 
@@ -86,10 +86,10 @@ export class SharedStore extends DiskStore {
           changed();
         }, watchPauseMs).unref();
       });
-      // A watcher that breaks is only a hint less: waiters look again by themselves.
+      // Notifications are only hints, so a broken watcher is harmless: waiters also poll.
       watcher.on("error", () => watcher?.close());
     } catch {
-      // No inotify here (limits, network file system): the same.
+      // No inotify here (limits, network file system): equally harmless.
     }
     return {
       close: () => {
@@ -104,7 +104,7 @@ export class SharedStore extends DiskStore {
     this.#parts.rows.close();
   }
 
-  /** An owner that cannot be asked has its newest writes in its journal. */
+  /** If the store has an owner, its newest writes are read from its journal. */
   protected async read<T>(look: (stored: JournaledRows) => T): Promise<T> {
     const { rows } = this.#parts;
     return this.#whenFree(async () => {
@@ -119,7 +119,7 @@ export class SharedStore extends DiskStore {
     });
   }
 
-  /** A full disk may have no room for what a dead owner left; it is read where it is. */
+  /** Like `takeOver`, but false on a full disk: the journal is then read in place. */
   async #takenOver(): Promise<boolean> {
     try {
       return await this.#parts.takeOver();
@@ -157,13 +157,13 @@ export class SharedStore extends DiskStore {
         for (const { reject } of batch) reject(error);
         return;
       }
-      // The device failed: nothing it says from now on can be believed.
+      // The device failed and can no longer be trusted.
       this.#failed = error.failure;
       for (const { resolve } of batch) resolve({ kind: "unknown", cause: error });
     }
   }
 
-  /** Repeats what found the database busy, or owned by somebody who turns out to be dead. */
+  /** Retries while the database is busy, or is claimed by an owner that turns out to be dead. */
   #whenFree<T>(run: () => T): Promise<T> {
     return whenFree(run, async ({ kind }, elapsedMs) => {
       if (kind !== "owned") return false;
@@ -173,14 +173,14 @@ export class SharedStore extends DiskStore {
 }
 
 /**
- * The database of a process that does not own its store. Where a full disk has no room for the
- * memory that processes share, it can be read all the same: by one call at a time.
+ * The database connection of a process that does not own its store. If a full disk has no room for
+ * SQLite's shared memory, each read opens the database exclusively instead.
  */
 export class SharedRows {
   readonly path: string;
   #rows: SqliteRows | undefined;
 
-  /** Without `rows` there was no room to open them. */
+  /** `rows` is undefined if the disk was too full to open the database normally. */
   constructor(path: string, rows: SqliteRows | undefined) {
     this.path = path;
     this.#rows = rows;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure, type StoreFailureKind } from "../../engine/ports/store.ts";
 
-/** Result code of SQLite (or errno of Node) at the start of the error's code -> what it means. */
+/** Maps the prefix of an SQLite result code, or a Node errno code, to a kind of failure. */
 const kinds: readonly (readonly [string, StoreFailureKind])[] = [
   ["SQLITE_BUSY", "unavailable"],
   ["SQLITE_LOCKED", "unavailable"],
@@ -28,7 +28,7 @@ export function codeOf(error: unknown): string {
   return typeof code === "string" ? code : "";
 }
 
-/** A failed call of SQLite or of the file system as the port's failure; `what` names the place. */
+/** Converts an SQLite or file system error to a `StoreFailure`; `what` names the place. */
 export function storeFailureOf(error: unknown, what: string): StoreFailure {
   if (error instanceof StoreFailure) return error;
   const code = codeOf(error);
@@ -37,18 +37,18 @@ export function storeFailureOf(error: unknown, what: string): StoreFailure {
   return new StoreFailure(kind, `${what}: ${reason}`, { cause: error });
 }
 
-/** Milliseconds a database may be found busy before a call is given up. */
+/** How long a call is retried while the database is busy. */
 export const busyMsMax = 10_000;
 
-/** Milliseconds between two tries on a busy database: from, to, with jitter. */
+/** Bounds of the backoff between those retries, before jitter. */
 const busyPauseMsMin = 1;
 const busyPauseMsMax = 40;
 
 /**
- * Repeats what found the database busy. SQLite itself would sleep in the event loop, and some of
- * its locks (the switch to WAL, the last close) it does not wait for at all.
+ * Retries `run` while the database is busy. SQLite's own busy timeout would block the event loop,
+ * and does not cover some locks (the switch to WAL, the last close).
  *
- * `mayRepeat` decides about other failures; it is told for how long there have been tries.
+ * `mayRepeat` decides whether other failures are retried, given the time since the first attempt.
  */
 export async function whenFree<T>(
   run: () => T | Promise<T>,

@@ -30,7 +30,7 @@ import {
 } from "./rows-schema.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
-/** Bytes for a segment of the journal in the log and in the database, with their overhead. */
+/** Free bytes needed to move a journal segment: in the log and the database, with overhead. */
 const segmentRoom = 32 * 1024 * 1024;
 
 interface Row {
@@ -52,8 +52,8 @@ export class SqliteRows {
   }
 
   /**
-   * Opens (and creates) the database. `alone`: for reading, kept from everybody else meanwhile, and
-   * without shared memory, which needs room.
+   * Opens or creates the database. `alone` opens it for reading under an exclusive lock, which
+   * needs no shared memory and therefore no free space.
    * @throws StoreFailure, store_version_unknown
    */
   static open(options: {
@@ -84,8 +84,8 @@ export class SqliteRows {
   }
 
   /**
-   * Brings the log into the database, so that closing needs no room for it. What cannot be brought
-   * there now stays in the log, where it is durable. @throws StoreFailure "failed"
+   * Checkpoints the log into the database, so that closing needs no free space. What cannot be
+   * checkpointed now stays in the log, where it is durable. @throws StoreFailure "failed"
    */
   checkpoint(): void {
     try {
@@ -96,7 +96,7 @@ export class SqliteRows {
     }
   }
 
-  /** Several reads that see one moment. */
+  /** Runs `look` in one read transaction. */
   inOneView<T>(look: () => T): T {
     this.#call(() => this.#statements.view.run());
     try {
@@ -117,7 +117,7 @@ export class SqliteRows {
     return seq === undefined ? undefined : tagOf(seq);
   }
 
-  /** As many reads in one statement: what a read costs is mostly its beginning and its end. */
+  /** Reads all names in one statement: most of a read's cost is per statement. */
   getMany(names: readonly string[]): (StoredObject | undefined)[] {
     const found = new Array<StoredObject | undefined>(names.length).fill(undefined);
     if (names.length === 0) return found;
@@ -149,8 +149,8 @@ export class SqliteRows {
   }
 
   /**
-   * Takes over what the journal holds. Rows up to the known sequence are here already and skipped:
-   * writing them again could bring back what was changed or deleted since.
+   * Writes journal entries into the database. Those up to its last sequence are skipped: writing
+   * them again could bring back what was changed or deleted since.
    */
   writeMoved(rows: Iterable<JournalEntry>, lastSeq: number): void {
     this.#write(() => {
@@ -204,16 +204,16 @@ export class SqliteRows {
     });
   }
 
-  /** From now on all that is read is of this moment. For a connection of its own. */
+  /** Starts a read transaction that lasts until `close`; needs a dedicated connection. */
   standStill(): void {
     this.#call(() => this.#statements.view.run());
     this.lastSeq();
   }
 
-  /** Without the room that closing may need, the database stays open until the process ends. */
+  /** If closing might need free space that is missing, the database stays open until exit. */
   close(): void {
     if (this.#isAlone || !isMainThread || hasRoom(this.path, smallRoom)) this.#db.close();
-    // Else Node.js would close it at the end; what is in the log is durable there.
+    // Exit before Node.js's clean-up closes the database; the log is durable as it is.
     else process.once("exit", () => process.exit());
   }
 
@@ -259,10 +259,10 @@ export class SqliteRows {
       throw new CommitOutcomeUnknown(translated);
     }
     try {
-      // The first read after a write changes SQLite's mapped file, and now there is room for it.
+      // The first read after a write dirties SQLite's mapped file: do it while there is room.
       this.#statements.meta.get("seq");
     } catch {
-      // What was committed stays so; whoever reads next is told what is wrong.
+      // The commit stands; the next read reports the error.
     }
   }
 
@@ -290,7 +290,7 @@ export function tagOf(seq: number): VersionTag {
   return String(seq) as VersionTag;
 }
 
-/** One more than asked for shows whether there are others. */
+/** Parameters of a page query. One extra row shows whether more follow. */
 function pagePlace(prefix: string, after = "", limit: number) {
   return { from: byBytes(after, prefix) < 0 ? prefix : after, after, prefix, limit: limit + 1 };
 }

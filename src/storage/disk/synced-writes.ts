@@ -1,4 +1,4 @@
-/** What a durable write costs without lockd: the yardstick of `doctor` and `bench`. */
+/** Measures raw durable writes without lockd: the baseline for `doctor` and `bench`. */
 import { randomUUID } from "node:crypto";
 import { open, rm } from "node:fs/promises";
 import path from "node:path";
@@ -13,8 +13,8 @@ export interface SyncedWritesOptions {
 }
 
 /**
- * Appends and syncs one write after the other to a file of its own, which is removed again.
- * @returns milliseconds of each
+ * Appends to a temporary file, syncing after each write, and removes the file.
+ * @returns the duration of each write in milliseconds
  */
 export async function syncedWrites(options: SyncedWritesOptions): Promise<number[]> {
   const { directory, bytes, writesMax, msMax, signal } = options;

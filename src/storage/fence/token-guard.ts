@@ -1,14 +1,14 @@
 /**
- * Remembers beside a file the highest fencing token that was seen for it, and lets nobody with an
- * older one pass. What makes it safe:
+ * Stores, next to a file, the highest fencing token seen for it, and refuses older tokens. Why that
+ * is safe:
  *
- * - Comparing and raising are one step: the guard is a small SQLite database, and its lock is the
- *   kernel's, held by one process at a time and taken away only by its death. A process that is
- *   merely slow or stopped keeps it, and the others wait.
+ * - Comparing and raising the token are atomic: the guard is a small SQLite database with a kernel
+ *   lock, which one process holds at a time and loses only by dying. A process that is merely slow
+ *   or stopped keeps it, and the others wait.
  * - A raised token is on disk before anybody acts on it. A crash may leave a token raised whose
  *   holder did nothing, never the other way round.
- * - With a replacement, the file is replaced while the lock is still held. A check alone says only
- *   that nobody newer had passed yet; between it and a later write a newer holder may come by.
+ * - A replacement is renamed into place under the lock. A check alone shows only that no newer
+ *   token has passed yet; a newer holder may come between the check and a later write.
  */
 
 import { randomUUID } from "node:crypto";
@@ -27,7 +27,7 @@ export const guardWaitMsMax = 10_000;
 export interface FenceCheck {
   readonly file: string;
   readonly token: number;
-  /** `namespace/key` that the token is of, when it is known. */
+  /** The `namespace/key` that the token belongs to, if known. */
   readonly key?: string | undefined;
   /** A complete and synced file in the same directory, to be put in the place of `file`. */
   readonly replacement?: string | undefined;
@@ -55,12 +55,12 @@ const schema = `CREATE TABLE IF NOT EXISTS fence(
 const raise = `INSERT INTO fence(one, key, token, raised_at) VALUES(1, @key, @token, @now)
   ON CONFLICT(one) DO UPDATE SET token = @token, key = coalesce(@key, key), raised_at = @now`;
 
-/** Links that are followed to a file at most, as in Linux itself. */
+/** Max symbolic links followed, as in Linux. */
 const linksMax = 40;
 
 /**
- * The file itself behind links, so that all names of it have one guard; also while there is no
- * file behind them yet, or its guard would be another one as soon as there is.
+ * Resolves symbolic links, so that all names of a file share one guard. Dangling links are resolved
+ * too; otherwise the guard would change once the file is created.
  */
 export function guardedFile(file: string): string {
   let name = path.resolve(file);
@@ -68,7 +68,7 @@ export function guardedFile(file: string): string {
     try {
       return realpathSync(name);
     } catch (error) {
-      // What cannot be looked at may be guarded already, under a name that is not known here.
+      // A path that cannot be resolved may already have a guard under another name.
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     }
     const directory = realpathSync(path.dirname(name));
@@ -184,7 +184,7 @@ function begin({ db, guard }: OpenGuard): void {
 const newFileMode = 0o600;
 
 /**
- * The next content of a file, complete and synced beside it, with the file's own mode. The caller
+ * Writes a file's next content to a synced temporary file beside it, with the same mode. The caller
  * renames or removes it.
  */
 export async function stageReplacement(

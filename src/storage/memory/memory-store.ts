@@ -22,17 +22,17 @@ import { firstFailingStep } from "../check-plan.ts";
 import { changePage, scanPage, sequenceOf } from "../pages.ts";
 import { OrderedNames } from "./ordered-names.ts";
 
-/** What several memory stores may share: the reference of a store used by many servers. */
+/** The data of a memory store. Several stores can share it, like servers on one remote store. */
 export class MemoryBackend {
   readonly objects: Map<string, StoredObject>;
   /** Names of `objects` in byte order. */
   readonly names: OrderedNames;
   readonly streams: Map<string, readonly Uint8Array[]>;
-  /** Sequences of the names with an order of changes, oldest first. */
+  /** The last sequence of each name under `changesPrefix`, oldest first. */
   readonly changes = new Map<string, number>();
   sequence = 0;
 
-  /** Begins empty, or with the objects of another; their bytes never change. */
+  /** Starts empty or as a copy of `other`; the bytes are immutable and therefore shared. */
   constructor(other?: MemoryBackend) {
     this.objects = new Map(other?.objects);
     this.names = new OrderedNames(other?.names);

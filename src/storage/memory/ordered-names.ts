@@ -1,7 +1,7 @@
 import { byBytes } from "../../bytes/byte-order.ts";
 import type { NamePage, PageOptions } from "../../engine/ports/store.ts";
 
-/** Names of a run at most; a full one is split in two. */
+/** Max names in a run; a longer one is split in two. */
 const runLengthMax = 512;
 
 /**
@@ -9,7 +9,7 @@ const runLengthMax = 512;
  * search and a short move, however many names there are.
  */
 export class OrderedNames {
-  /** None is empty, but for the first of an empty set. */
+  /** No run is empty, except the only run of an empty set. */
   readonly #runs: string[][];
 
   constructor(other?: OrderedNames) {
@@ -52,7 +52,7 @@ export class OrderedNames {
     return { names, more: false };
   }
 
-  /** The run in which a name is or belongs: the last one that does not start behind it. */
+  /** The run that holds or should hold a name: the last one that does not start after it. */
   #runOf(name: string): number {
     let [low, high] = [0, this.#runs.length - 1];
     while (low < high) {

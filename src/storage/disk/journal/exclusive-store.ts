@@ -1,7 +1,7 @@
 /**
- * The exclusive gear: a process that owns the directory acknowledges a write when it is synced in
- * the journal; SQLite gets it later, coalesced, in a worker. What SQLite does not have yet is in
- * the overlay. One frame is one write and one sync for all plans that came in meanwhile.
+ * The exclusive gear: the process that owns the directory acknowledges a write once it is synced to
+ * the journal. A worker moves it into SQLite later, coalesced; until then it is read from the
+ * overlay. All plans that arrive during one write share the next frame: one write, one sync.
  */
 import type {
   ApplyResult,
@@ -19,8 +19,8 @@ import { JournaledRows } from "./journaled-rows.ts";
 export interface ExclusiveStoreParts extends JournalParts {
   readonly content: ContentFiles;
   /**
-   * Called last when the store is closed: gives up the ownership. Not `clean`: the journal still
-   * holds what SQLite lacks, and the next opener has to recover it.
+   * Called last on close, to give up ownership. If `clean` is false, the journal still holds writes
+   * that SQLite lacks, and the next opener has to recover it.
    */
   readonly onClosed: (clean: boolean) => void;
 }
@@ -48,7 +48,7 @@ class ExclusiveStore extends DiskStore {
     return this.#writer.apply(plan);
   }
 
-  /** SQLite always has a beginning of the journal in whole frames, so any moment of it will do. */
+  /** SQLite always holds a prefix of the journal in whole frames, so any moment is consistent. */
   async snapshot(): Promise<Snapshot> {
     this.refuseWhenClosed();
     const { rows, content } = this.#parts;

@@ -1,21 +1,21 @@
 /**
- * The journal of a store for somebody who does not own it: its owner writes, moves and reuses the
- * segments meanwhile. A segment that goes away was moved into SQLite before, so whoever reads the
- * rows after the journal misses nothing.
+ * Reads the journal of a store that another process owns, while that owner writes, moves and reuses
+ * segments. A segment disappears only after it was moved into SQLite, so reading the rows after the
+ * journal misses nothing.
  */
 import { statSync } from "node:fs";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { Overlay } from "./overlay.ts";
 import { type JournalEntry, readSegment, segmentsIn } from "./segment-format.ts";
 
-/** Looks at segments that change while they are read, before what is found counts as damage. */
+/** Attempts to read segments that keep changing, before an error counts as damage. */
 const looksMax = 10;
 
-/** Milliseconds in which another write may leave a file's time as it is. */
+/** Resolution of file times: a write within this time may leave the mtime unchanged. */
 const sameTimeMs = 50;
 
 interface SeenSegment {
-  /** Tells apart any two states of the file; undefined while another write could leave it as is. */
+  /** Inode and mtime; undefined while another write could still leave both unchanged. */
   readonly state: string | undefined;
   readonly entries: readonly JournalEntry[];
 }
@@ -28,17 +28,17 @@ export class JournalReader {
     this.#directory = directory;
   }
 
-  /** Everything that is in it at one moment, oldest first. @throws StoreFailure */
+  /** All entries as of one moment, oldest first. @throws StoreFailure */
   read(): readonly JournalEntry[] {
     for (let look = 1; ; look += 1) {
       try {
-        // Newest first: the owner fills one before it begins the next, so nothing is left out
-        // between what is read of two.
+        // Newest first: the owner finishes a segment before it starts the next, so this order
+        // leaves no gap between two segments.
         const files = segmentsIn(this.#directory).reverse();
         this.#seen = new Map(files.map((file) => [file, this.#segment(file)]));
         return [...this.#seen.values()].reverse().flatMap(({ entries }) => entries);
       } catch (error) {
-        // A segment that was written, moved or used again while it was read.
+        // Retry: a segment may have been written, moved or reused while it was read.
         if (!(error instanceof StoreFailure) || look >= looksMax) throw error;
       }
     }
@@ -55,7 +55,7 @@ export class JournalReader {
   }
 }
 
-/** What of it SQLite lacks, which has everything up to a sequence. */
+/** An overlay of the journal entries after `lastSeq`, the last sequence that SQLite has. */
 export function lackingAfter(lastSeq: number, journal: readonly JournalEntry[]): Overlay {
   const overlay = new Overlay(lastSeq);
   for (const entry of journal) if (entry.seq > lastSeq) overlay.add(entry);

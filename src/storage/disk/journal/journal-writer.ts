@@ -1,9 +1,9 @@
 /**
  * Writes the journal: checks plans in memory, groups them into frames, and hands full segments over
- * to be moved into SQLite behind everybody's back.
+ * to be moved into SQLite in the background.
  *
- * Life: opening -> writing -> (failed) -> closed. `failed` is for ever: after a sync that failed
- * nothing the device says can be believed.
+ * Life cycle: opening -> writing -> (failed) -> closed. `failed` is permanent: after a failed sync
+ * the device cannot be trusted.
  */
 import assert from "node:assert";
 import { randomBytes } from "node:crypto";
@@ -42,7 +42,7 @@ const frameBytesMax = 1024 * 1024;
 /** Bytes of plans waiting for their frame; beyond it a plan is refused, not kept in memory. */
 export const queuedBytesMax = 64 * 1024 * 1024;
 
-/** What the journal stands on; tests replace the parts that are optional. */
+/** The journal's dependencies; tests replace the optional ones. */
 export interface JournalParts {
   readonly directory: string;
   readonly rows: SqliteRows;
@@ -52,7 +52,7 @@ export interface JournalParts {
 }
 
 interface QueuedPlan {
-  /** Empty when the plan only waits for the frames that decide it. */
+  /** Empty for a conflict that only waits until the writes it conflicts with are durable. */
   readonly entries: readonly JournalEntry[];
   readonly bytes: number;
   readonly result: ApplyResult;
@@ -66,7 +66,7 @@ export class JournalWriter {
   readonly #place: JournalPlace;
   readonly #rows: SqliteRows;
   readonly #encoder = new FrameEncoder();
-  /** Newest sequence of names with queued or running writes. */
+  /** The newest entry of each name that has a queued or running write. */
   readonly #pending = new Map<string, JournalEntry>();
   readonly #sealed: SealedSegments;
   #segment: SegmentFile;
@@ -78,7 +78,7 @@ export class JournalWriter {
   #writing: Promise<void> | undefined;
   #seq: number;
   #failed: StoreFailure | undefined;
-  /** Who waits for the segment that is written to be sealed. */
+  /** Callers waiting for the current segment to be sealed. */
   #sealing: { resolve(): void; reject(error: unknown): void }[] = [];
 
   private constructor(parts: JournalParts, place: JournalPlace, segment: SegmentFile) {
@@ -90,12 +90,12 @@ export class JournalWriter {
     const mover = parts.mover ?? new Mover(parts.rows.path);
     this.#sealed = new SealedSegments(place.files, mover, ({ names, lastSeq }) => {
       this.overlay.drop(names, lastSeq);
-      // The first read after a write changes SQLite's mapped file, and now there is room for it.
+      // The first read after a write dirties SQLite's mapped file: do it while there is room.
       parts.rows.lastSeq();
     });
   }
 
-  /** The journal was recovered and is empty. */
+  /** Requires an empty journal: recover it first. */
   static async open(parts: JournalParts): Promise<JournalWriter> {
     const { directory, files = systemFiles, segmentBytes = segmentBytesDefault } = parts;
     const place = { directory, files, segmentBytes };
@@ -117,11 +117,11 @@ export class JournalWriter {
     if (step === -1) return this.#enqueue(this.#entriesOf(plan), bytes);
     const decided = plan.slice(0, step + 1).every(({ name }) => !this.#pending.has(name));
     const conflict = { kind: "conflict", step } as const;
-    // What it conflicts with may still fail; only a durable write may be a reason to refuse one.
+    // A conflict with a pending write is reported only once that write is durable: it may fail.
     return decided ? conflict : this.#enqueue([], 0, conflict);
   }
 
-  /** Resolves when SQLite has all that is durable now. @throws StoreFailure when it gets nothing */
+  /** Resolves when SQLite has all writes durable so far. @throws StoreFailure if moving is stuck */
   async moved(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.#sealing.push({ resolve, reject });
@@ -140,7 +140,7 @@ export class JournalWriter {
     if (this.#failed !== undefined || !moved) return false;
     try {
       moveSegment(this.#segment.path, this.#rows);
-      // Oldest first: a crash in between leaves nothing behind a gap.
+      // Oldest first, so that a crash in between leaves no gap.
       await retire(this.#place.files, this.#segment);
       if (next !== undefined) await retire(this.#place.files, next);
     } catch (error) {
@@ -189,7 +189,7 @@ export class JournalWriter {
     this.#writing = undefined;
   }
 
-  /** Has what was written so far moved before its segment is full. */
+  /** Seals the current segment early, so that its entries are moved. */
   async #seal(): Promise<void> {
     const waiting = this.#sealing;
     this.#sealing = [];
@@ -247,8 +247,8 @@ export class JournalWriter {
   }
 
   /**
-   * Everything queued was decided on top of this frame and fails with it. No space: nothing
-   * happened, once the frame can surely not be read back. Anything else: the outcome is unknown.
+   * Fails the batch and all queued plans, which were checked against it. On a full disk the frame
+   * is erased, so certainly nothing happened; after any other write error the outcome is unknown.
    */
   async #frameFailed(
     batch: readonly QueuedPlan[],
@@ -276,7 +276,7 @@ export class JournalWriter {
     for (const plan of later) plan.reject(this.#failed ?? error);
   }
 
-  /** Makes the next segment ready before it is needed; a failure shows when it is. */
+  /** Prepares the next segment ahead of time; a failure surfaces when the segment is needed. */
   #prepareNext(): Promise<SegmentFile> {
     this.#next ??= SegmentFile.prepare(this.#place, {
       generation: this.#segment.generation + 1,
@@ -286,14 +286,14 @@ export class JournalWriter {
     return this.#next;
   }
 
-  /** Seals the full segment, goes on in the next one, and has the full one moved. */
+  /** Seals the current segment, switches to the next one, and queues the old one for moving. */
   async #roll(): Promise<void> {
     await this.#sealed.room();
     let next: SegmentFile;
     try {
       next = await this.#prepareNext();
     } catch (error) {
-      // Prepared anew for the next plan: there may be room again.
+      // Let the next plan try again: space may have been freed by then.
       this.#next = undefined;
       throw error;
     }

@@ -1,6 +1,6 @@
 /**
- * What is stored, where SQLite lacks what the journal still has: the rows with the newest writes of
- * the journal over them. Each call is one turn of the event loop, and sees one moment.
+ * The store's content: SQLite's rows overlaid with the newer writes in the journal. Each call is
+ * synchronous and therefore sees one consistent state.
  */
 
 import { byBytes } from "../../../bytes/byte-order.ts";
@@ -18,7 +18,7 @@ import { type SqliteRows, tagOf } from "../sqlite-rows.ts";
 import type { Overlay } from "./overlay.ts";
 import type { JournalEntry } from "./segment-format.ts";
 
-/** Anything with a name, in byte order. */
+/** A page of named items in byte order. */
 interface PageOf<T extends { readonly name: string }> {
   readonly objects: readonly T[];
   readonly more: boolean;
@@ -69,7 +69,7 @@ export class JournaledRows {
     return scanPage(objects, options.limit, more);
   }
 
-  /** Rows and overlay as one page: what leaves the overlay is in the rows by then. */
+  /** Merges rows and overlay into one page. An entry leaves the overlay only once it is a row. */
   #page<T extends { readonly name: string }>(
     prefix: string,
     options: PageOptions,
@@ -89,7 +89,7 @@ export class JournaledRows {
         const object = entry && objectOf(entry);
         return object === undefined ? [] : [places.fresh(name, object)];
       });
-      // Beyond the last name of a half that has more, the other half may not be merged in yet.
+      // The merge is complete only up to the last name of a source that has more pages.
       const ends = [
         rows.more ? rows.objects.at(-1)?.name : undefined,
         more ? names.at(-1) : undefined,
@@ -99,21 +99,21 @@ export class JournaledRows {
         .filter(({ name }) => end === undefined || byBytes(name, end) <= 0)
         .sort((a, b) => byBytes(a.name, b.name));
       if (objects.length > limit) return { objects: objects.slice(0, limit), more: true };
-      // A page of nothing but deleted names is no end.
+      // If the page held only deleted names, go on to the next one.
       if (objects.length > 0 || end === undefined) return { objects, more: end !== undefined };
       after = end;
     }
   }
 
-  /** What SQLite has comes first, then what only the journal has: that is the order of writing. */
+  /** SQLite's changes first, then those only in the journal: that is the order of writing. */
   changesSince(cursor: string | undefined, limit: number): ChangePage {
     const { lastSeq } = this.#overlay;
     const since = sequenceOf(cursor, lastSeq, this.#label);
-    // Read first: what the mover commits after it is in the overlay until the end of this turn.
+    // Read first: whatever the mover commits later stays in the overlay during this call.
     const inRows = this.#rows.lastSeq();
     const moved = this.#rows.changes(since, limit);
     const objects = moved.objects.filter(({ name, tag }) => {
-      // What the overlay has newer comes in its own turn.
+      // Skip rows that the overlay has a newer version of; that version follows later.
       const newest = this.#overlay.get(name)?.seq ?? Number(tag);
       return newest === Number(tag) && newest <= inRows;
     });

@@ -9,7 +9,7 @@ const { databasePath } = workerData as { readonly databasePath: string };
 if (parentPort !== null) moveSegments(parentPort);
 
 function moveSegments(port: MessagePort): void {
-  // Opened by the first request, so that a database found busy is an answer and tried again.
+  // Opened by the first request, so that a busy database fails that request and it is retried.
   let rows: SqliteRows | undefined;
   answerRequests(port, databasePath, (request: MoveRequest) => {
     if (request.kind === "stop") return rows?.close();

@@ -3,16 +3,16 @@ import { changesPrefix, type NamePage, type PageOptions } from "../../../engine/
 import type { JournalEntry } from "./segment-format.ts";
 
 /**
- * What only the journal has: the newest write of each name, as long as its segment was not moved
- * into SQLite. Bounded with the segments.
+ * The writes that only the journal has: the newest one of each name, until its segment is moved
+ * into SQLite. The limit on unmoved segments bounds its size.
  */
 export class Overlay {
   readonly #entries = new Map<string, JournalEntry>();
-  /** Those with an order of changes, oldest first. */
+  /** The entries under `changesPrefix`, oldest first. */
   readonly #tracked = new Map<string, JournalEntry>();
   #lastSeq: number;
 
-  /** @param lastSeq of what SQLite has */
+  /** @param lastSeq the last sequence that SQLite has */
   constructor(lastSeq: number) {
     this.#lastSeq = lastSeq;
   }
@@ -49,8 +49,8 @@ export class Overlay {
   }
 
   /**
-   * The first names in byte order, deleted ones too: they hide rows. There is no order to go by
-   * (every write would pay for it), so all names are looked at, but only about a page is sorted.
+   * A page of names in byte order, including deleted ones, which hide rows. Keeping the entries
+   * sorted would slow every write, so this visits all names but sorts only about a page.
    */
   page(prefix: string, { after, limit }: PageOptions): NamePage {
     let names: string[] = [];

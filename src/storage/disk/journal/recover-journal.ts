@@ -25,8 +25,8 @@ export async function recoverJournal(parts: {
 }
 
 /**
- * Only an unused segment, prepared ahead, may follow one that was never sealed; and none may be
- * missing in between, unless SQLite has what follows: then the missing one was moved before it.
+ * An unsealed segment may be followed only by an unused one that was prepared ahead. A segment may
+ * be missing only if SQLite already has the next one, and therefore the missing one too.
  */
 function refuseGaps(segments: readonly string[], knownSeq: number): void {
   let before: { readonly file: string; readonly generation: number; sealed: boolean } | undefined;
@@ -63,8 +63,8 @@ async function remove(directory: string, files: readonly string[]): Promise<void
 export function moveSegment(file: string, rows: SqliteRows): void {
   const { entries, whole } = readSegment(file);
   const lastSeq = entries.at(-1)?.seq ?? 0;
-  // Only the last write of a name has to reach SQLite. Filled one by one: pairs of the smallest
-  // entries of a whole segment would not fit into the memory of the thread.
+  // Only the last write of a name has to reach SQLite. The map is filled in a loop: an array of
+  // pairs for a segment full of tiny entries would not fit into the worker's heap.
   const last = new Map<string, JournalEntry>();
   for (const entry of entries) last.set(entry.name, entry);
   if (lastSeq > 0) rows.writeMoved(last.values(), lastSeq);

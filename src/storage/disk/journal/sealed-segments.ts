@@ -1,9 +1,9 @@
 /**
- * The full segments of a journal on their way into SQLite, oldest first. One is moved at a time;
- * then its file is free.
+ * The sealed segments of a journal waiting to be moved into SQLite, one at a time and oldest first.
+ * A moved segment's file can be reused.
  *
- * A mover that fails for a passing reason (no space, a busy database) is tried again for ever, with
- * writers refused once there are too many segments; after any other failure the store is `failed`.
+ * A transient failure (no space, a busy database) is retried indefinitely, and writes are refused
+ * once too many segments are waiting. After any other failure the store is `failed`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { StoreFailure } from "../../../engine/ports/store.ts";
@@ -64,7 +64,7 @@ export class SealedSegments {
   readonly #sealed: SealedSegment[] = [];
   #moving: Promise<void> | undefined;
   #closing: AbortController = new AbortController();
-  /** Why the mover does not get on; writers wait for it only while it does. */
+  /** The mover's last error, until it succeeds again; writers do not wait for a stuck mover. */
   #stuck: StoreFailure | undefined;
   #failed: StoreFailure | undefined;
   #wake: (() => void)[] = [];
@@ -76,7 +76,7 @@ export class SealedSegments {
     this.#moved = moved;
   }
 
-  /** Why nothing will ever be moved again. */
+  /** The permanent failure that stopped the mover, if any. */
   get failed(): StoreFailure | undefined {
     return this.#failed;
   }
@@ -95,7 +95,7 @@ export class SealedSegments {
     if (this.#sealed.length >= unmovedSegmentsMax && this.#stuck) throw this.#stuck;
   }
 
-  /** Resolves when all that are here now are moved. @throws StoreFailure when the mover is stuck */
+  /** Resolves when all segments added so far are moved. @throws StoreFailure if that is stuck */
   async moved(): Promise<void> {
     const last = this.#sealed.at(-1);
     while (last !== undefined && this.#sealed.includes(last)) {
@@ -113,7 +113,7 @@ export class SealedSegments {
   }
 
   async #moveAll(): Promise<void> {
-    // A file that was moved may be gone from its place when its retirement has to be repeated.
+    // If only `retire` failed, do not move the segment again: its file may be renamed already.
     let moved: SealedSegment | undefined;
     for (let oldest = this.#sealed[0]; oldest !== undefined; oldest = this.#sealed[0]) {
       try {
@@ -147,7 +147,7 @@ export class SealedSegments {
   }
 }
 
-/** There may be room again, or somebody else be done with the database. */
+/** True for transient failures: a full disk or a busy database. */
 export function isPassing({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }

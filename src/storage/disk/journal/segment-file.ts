@@ -15,12 +15,12 @@ import {
 } from "./segment-format.ts";
 
 /**
- * The file operations of the journal, as a port: the real ones, or those of a test that fails,
- * cuts and forgets on purpose. Reading back is not part of it: a reader sees what is really there.
+ * The journal's file operations as a port, so that tests can inject errors, short writes and lost
+ * data. Reading is not part of it: a reader sees the real file.
  */
 
 export interface JournalFile {
-  /** Writes some of the bytes, at least one, and answers how many. */
+  /** Writes at least one of the bytes and returns how many it wrote. */
   write(bytes: Uint8Array, from: number, at: number): Promise<number>;
   /** Makes what was written, and the file's length, durable. */
   sync(): Promise<void>;
@@ -29,7 +29,7 @@ export interface JournalFile {
 
 /** Every call fails with a system error that has a `code`, as Node's own do. */
 export interface JournalFiles {
-  /** True when it was not there. */
+  /** Resolves to true if the directory had to be created. */
   makeDirectory(directory: string): Promise<boolean>;
   /** An empty file; what is written is durable after `sync`. */
   create(file: string): Promise<JournalFile>;
@@ -68,16 +68,16 @@ function systemFile(handle: FileHandle): JournalFile {
   };
 }
 
-/** Bytes of a segment: large enough to coalesce hot keys, small enough to replay in a blink. */
+/** Bytes of a segment: large enough to coalesce hot keys, small enough to replay quickly. */
 export const segmentBytesDefault = 8 * 1024 * 1024;
 
-/** Files kept for use again instead of being filled with zeros anew. */
+/** Files kept for reuse, which saves filling new ones with zeros. */
 const freeFilesMax = 2;
 
 /** Bytes written at once while a new file is filled. */
 const fillBytes = 1024 * 1024;
 
-/** Where a journal is kept, and in pieces of what size. */
+/** Where a journal is kept, and the size of its segments. */
 export interface JournalPlace {
   /** The store's directory; the segments are in a directory inside it. */
   readonly directory: string;
@@ -129,7 +129,7 @@ export class SegmentFile {
       }
       return new SegmentFile(target, header, file, segmentBytes);
     } catch (error) {
-      // What is left is overwritten by the next try, so failing to remove it changes nothing.
+      // The next attempt overwrites a leftover file, so failing to remove it is harmless.
       await files.remove(fresh).catch(() => undefined);
       throw storeFailureOf(error, journal);
     }
@@ -150,13 +150,13 @@ export class SegmentFile {
     this.#at += frame.length;
   }
 
-  /** Makes sure that a frame whose write failed is never read back. @throws when it is not */
+  /** Makes sure that a frame whose write failed is never read back. @throws if it cannot */
   async erase(): Promise<void> {
     try {
       await writeAll(this.#file, Buffer.alloc(frameHeaderBytes), this.#at);
     } catch (error) {
-      // A full copy-on-write file system has no room to overwrite either. But a frame that is not
-      // whole for the system itself will not be whole on the disk.
+      // A full copy-on-write file system cannot overwrite either. But a frame that reads back
+      // incomplete now will not be complete on the disk.
       if (decodeFrame(readFileSync(this.path), this.#at, this.salt) !== undefined) throw error;
     }
   }
@@ -196,8 +196,8 @@ async function takeFreeFile(
 }
 
 /**
- * Takes a moved segment out of the journal, keeping the file for use again when it may be. May be
- * repeated after a failure.
+ * Removes a moved segment from the journal, keeping the file for reuse if few are kept. Safe to
+ * retry after a failure.
  */
 export async function retire(
   files: JournalFiles,

@@ -19,7 +19,7 @@ import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 export const segmentHeaderBytes = 32;
 export const frameHeaderBytes = 16;
 const entryHeaderBytes = 13;
-/** Bytes of one UTF-16 unit in UTF-8 at most. */
+/** Max UTF-8 bytes per UTF-16 code unit. */
 const utf8BytesMax = 3;
 const segmentMagic = Buffer.from("LKJOURN1");
 
@@ -52,7 +52,7 @@ function decodeSegmentHeader(bytes: Buffer): SegmentHeader | undefined {
   return { generation: bytes.readUIntLE(8, 6), salt: bytes.readUInt32LE(16) };
 }
 
-/** Bytes an entry takes at most, without looking at every character of its name. */
+/** An upper bound of an entry's size that avoids encoding its name. */
 export function entryLengthMax(name: string, bytesLength: number): number {
   return entryHeaderBytes + name.length * utf8BytesMax + bytesLength;
 }
@@ -131,7 +131,7 @@ interface SegmentContent {
   /** In the order in which they were written. */
   readonly entries: readonly JournalEntry[];
   readonly sealed: boolean;
-  /** What the bytes of the entries are parts of. */
+  /** The buffer that the entries' bytes are views of. */
   readonly whole: Uint8Array;
 }
 
@@ -186,7 +186,7 @@ export function readSegment(file: string): SegmentContent {
   return { generation: header.generation, entries, sealed: false, whole: segment };
 }
 
-/** Every frame begins with the salt, which nothing else in the file can be expected to hold. */
+/** Throws if a valid frame follows the bad one. Candidates are found by searching for the salt. */
 function refuseHiddenFrames(file: string, segment: Buffer, from: number, salt: number): void {
   const mark = Buffer.alloc(4);
   mark.writeUInt32LE(salt);
