@@ -1,4 +1,4 @@
-/** Objects nobody points at any more are deleted a little later, and keep no clock busy. */
+/** Unreferenced objects are deleted after a delay, without busy-looping on the clock. */
 import { expect, test } from "vitest";
 import { GarbageCollector } from "../../src/engine/garbage.ts";
 import type { Clock, Instant, Monotonic } from "../../src/engine/ports/clock.ts";
@@ -6,7 +6,7 @@ import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { settled } from "../support/manual-clock.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 
-test("a timer that fires a rounding early is not set again without a pause", async () => {
+test("a timer that fires slightly early does not cause a busy loop", async () => {
   let nowMs = 0;
   const timers: (() => void)[] = [];
   const clock: Clock = {

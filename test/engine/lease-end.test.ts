@@ -1,4 +1,4 @@
-/** Ends are stored in whole seconds; a lease still lasts as long as it was asked for. */
+/** Expiry is stored in whole seconds, yet a lease lasts at least its TTL. */
 import { expect, test } from "vitest";
 import { testEngine } from "../support/test-engine.ts";
 

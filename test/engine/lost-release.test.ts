@@ -1,4 +1,4 @@
-/** A release that comes too late: whoever staged something is told that it is lost. */
+/** A release that comes too late reports that the staged changes are lost. */
 import { expect, test } from "vitest";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../support/test-engine.ts";
@@ -14,20 +14,20 @@ async function staged({ engine }: TestEngine, key: string, named?: string) {
 const released = { released: true };
 const lost = { released: true, lost: true };
 
-test.each([undefined, txnId])("after the lease has ended, in transaction %s", async (named) => {
+test.each([undefined, txnId])("release reports the loss after expiry (txn %s)", async (named) => {
   const tested = testEngine();
   const { engine, clock } = tested;
   const lease = await staged(tested, "a", named);
   await clock.advance(20_000);
   expect(await engine.release(lease)).toEqual(lost);
-  // Also for who asks again, or comes after somebody else has taken the key and worked on it.
+  // The loss is reported on a retry too, and after another holder has used the key.
   const other = await staged(tested, "a");
   expect(await engine.release(other)).toEqual(released);
   expect(await engine.release(lease)).toEqual(lost);
   expect(await engine.release(other)).toEqual(released);
 });
 
-test("after another process has started on the store", async () => {
+test("release reports the loss after another process has opened the store", async () => {
   const store = new ScriptedStore();
   const first = testEngine({ store });
   const lease = await staged(first, "a");
@@ -36,7 +36,7 @@ test("after another process has started on the store", async () => {
   expect(await testEngine({ store }).engine.release(lease)).toEqual(lost);
 });
 
-test("after its transaction was rolled back", async () => {
+test("release reports the loss after its transaction was rolled back", async () => {
   const tested = testEngine();
   const { engine } = tested;
   const [a, b] = [await staged(tested, "a", txnId), await staged(tested, "b", txnId)];
@@ -45,7 +45,7 @@ test("after its transaction was rolled back", async () => {
   expect(await engine.release(b)).toEqual(lost);
 });
 
-test("nothing is lost that was committed, discarded on purpose, or never there", async () => {
+test("no loss is reported after a commit, an own rollback, or with nothing staged", async () => {
   const tested = testEngine();
   const { engine, clock } = tested;
   const committed = await staged(tested, "a");

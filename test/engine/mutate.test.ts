@@ -1,4 +1,4 @@
-/** Mutate under rivals, lost answers and limits. */
+/** Mutate with concurrent writers, lost answers and limits. */
 
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
@@ -26,7 +26,7 @@ async function held(store = new ScriptedStore(), options: { jsonBytesMax?: numbe
   return { ...opened, lease, read };
 }
 
-/** Above what a record holds, so that it lives in an object. */
+/** Too large to be inline, so it is stored as an object. */
 const big = (n: number): Uint8Array => Buffer.from(`{"n":${n},"x":"${"x".repeat(20_000)}"}`);
 
 describe.each([
@@ -49,12 +49,12 @@ describe.each([
       await engine.mutate({ ...lease, mutations: ["/n++"] });
     }
     const text = await read();
-    // Whichever came first, no step is lost and none is made of what was not there.
+    // In either order no mutation is lost, and none is based on a state that never existed.
     expect(["101", "100"]).toContain(/"n":(\d+)/.exec(text)?.[1]);
     if (!exclusive) expect(text).toContain('"n":101');
   });
 
-  test("a lost answer is found out: the step counts once", async () => {
+  test("after a lost answer the mutation is applied once", async () => {
     const { engine, store, lease, read } = await held(new ScriptedStore({ exclusive }));
     await engine.update(lease, Buffer.from('{"n":1}'));
     for (const kind of ["lose-answer", "lose-request", "land-late"] as const) {
@@ -65,7 +65,7 @@ describe.each([
   });
 });
 
-test("a step that landed unheard and was written over is not made again", async () => {
+test("a mutation applied unacknowledged and then overwritten is not repeated", async () => {
   const { engine, store, lease, read } = await held(new ScriptedStore({ exclusive: false }));
   const rival = testEngine({ store }).engine;
   await engine.update(lease, Buffer.from('{"n":1}'));
@@ -82,7 +82,7 @@ test("a step that landed unheard and was written over is not made again", async 
   expect(await read()).toBe('{"n":2}');
 });
 
-test("a rival that never stops is told as a conflict", async () => {
+test("a rival that never stops is reported as a conflict", async () => {
   const { engine, store, lease } = await held(new ScriptedStore({ exclusive: false }));
   const { engine: rival } = testEngine({ store });
   let n = 0;
@@ -102,7 +102,7 @@ test("a rival that never stops is told as a conflict", async () => {
   expect(n).toBe(mutateAttemptsMax);
 });
 
-test("no object is left of what failed or was overtaken", async () => {
+test("a failed or overtaken mutation leaves no object behind", async () => {
   const { engine, store, clock, lease } = await held();
   await engine.update(lease, big(1));
   await engine.mutate({ ...lease, mutations: ["/n++"] });
@@ -116,7 +116,7 @@ test("no object is left of what failed or was overtaken", async () => {
   expect(store.streams.size).toBe(1);
 });
 
-test("beyond json-max it is document_too_large, in and out", async () => {
+test("an input or result beyond json-max is document_too_large", async () => {
   const { engine, lease, read } = await held(undefined, { jsonBytesMax: 30_000 });
   await engine.update(lease, big(1));
   const before = await read();
@@ -134,7 +134,7 @@ test("a small result beyond a small json-max is refused as well", async () => {
   await expect(refused).rejects.toMatchObject({ code: "document_too_large" });
 });
 
-test("staged bytes that the store lost are told as such", async () => {
+test("staged bytes that the store lost are reported as missing", async () => {
   const { engine, store, lease } = await held();
   await engine.update(lease, big(1));
   store.streams.clear();
@@ -150,7 +150,7 @@ test("NOW is the engine's clock", async () => {
   );
 });
 
-test("a lease that runs out in between stages nothing", async () => {
+test("nothing is staged if the lease expires during the mutation", async () => {
   const { engine, clock, lease } = await held();
   await clock.advance(31_000);
   const refused = engine.mutate({ ...lease, mutations: ["/n++"] });

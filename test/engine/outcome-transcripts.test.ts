@@ -1,13 +1,12 @@
 /**
- * What servers make of a store that does not answer, answers late or refuses without a reason, and
- * of each other, told as stories (test/transcripts/outcome).
+ * How servers handle each other and a store that answers late, never, or with a spurious conflict;
+ * written as transcripts (test/transcripts/outcome).
  *
- * `store=` says what becomes of the writes of a call, one after the other; the rest works:
- * `works`, `lost` (done, but not answered), `dropped` (neither), `late` (done just before the next
- * write, not answered), `conflict` (refused although its conditions hold), `full`, `down`.
- * What these do comes only when the story says `> answer VERB`: `slow` is done, `silent` is given
- * up (it was not done), `unheard` is answered, and so is `doubtful` (nobody knows); both were done
- * at once. `reads=down` fails every read of the call.
+ * `store=` scripts the writes of a call in order; further writes work: `works`, `lost` (applied,
+ * not answered), `dropped` (neither), `late` (applied just before the next write, not answered),
+ * `conflict` (refused although its conditions hold), `full`, `down`. Four more wait for `> answer
+ * VERB`: `slow` is then applied, `silent` is dropped; `unheard` and `doubtful` are applied at once
+ * and then answered, `doubtful` as unknown. `reads=down` fails every read of the call.
  */
 import path from "node:path";
 import { LockdError } from "../../src/api/errors.ts";
@@ -83,7 +82,7 @@ class Stage {
     this.#store = new ScriptedStore({ exclusive: args.has("exclusive") });
     this.#servers = Array.from({ length: Number(args.get("servers") ?? 1) }, (_, server) => {
       const random = countingRandom();
-      // Ids of its own.
+      // Skip ahead, so that each server has its own ids.
       for (let at = 0; at < server * 1_000; at += 1) random.xid();
       return testEngine({ store: this.#store, clock: this.#clock, random }).engine;
     });
@@ -99,7 +98,7 @@ class Stage {
     return this.#printed.splice(0);
   }
 
-  /** What comes later is printed under the command that made it come. */
+  /** A delayed answer is printed under the command that released it. */
   async #call(verb: string, args: Args): Promise<void> {
     const answer = Promise.withResolvers<void>();
     const words = args.get("store")?.split(",") ?? [];

@@ -1,4 +1,4 @@
-/** Writes whose outcome the store cannot tell, and writers that get in between. */
+/** Writes with an unknown outcome, and concurrent writers. */
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
 import { Engine } from "../../src/engine/engine.ts";
@@ -62,7 +62,7 @@ describe.each([
     expect(state).toMatchObject({ version: 1, etag: updated.newStateEtag });
   });
 
-  test("a store that never tells ends in an error that says so", async () => {
+  test("an outcome that stays unknown ends in an error that says so", async () => {
     const { engine, store } = open();
     for (let turn = 0; turn < 100; turn += 1) store.scripts.push({ kind: "lose-request" });
     await expect(engine.acquire({ key: "k", ...noWait })).rejects.toMatchObject({

@@ -32,7 +32,7 @@ describe.each([
 ])("waiting on an %s", (_name, exclusive) => {
   const open = () => testEngine({ store: new ScriptedStore({ exclusive }) });
 
-  test("waiters are served in the order they came, one a release", async () => {
+  test("waiters are served in arrival order, one per release", async () => {
     const parts = open();
     const served: string[] = [];
     let holder = await parts.engine.acquire(noWait);
@@ -62,7 +62,7 @@ describe.each([
     expect((await waiter).fencingToken).toBe(2);
   });
 
-  test("a bounded wait ends with waiting, not earlier, and tells who holds", async () => {
+  test("a bounded wait fails with waiting, not early, and names the holder", async () => {
     const { engine, clock } = open();
     await engine.acquire({ ...noWait, owner: "holder" });
     let error: unknown;
@@ -180,7 +180,7 @@ describe.each([
   });
 });
 
-test("another process's release is found by looking again", async () => {
+test("another process's release is found by polling", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const here = testEngine({ store });
   const other = testEngine({ store });
@@ -194,7 +194,7 @@ test("another process's release is found by looking again", async () => {
   expect(served).toEqual(["a"]);
 });
 
-test("a grant that ran out while it was being written is not handed out", async () => {
+test("a grant that expired while it was being written is not handed out", async () => {
   const { engine, clock, store } = testEngine();
   let letGo: (value?: unknown) => void = () => {};
   const until = new Promise((resolve) => {

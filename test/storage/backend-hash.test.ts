@@ -1,4 +1,4 @@
-/** Cases 51 and 52: the name of an island. */
+/** The backend hash, which identifies a store. */
 import { createHash } from "node:crypto";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -39,7 +39,7 @@ async function rewrite(store: Store, text: string): Promise<void> {
   await store.apply([{ kind: "put", name: backendIdName, bytes, when: { kind: "any" } }]);
 }
 
-test("a directory is called by its path at first, and keeps its name", async () => {
+test("a directory's hash is derived from its path at first, then kept", async () => {
   const directory = path.join(await freshDirectory(), "store");
   const first = await hashOf(directory);
   expect(first).toBe(createHash("sha256").update(`disk|${directory}`).digest("hex"));
@@ -49,7 +49,7 @@ test("a directory is called by its path at first, and keeps its name", async () 
   expect(await hashOf(moved)).toBe(first);
 });
 
-test("memory has a UUIDv7; what was written over it counts, trimmed", async () => {
+test("a memory store gets a UUIDv7; a stored hash wins, trimmed", async () => {
   const store = new MemoryStore();
   const first = await backendHash({ store, storeUrl: "mem://", random });
   expect(first).toMatch(uuidV7);
@@ -58,7 +58,7 @@ test("memory has a UUIDv7; what was written over it counts, trimmed", async () =
   expect(await backendHash({ store, storeUrl: "mem://", random })).toBe("by-hand");
 });
 
-test("two that start on an empty store at once agree", async () => {
+test("two processes that open an empty store at once agree", async () => {
   const backend = new MemoryBackend();
   const names = await Promise.all(
     Array.from({ length: 8 }, () =>
@@ -75,7 +75,7 @@ test("a write whose answer was lost is found again", async () => {
   expect(Buffer.from(store.objects.get(backendIdName)?.bytes ?? []).toString()).toBe(name);
 });
 
-test("a store that cannot keep it: the hash of its path, and a notice", async () => {
+test("a store that cannot save it gives its path's hash and a notice", async () => {
   const notices: string[] = [];
   const onNotice = (event: string): number => notices.push(event);
   for (const [storeUrl, expected] of [

@@ -1,4 +1,4 @@
-/** Reading a store whose owner cannot be asked: nothing that it acknowledged is missing. */
+/** Reading a store without going through its owner: no acknowledged write is missing. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -34,7 +34,7 @@ function texts(objects: readonly { readonly name: string; readonly bytes: Uint8A
   return objects.map(({ name, bytes }) => `${name} ${Buffer.from(bytes).toString()}`);
 }
 
-test("every way of reading has what is still in the owner's journal", async () => {
+test("every kind of read includes what is still in the owner's journal", async () => {
   const { cursor } = (await beside.changesSince?.(undefined, 10)) ?? {};
   await put(owner, "k/new", "after");
   await put(owner, "k/changed", "once");

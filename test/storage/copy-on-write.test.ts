@@ -1,4 +1,4 @@
-/** A file system that needs room even to overwrite: full is passing there, too. */
+/** On a file system that needs room even to overwrite, a full disk is still transient. */
 import { type ChildProcess, execFileSync, fork, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, statfsSync, truncateSync, writeFileSync } from "node:fs";
@@ -28,7 +28,7 @@ afterAll(() => {
 describe("on a full copy-on-write file system", () => {
   const ballast = path.join(directory, "ballast");
 
-  /** Takes all room but so much, and has the kernel write down what it holds. */
+  /** Fills the disk except for `leaveBytes`, and flushes the kernel's cache. */
   function fill(leaveBytes: number): void {
     const { bavail, bsize } = statfsSync(directory);
     let left = bavail * bsize - leaveBytes;
@@ -37,7 +37,7 @@ describe("on a full copy-on-write file system", () => {
         for (; left > 0; left -= block.length) writeFileSync(ballast, block, { flag: "a" });
       } catch (error) {
         expect(error).toMatchObject({ code: "ENOSPC" });
-        // What is counted as free and what can be had are not the same.
+        // The reported free space differs from what can be allocated.
         left = Number.POSITIVE_INFINITY;
       }
     }
@@ -50,7 +50,7 @@ describe("on a full copy-on-write file system", () => {
   });
 
   test.each(["exclusive", "shared"] as const)(
-    "writes in the %s gear are refused and go on when there is room, reads never end",
+    "in the %s gear writes are refused until there is room; reads keep working",
     async (gear) => {
       const url = `disk://${directory}/${gear}`;
       const store = await openStore(url, { gear });
@@ -98,7 +98,7 @@ describe("on a full copy-on-write file system", () => {
   }, 60_000);
 
   test.each(["exclusive", "shared"] as const)(
-    "a process that used a store in the %s gear ends as it does elsewhere",
+    "a process that used a store in the %s gear exits normally",
     async (gear) => {
       const used = await storeProcess(path.join(directory, `ended-${gear}`), gear);
       fill(0);

@@ -14,7 +14,7 @@ const plan: Plan = [
   { kind: "put", name: "b", bytes: Buffer.from("22"), when: { kind: "absent" } },
 ];
 
-test("observed: every read and write is gone around, reads of many included", async () => {
+test("observed: every read and write is wrapped, including getMany", async () => {
   const calls: StoreCall[] = [];
   const store = observedStore(new MemoryStore(), (call, run) => {
     calls.push(call);

@@ -72,7 +72,7 @@ describe.each(["shared", "exclusive"] as const)("kill -9 of a writer in the %s g
     for (let round = 0; round < 10; round += 1) {
       const acknowledged = await killedWriter(directory, gear, round * 1_000_000);
       acknowledgedInAll += acknowledged.size;
-      // Alternate who finds the remains: an inline process or the next server.
+      // Alternate who recovers the store: an inline process or the next server.
       const store = await openStore(`disk://${directory}`, {
         gear: round % 2 === 0 ? "shared" : "exclusive",
       });
@@ -134,7 +134,7 @@ test("a copy made while the owner runs opens consistent, and says that it is a c
   expect(await textOf(owner, "k/0")).toBe("value 45");
 });
 
-test("many openers of a directory that does not exist yet all get in", async () => {
+test("concurrent openers of a new directory all succeed", async () => {
   for (let round = 0; round < 5; round += 1) {
     const directory = path.join(directoryOf("crowd"), "store");
     const stores = await Promise.all(Array.from({ length: 12 }, () => opened(directory, "shared")));

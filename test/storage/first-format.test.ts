@@ -1,6 +1,6 @@
 /**
- * A store as the first release of format 1 left it when its server was killed, opened by today's
- * engine. Half of it had been moved into the database by then, the rest stands in the journal.
+ * A format 1 store left by a killed server of the first release, opened by the current engine. Half
+ * of its data is in the database, the rest still in the journal.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,7 +16,7 @@ import { codeOf } from "../../src/storage/disk/sqlite-failure.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
-/** Written by the server that was killed, whose clock stood where a new one of ours stands. */
+/** Written by the killed server, whose clock showed the start time of our test clock. */
 const archive = path.join(import.meta.dirname, "first-format.tgz");
 
 const owner = "reader";
@@ -62,7 +62,7 @@ describe.each(["exclusive", "shared"] as const)("in the %s gear", (gear) => {
     return exists ? JSON.parse(text) : undefined;
   }
 
-  /** What can be had of a queue now. */
+  /** All messages that the queue delivers now. */
   async function delivered(queue: string): Promise<(Delivery & { readonly text: string })[]> {
     const found: (Delivery & { readonly text: string })[] = [];
     try {
@@ -142,7 +142,7 @@ describe.each(["exclusive", "shared"] as const)("in the %s gear", (gear) => {
     expect(await delivered("flying")).toEqual([]);
   });
 
-  test("a decided transaction is seen through, an undecided one can still be decided", async () => {
+  test("a decided transaction is applied, an undecided one can still be decided", async () => {
     expect(await engine.transactions.replay({ txnId: decided })).toMatchObject({ state: "commit" });
     expect(await stateOf("decided-1")).toEqual({ of: "decided" });
     expect(await stateOf("decided-2")).toEqual({ of: "decided" });

@@ -202,7 +202,7 @@ describe("failing writes", () => {
     await again.close();
   });
 
-  test("ENOSPC in the middle of a segment: nothing happened, and it heals", async () => {
+  test("ENOSPC in the middle of a segment: nothing happened, and writes resume", async () => {
     const directory = directoryOf("enospc");
     const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
     expect((await put(store, "a", "1")).kind).toBe("applied");
@@ -231,7 +231,7 @@ describe("failing writes", () => {
   });
 });
 
-test("many segments: rolled, moved behind, recycled, and all of it is there", async () => {
+test("many segments are rolled, moved and reused without losing anything", async () => {
   const directory = directoryOf("roll");
   const store = await openStore(`disk://${directory}`, { gear: "exclusive" });
   const text = (n: number) => `${n}:${"x".repeat(16_000)}`;
@@ -242,7 +242,7 @@ test("many segments: rolled, moved behind, recycled, and all of it is there", as
   }
   const page = await store.list("n/", { limit: 1000 });
   expect(page.names).toHaveLength(50);
-  // The worker moves full segments while we go on; what it moved shows in SQLite's files.
+  // The worker moves full segments in the background; its progress shows in SQLite's files.
   const moved = () =>
     ["lockd.db", "lockd.db-wal"].some(
       (file) => readFileSync(path.join(directory, file)).length > 500_000,

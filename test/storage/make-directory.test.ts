@@ -1,4 +1,4 @@
-/** Directories with what is missing above them, and an end where there can be none. */
+/** Creating a directory with its parents, and failing promptly where that is impossible. */
 import { mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -11,7 +11,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(place, { recursive: true, force: true }));
 
-test("makes what is missing, and nothing when all is there", () => {
+test("creates missing directories and leaves existing ones alone", () => {
   const deep = path.join(place, "a", "b", "c");
   makeDirectory(deep, 0o700);
   makeDirectory(deep, 0o755);
@@ -20,7 +20,7 @@ test("makes what is missing, and nothing when all is there", () => {
   makeDirectory("/", 0o700);
 });
 
-test("a link to a directory is one; a file and a link to nothing are not", () => {
+test("accepts a link to a directory, but not a file or a dangling link", () => {
   symlinkSync(place, path.join(place, "link"));
   makeDirectory(path.join(place, "link", "a"), 0o700);
   expect(statSync(path.join(place, "a")).isDirectory()).toBe(true);
@@ -31,8 +31,8 @@ test("a link to a directory is one; a file and a link to nothing are not", () =>
   expect(() => makeDirectory(path.join(place, "dangling", "a"), 0o700)).toThrow("EEXIST");
 });
 
-test("where nothing can be made it ends", ({ skip }) => {
+test("fails instead of looping where nothing can be created", ({ skip }) => {
   skip(process.platform !== "linux", "needs Linux");
-  // Node's own recursive mkdir never does.
+  // Node's own recursive mkdir loops forever here.
   expect(() => makeDirectory("/proc/lockd/store", 0o700)).toThrow(/ENOENT|EACCES/);
 });

@@ -41,7 +41,7 @@ async function filled(directory: string, gear: Gear) {
   return store;
 }
 
-/** What that check alone says; the others start processes, which takes its time. */
+/** Runs only the StoredData check; the others start processes and are slow. */
 function storedData(directory: string) {
   try {
     return { ok: true, info: checkStoredData(directory) };
@@ -50,7 +50,7 @@ function storedData(directory: string) {
   }
 }
 
-test("a store in order, a new one, and one that a server owns", async () => {
+test("passes a healthy store, a new one, and one that a server owns", async () => {
   const directory = newDirectory();
   expect(storedData(directory)).toEqual({ ok: true, info: "nothing is stored yet" });
   const store = await filled(directory, "exclusive");
@@ -62,7 +62,7 @@ test("a store in order, a new one, and one that a server owns", async () => {
   expect(storedData(directory)).toEqual({ ok: true, info: undefined });
 });
 
-test("a damaged database", async () => {
+test("names a damaged database", async () => {
   const directory = newDirectory();
   await (await filled(directory, "shared")).close();
   const file = path.join(directory, "lockd.db");
@@ -76,7 +76,7 @@ test("a damaged database", async () => {
   ]);
 });
 
-test("a store of a newer lockd", async () => {
+test("fails a store of a newer lockd", async () => {
   const directory = newDirectory();
   await (await filled(directory, "shared")).close();
   const db = new Database(path.join(directory, "lockd.db"));
@@ -87,7 +87,7 @@ test("a store of a newer lockd", async () => {
   expect(found.error).toContain("has format 2; this lockd knows format 1");
 });
 
-test("a damaged journal of a dead owner", async () => {
+test("fails a dead owner's damaged journal", async () => {
   const directory = newDirectory();
   const store = await filled(directory, "exclusive");
   const copy = newDirectory();

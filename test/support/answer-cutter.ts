@@ -1,4 +1,4 @@
-/** A way to a server on which answers get lost: the server has done its part by then. */
+/** A proxy that loses answers after the server has handled the request. */
 import { once } from "node:events";
 import {
   type AddressInfo,

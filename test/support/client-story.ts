@@ -1,7 +1,7 @@
 /**
- * What the client sends, byte for byte, and what it makes of an answer, as stories:
- * `> answer 200 x-fencing-token=7 {"acked":true}` stands until the next one, and
- * `> queues.ack {"queue":"jobs"}` is a call with its arguments.
+ * Transcripts of what the client sends, byte for byte, and how it interprets an answer: `> answer
+ * 200 x-fencing-token=7 {"acked":true}` sets the answer for the following calls, and `> queues.ack
+ * {"queue":"jobs"}` is a call with its arguments.
  */
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";

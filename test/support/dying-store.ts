@@ -4,7 +4,7 @@ import { storeWith } from "../../src/storage/decorators/store-with.ts";
 
 const dead = new Promise<never>(() => {});
 
-/** Dies after so many steps: from then on nothing is answered any more. */
+/** Dies after `stepsMax` steps; from then on no call is answered. */
 export function dyingStore(inner: Store, stepsMax: number): Store {
   let steps = 0;
   const step = (): Promise<void> => {
@@ -14,7 +14,7 @@ export function dyingStore(inner: Store, stepsMax: number): Store {
   const written = async <T>(write: () => Promise<T>): Promise<T> => {
     await step();
     const result = await write();
-    // Landed, but nobody hears of it.
+    // The write is applied, but the process may die before it is answered.
     await step();
     return result;
   };

@@ -6,8 +6,8 @@ interface Timer {
 }
 
 /**
- * Time that stands still until it is moved. With `jumpBelowMs` every shorter timer makes time jump
- * to its end by itself (pauses), while longer ones (limits) stay.
+ * A clock that moves only when told to. Timers shorter than `jumpBelowMs` (pauses) advance it to
+ * their end automatically, while longer ones (timeouts) stay pending.
  */
 export class JumpingClock implements ClientClock {
   readonly #jumpBelowMs: number;

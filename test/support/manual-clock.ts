@@ -6,7 +6,7 @@ interface Pending {
   readonly run: () => void;
 }
 
-/** Lets everything run that waits for promises only. */
+/** Lets all pending promise callbacks run. */
 export async function settled(): Promise<void> {
   for (let turn = 0; turn < 3; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
@@ -37,12 +37,12 @@ export class ManualClock implements Clock {
     };
   }
 
-  /** Calls that are still to come. */
+  /** The number of pending timers. */
   get scheduled(): number {
     return this.#pending.length;
   }
 
-  /** Whoever scheduled anything has died. */
+  /** Drops all timers, as if the process had died. */
   forgetAll(): void {
     this.#pending = [];
   }
@@ -53,7 +53,7 @@ export class ManualClock implements Clock {
     await this.advance(0);
   }
 
-  /** Work of this thread that lets nothing else run: what falls due runs behind it. */
+  /** Simulates blocking the thread for `ms`: timers that fall due run only afterwards. */
   work(ms: number): void {
     this.#now += ms;
     this.#busyMs += ms;
@@ -63,7 +63,7 @@ export class ManualClock implements Clock {
     return this.#busyMs;
   }
 
-  /** Moves time on, running what falls due in its order and what follows from it. */
+  /** Advances time, running due timers in order, including those that they schedule. */
   async advance(ms: number): Promise<void> {
     const until = this.#now + ms;
     await settled();

@@ -3,8 +3,8 @@ import type { TestContext } from "vitest";
 import type { Reporter, TestModule } from "vitest/node";
 
 /**
- * In a case or a `beforeEach`: leaves the case out where a program is missing, and says so at the
- * end of the run. CI installs them all: there it is a failure.
+ * In a test or a `beforeEach`: skips the test if a program is missing, and reports that at the end
+ * of the run. CI installs all programs, so there it is a failure.
  */
 export function needsProgram(name: string, { skip }: Pick<TestContext, "skip">): void {
   if (spawnSync("/bin/sh", ["-c", `command -v ${name}`]).status === 0) return;
@@ -13,7 +13,7 @@ export function needsProgram(name: string, { skip }: Pick<TestContext, "skip">):
   skip(why);
 }
 
-/** Names the cases that could not be tried on this machine, and why, at the end of a run. */
+/** Lists the tests skipped on this machine, with reasons, at the end of a run. */
 export class Untried implements Reporter {
   onTestRunEnd(modules: readonly TestModule[]): void {
     const lines = modules.flatMap((module) =>

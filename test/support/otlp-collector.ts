@@ -2,7 +2,7 @@ import { createServer } from "node:http";
 import { createServer as createHttp2Server } from "node:http2";
 import type { AddressInfo, Server } from "node:net";
 
-/** A span as a collector gets it, with what the tests look at made easy. */
+/** A span as a collector receives it, flattened for assertions. */
 export interface CollectedSpan {
   readonly name: string;
   readonly traceId: string;
@@ -66,7 +66,7 @@ export async function startCollector(): Promise<Collector> {
   return { url: `http://127.0.0.1:${port}`, spans, services, stop: () => closed(server) };
 }
 
-/** One over gRPC that keeps the messages as they came. */
+/** A gRPC collector that keeps the raw messages. */
 export async function startGrpcCollector(): Promise<{
   readonly address: string;
   readonly messages: Buffer[];

@@ -10,7 +10,7 @@ export interface ProbedCall {
   readonly call: CarrierCall;
 }
 
-/** Takes the place of a call: does something, then lets it through by calling `through`, or not. */
+/** Intercepts a call; calling `through` runs the real one. */
 export type Interception = (probed: ProbedCall, through: () => Promise<unknown>) => unknown;
 
 /** A `Lockd` that records its calls and lets a test step in. */

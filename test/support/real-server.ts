@@ -25,7 +25,7 @@ export async function startRealServer(options: {
   readonly bodyIdleTimeoutMs?: number;
   readonly jsonBytesMax?: number;
   readonly index?: (store: Store) => NamespaceIndex;
-  /** What the engine gets in place of the store. */
+  /** Wraps the store that the engine gets. */
   readonly around?: (store: Store) => Store;
 }): Promise<RealServer> {
   const { directory, drainGraceMs = 0, bodyIdleTimeoutMs = 0 } = options;

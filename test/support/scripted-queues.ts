@@ -1,4 +1,4 @@
-/** Queues whose verbs are written by the test; what is not written is refused. */
+/** Queues whose methods are supplied by the test; all others are refused. */
 
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Delivery, DeliveryStream, ServedQueues } from "../../src/api/queues.ts";
@@ -37,7 +37,7 @@ export function delivery(over: Partial<Delivery> = {}): Delivery {
   };
 }
 
-/** A payload of `bytes` zeros in pieces; `onClose` is told when it is let go of. */
+/** A payload of `bytes` zeros in chunks; `onClose` is called when it is closed. */
 export function longPayload(
   bytes: number,
   options: { readonly pieceBytes?: number; readonly onClose?: () => void } = {},
@@ -101,7 +101,7 @@ export class FedStream implements DeliveryStream {
 
 export interface ScriptedQueueServer {
   readonly url: string;
-  /** Replaces verbs; those of the start stay otherwise. */
+  /** Overrides methods; the others stay as they were at the start. */
   script(verbs: Partial<ServedQueues>): void;
   readonly server: RunningServer;
   stop(): Promise<void>;
@@ -150,7 +150,7 @@ export async function startScriptedQueues(
   };
 }
 
-/** The engine's verbs are methods on private fields: they must see the engine itself. */
+/** The engine's methods use private fields, so they must be bound to the engine itself. */
 function withQueues(engine: ServedLockd, queues: ServedQueues): ServedLockd {
   return new Proxy(engine, {
     get(target, name) {

@@ -28,13 +28,13 @@ export type Script =
   | { readonly kind: "after"; readonly rival: () => Promise<unknown> }
   /** Says that a condition did not hold, although all do. */
   | { readonly kind: "conflict" }
-  /** Waits until the promise resolves, and then works, or does as it says. */
+  /** Waits until the promise resolves, then works or follows the nested script. */
   | { readonly kind: "wait"; readonly until: Promise<unknown>; readonly next?: Script }
   /** Takes effect at once; its answer waits until the promise resolves. */
   | { readonly kind: "answer-late"; readonly until: Promise<unknown>; readonly isLost: boolean }
   | { readonly kind: "fail"; readonly failure: StoreFailure };
 
-/** A store in memory whose every write can be told what to do. */
+/** A memory store whose writes can be scripted one by one. */
 export class ScriptedStore implements Store {
   readonly label = "scripted";
   readonly capabilities: StoreCapabilities;

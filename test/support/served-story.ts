@@ -40,7 +40,7 @@ export function visible(text: string): string[] {
 interface Question {
   readonly head: string;
   readonly body: Buffer;
-  /** An endless answer is left once it said this. */
+  /** For an endless answer: stop reading once it contains this text. */
   readonly until: string | undefined;
 }
 
@@ -114,7 +114,7 @@ function ask(url: string, { head, body, until }: Question): Promise<string> {
   });
 }
 
-/** Status, headers in one line, body. Of the headers that Node adds only the unusual ones. */
+/** Status, headers in one line, body. Node's default headers are left out. */
 function shown(answer: string): string[] {
   const end = answer.indexOf("\r\n\r\n");
   const [status = "", ...headers] = answer.slice(0, end).split("\r\n");

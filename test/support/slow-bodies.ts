@@ -1,4 +1,4 @@
-/** A store whose bodies end in one large piece and take their time to be closed. */
+/** A store whose bodies end with one large chunk and are slow to close. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { BodyStream, Store } from "../../src/engine/ports/store.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";

@@ -1,7 +1,7 @@
 import type { Snapshot, StoredObject } from "../../src/engine/ports/store.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 
-/** What a store made of maps has now. */
+/** A snapshot of a store made of maps. */
 export async function snapshotOf(
   objects: Iterable<readonly [string, Pick<StoredObject, "bytes">]>,
   streams: Iterable<readonly [string, Uint8Array]>,

@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** How long nothing may move before a test gives up: long enough for a machine with much to do. */
+/** How long a test waits without progress; long enough for a heavily loaded machine. */
 const stillMsMax = 120_000;
 const pauseMs = 10;
 
 /**
- * Waits until `look` gives something else than `false` and its assertions hold; returns what it
- * gives. There is no limit on the whole: it fails when what it sees has stayed the same for two
- * minutes, since a busy machine is slow and a fault stands still.
+ * Polls until `look` returns something other than `false` without throwing, and returns that. There
+ * is no overall timeout: it fails when the result has stayed the same for two minutes, because a
+ * busy machine still makes progress and a bug does not.
  */
 export async function until<T>(look: () => T | Promise<T>): Promise<Exclude<T, false>> {
   let stillSince = performance.now();
@@ -35,8 +35,8 @@ async function lookedAt<T>(
 }
 
 /**
- * What `read` gives once it no longer changes: over so many turns of this process's loop everything
- * has gone on that can, however seldom the machine lets it run.
+ * The value of `read` once it stops changing. Counts turns of the event loop rather than time, so
+ * that all pending work has run however busy the machine is.
  */
 export async function standsStill<T>(read: () => T): Promise<T> {
   let value = read();

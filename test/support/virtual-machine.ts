@@ -6,7 +6,7 @@ import { ManualClock } from "./manual-clock.ts";
 import { ScriptedStore } from "./scripted-store.ts";
 import { countingRandom } from "./test-engine.ts";
 
-/** A machine whose wall clock can be set, and which can be started anew, over one store. */
+/** A machine with one store, whose wall clock can be set and which can be rebooted. */
 export class VirtualMachine extends ManualClock implements MachineClock {
   readonly store: ScriptedStore;
   readonly #random = countingRandom();
@@ -39,7 +39,7 @@ export class VirtualMachine extends ManualClock implements MachineClock {
     this.#wallAheadMs = aheadMs;
   }
 
-  /** Off for so long, and on again; the clock may not have survived it. */
+  /** Powers off for `offMs` and boots again, with the wall clock off by `wallAheadMs`. */
   async reboot(offMs: number, wallAheadMs = 0): Promise<void> {
     this.forgetAll();
     await this.advance(offMs);

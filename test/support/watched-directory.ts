@@ -1,6 +1,6 @@
 /**
- * `own-directory.ts`, watched from inside: answers every message with the most bytes that buffers
- * had since the one before.
+ * Runs `own-directory.ts` and answers every message with the peak buffer memory, in bytes, since
+ * the previous message.
  */
 import "./own-directory.ts";
 

@@ -1,4 +1,4 @@
-/** Any sequence of changes, commits and rollbacks, against what the contract says in plain maps. */
+/** Any sequence of changes, commits and rollbacks, compared with a model made of plain maps. */
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -12,10 +12,10 @@ type Step =
   | { readonly kind: "delete"; readonly name: string }
   | { readonly kind: "clear" | "update" | "remove" | "commit" | "rollback" | "expire" };
 
-/** What is held under a name: which upload it was, and since when the name is known. */
+/** Attachments by name. */
 type Files = ReadonlyMap<string, string>;
 
-/** The contract in its plainest form: maps, copied with every change. */
+/** The expected behaviour in its simplest form: maps, copied with every change. */
 class Model {
   committed: Files = new Map();
   staged: Files | undefined;
@@ -173,7 +173,7 @@ class Run {
     }
   }
 
-  /** Nothing is kept that no view shows. */
+  /** The store keeps no object that neither view shows. */
   async checkGarbage(): Promise<void> {
     const { engine, clock, store } = this.#world;
     await engine.release({ ...this.#lease, rollback: true });

@@ -1,4 +1,4 @@
-/** What a key may hold, and what is swept when nobody names it. */
+/** Limits on a key's attachments, and the sweeping of unreferenced payloads. */
 
 import { expect, test } from "vitest";
 import { attachmentsPerKeyMax } from "../../../src/engine/attachment/stage-attachment.ts";
@@ -32,7 +32,7 @@ test("a key holds a thousand attachments and no more, in a record that stays sma
   expect(record).toBeGreaterThan(0);
 });
 
-test("too many is said before the first byte is read", async () => {
+test("too many attachments are refused before the first byte is read", async () => {
   const { engine } = testEngine();
   const lease = await engine.acquire(noWait);
   for (let at = 0; at < attachmentsPerKeyMax; at += 1) {
@@ -49,7 +49,7 @@ test("too many is said before the first byte is read", async () => {
   expect(read).toBe(false);
 });
 
-test("the sweeper deletes payloads that nobody names, and only those", async () => {
+test("the sweeper deletes unreferenced payloads, and only those", async () => {
   const { engine, store, clock } = testEngine();
   const first = await engine.acquire(noWait);
   await engine.attachments.attach({ ...first, name: "committed" }, Buffer.from("1"));
@@ -68,7 +68,7 @@ test("the sweeper deletes payloads that nobody names, and only those", async () 
   expect(store.streams.size).toBe(2);
 });
 
-test("the sweeper takes back what an expired lease staged", async () => {
+test("the sweeper discards what an expired lease staged", async () => {
   const { engine, store, clock } = testEngine();
   const lease = await engine.acquire({ ...noWait, ttlSeconds: 10 });
   await engine.attachments.attach({ ...lease, name: "f" }, Buffer.from("1"));
@@ -78,7 +78,7 @@ test("the sweeper takes back what an expired lease staged", async () => {
   expect(store.streams.size).toBe(0);
 });
 
-test("a committed payload goes only after the record does not name it, and later", async () => {
+test("a committed payload is deleted only some time after its record drops it", async () => {
   const { engine, store, clock } = testEngine();
   const first = await engine.acquire(noWait);
   await engine.attachments.attach({ ...first, name: "f" }, Buffer.from("old"));

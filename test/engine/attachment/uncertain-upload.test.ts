@@ -1,4 +1,4 @@
-/** Uploads whose record write nobody can tell about, and what others do in the meantime. */
+/** Uploads whose record write has an unknown outcome, while other writers interfere. */
 
 import { describe, expect, test } from "vitest";
 import type { AcquireResult, BodyOut } from "../../../src/api/lockd.ts";
@@ -10,7 +10,7 @@ import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
 
-/** A store that others write too, and that lets somebody in before a read. */
+/** A shared store that lets a test run something just before a read. */
 class ContendedStore extends ScriptedStore {
   beforeRead: (() => Promise<unknown>) | undefined;
 
@@ -39,7 +39,7 @@ function beforeRead(store: ContendedStore, count: number, act: () => Promise<unk
   look();
 }
 
-/** Reads of an upload until it learns that nobody knows what became of its record write. */
+/** Reads that an upload makes before its record write ends with an unknown outcome. */
 const readsOfUpload = 3;
 const readsOfUpdate = 2;
 
@@ -78,8 +78,8 @@ async function publicText(engine: Engine, name: string): Promise<string> {
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
-describe("an upload whose record was written although nobody said so", () => {
-  test("is answered as done", async () => {
+describe("an upload whose record was written but not acknowledged", () => {
+  test("is reported as successful", async () => {
     const { engine, store } = contended();
     const lease = await held(engine);
     store.scripts.push({ kind: "lose-answer" });
@@ -119,7 +119,7 @@ describe("an upload whose record was written although nobody said so", () => {
     expect(await publicText(engine, "f")).toBe("other");
   });
 
-  test("the same of a large state: its bytes stay", async () => {
+  test("the bytes of a large state survive in the same way", async () => {
     const { engine, store, rival, clock } = contended();
     const lease = await held(engine);
     const state = JSON.stringify({ pad: "x".repeat(20_000) });
@@ -133,7 +133,7 @@ describe("an upload whose record was written although nobody said so", () => {
   });
 });
 
-test("a store that fails for certain leaves no payload behind", async () => {
+test("a write that certainly failed leaves no payload behind", async () => {
   const { engine, clock, store } = testEngine();
   const lease = await held(engine);
   store.scripts.push({ kind: "fail", failure: new StoreFailure("full", "no space") });
@@ -143,7 +143,7 @@ test("a store that fails for certain leaves no payload behind", async () => {
   expect(store.streams.size).toBe(0);
 });
 
-test("a payload that waited too long for its record is not named any more", async () => {
+test("a payload that waited too long for its record is not recorded", async () => {
   const { engine, clock, store } = testEngine();
   const lease = await held(engine);
   let go: () => void = () => {};

@@ -1,4 +1,4 @@
-/** Files that are no whole backup, and restores that did not come to their end. */
+/** Damaged backup files and interrupted restores. */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { beforeAll, describe, expect, test } from "vitest";
@@ -40,7 +40,7 @@ function part(kind: string, content: string): Buffer {
   return Buffer.concat([head, Buffer.from(content)]);
 }
 
-/** The whole backup with a part more behind its header, and the checksum that belongs to it. */
+/** The backup with an extra part after its header, and a matching checksum. */
 function withPart(kind: string): Buffer {
   const header = 16 + 12 + whole.readUInt32LE(20);
   let end = 16;
@@ -52,15 +52,15 @@ function withPart(kind: string): Buffer {
   return Buffer.concat([before, part("E", JSON.stringify({ ...counts, sha256 }))]);
 }
 
-describe("a file that is not a whole backup", () => {
-  test("wherever it breaks off, it is refused", async () => {
+describe("a damaged backup", () => {
+  test("is refused wherever it is truncated", async () => {
     for (let length = 0; length < whole.length; length += length < 1_000 ? 1 : 9_973) {
       const cut = restoring(new ScriptedStore(), whole.subarray(0, length));
       await expect(cut).rejects.toMatchObject({ code: "backup_damaged" });
     }
   });
 
-  test("whichever byte is wrong, it is refused", async () => {
+  test("is refused whichever byte is wrong", async () => {
     for (let at = 0; at < whole.length; at += at < 1_000 ? 7 : 9_973) {
       const bytes = Buffer.from(whole);
       bytes[at] = (bytes[at] ?? 0) ^ 0x20;
@@ -69,7 +69,7 @@ describe("a file that is not a whole backup", () => {
     }
   });
 
-  test("what follows its end is refused, and so is something else altogether", async () => {
+  test("is refused if it has trailing bytes or is no backup at all", async () => {
     for (const bytes of [Buffer.concat([whole, Buffer.from("x")]), Buffer.from("a text\n")]) {
       const refused = restoring(new ScriptedStore(), bytes);
       await expect(refused).rejects.toMatchObject({ code: "backup_damaged" });
@@ -88,14 +88,14 @@ describe("a backup of a newer lockd", () => {
     expect(store.objects.size).toBe(0);
   });
 
-  test("a part that it needs is refused, one that may be skipped is skipped", async () => {
+  test("an unknown required part is refused, an optional one is skipped", async () => {
     await expect(restoring(new ScriptedStore(), withPart("N"))).rejects.toMatchObject({ code });
     expect(await restoring(new ScriptedStore(), withPart("n"))).toMatchObject({ keys: 2 });
   });
 });
 
 describe("a restore that was interrupted", () => {
-  test("leaves a store that says so, gives nothing, and can be restored again", async () => {
+  test("leaves a store that refuses calls, says why, and can be restored again", async () => {
     const store = new ScriptedStore();
     await expect(restoring(store, whole.subarray(0, -1))).rejects.toThrow();
     const mark = await readRestoreMark(store);
@@ -111,7 +111,7 @@ describe("a restore that was interrupted", () => {
     expect((await readRestoreMark(store))?.isWhole).toBe(true);
   });
 
-  test("what it had written is gone after the next one", async () => {
+  test("has its leftovers deleted by the next restore", async () => {
     const store = new ScriptedStore();
     await expect(restoring(store, whole.subarray(0, -1))).rejects.toThrow();
     const { engine } = testEngine();
@@ -121,7 +121,7 @@ describe("a restore that was interrupted", () => {
     expect(store.streams.size).toBe(0);
   });
 
-  test("a write whose outcome nobody knows is made again", async () => {
+  test("a write with an unknown outcome is retried", async () => {
     const store = new ScriptedStore();
     store.scripts.push({ kind: "lose-answer" }, { kind: "lose-request" });
     await restoring(store, whole);

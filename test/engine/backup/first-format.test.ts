@@ -1,11 +1,11 @@
-/** A backup as the first lockd that could make one wrote it. Every later one restores it. */
+/** A backup written by the first version of format 1; every later lockd must restore it. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { bytesOf, restored } from "./restored-store.ts";
 
-/** Never made anew: it stands for those that people keep. */
+/** Never regenerate this file: it stands for the backups that users have. */
 const first = readFileSync(path.join(import.meta.dirname, "first-format.backup"));
 
 const owner = "reader";
@@ -23,7 +23,7 @@ async function take(engine: Engine, queue: string): Promise<string | undefined> 
   return (await bytesOf(delivery.payload)).toString();
 }
 
-test("all that was in it is there, hours later", async () => {
+test("restoring it hours later brings back all its content", async () => {
   const { engine, clock, result } = await restored(first, 5 * 3_600_000);
   expect(result).toMatchObject({ messages: 6, deadLetters: 1, bodies: 3, damaged: [] });
   await engine.transactions.recovery.started;

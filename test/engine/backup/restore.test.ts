@@ -1,4 +1,4 @@
-/** What a restored store is to those who use it. */
+/** How a restored store behaves for its users. */
 import { describe, expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -48,7 +48,7 @@ describe("keys", () => {
     expect((await bytesOf(body)).equals(file)).toBe(true);
   });
 
-  test("nobody holds anything, and what was staged is gone", async () => {
+  test("leases are ended and staged changes discarded", async () => {
     const { engine } = testEngine();
     await write(engine, "k", '{"n":1}');
     const lease = await engine.acquire({ key: "k", owner, ttlSeconds: 1_000 });
@@ -60,7 +60,7 @@ describe("keys", () => {
     await expect(late).rejects.toMatchObject({ code: "lease_required" });
   });
 
-  test("tokens go on far above those of the backup, of keys that it lacks too", async () => {
+  test("tokens continue far above the backup's, also for keys that it lacks", async () => {
     const { engine } = testEngine();
     await write(engine, "k", "1");
     const first = await restored(await backupOf(engine));
@@ -92,7 +92,7 @@ describe("keys", () => {
 });
 
 describe("messages", () => {
-  test("delays, times to live and dedupe windows keep what was left of them", async () => {
+  test("delays, TTLs and dedupe windows keep their remaining time", async () => {
     const { engine, clock } = testEngine();
     const { queues } = engine;
     await queues.enqueue({ queue: "q", delaySeconds: 100 }, Buffer.from("late"));
@@ -116,7 +116,7 @@ describe("messages", () => {
     expect((await after.enqueue(once, Buffer.from("3"))).duplicate).toBe(false);
   });
 
-  test("one that somebody had is there at once, with higher tokens", async () => {
+  test("a message in flight is available at once, with higher tokens", async () => {
     const { engine } = testEngine();
     await engine.queues.enqueue({ queue: "q" }, Buffer.from("x".repeat(100_000)));
     const ask = { queue: "q", owner, ...noWait, visibilityTimeoutSeconds: 1_000 };
@@ -176,7 +176,7 @@ describe("transactions", () => {
       () => undefined,
     );
 
-  test("one that was not decided is rolled back as a whole, and stays so", async () => {
+  test("an undecided one is rolled back as a whole, for good", async () => {
     const { engine } = await open();
     const { engine: again } = await restored(await backupOf(engine), hourMs);
     expect([await read(again, "a"), await read(again, "b")]).toEqual([undefined, undefined]);
@@ -185,7 +185,7 @@ describe("transactions", () => {
     expect(late.state).toBe("rollback");
   });
 
-  test("a commit that was decided and not carried out yet is carried out", async () => {
+  test("a commit that was decided but not yet applied is applied", async () => {
     const { engine, store } = await open();
     const stored = store.objects.get(txnName(txnId));
     if (stored === undefined) throw new Error("no record");
@@ -219,7 +219,7 @@ describe("namespaces", () => {
     ]);
   });
 
-  test("one whose name begins like another's is there once", async () => {
+  test("one whose name is a prefix of another's is saved once", async () => {
     const { engine } = testEngine();
     for (const namespace of ["a", "ab"]) {
       const lease = await engine.acquire({ namespace, key: "k", owner });
@@ -229,7 +229,7 @@ describe("namespaces", () => {
     expect(result.keys).toBe(2);
   });
 
-  test("one that has nothing is an error, not an empty backup", async () => {
+  test("an empty one is an error, not an empty backup", async () => {
     const { engine } = testEngine();
     await engine.acquire({ namespace: "orders", key: "k", owner });
     const made = engine.backups.save({ namespaces: ["order"] });

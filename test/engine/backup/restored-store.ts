@@ -1,4 +1,4 @@
-/** A store, its backup, and what a restore makes of it under a clock of its own. */
+/** Helpers that back up a store and restore it under a separate clock. */
 import type { RestoreResult } from "../../../src/api/backups.ts";
 import type { BodyOut } from "../../../src/api/lockd.ts";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
@@ -18,7 +18,7 @@ export async function bytesOf(body: BodyOut): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-/** In pieces of a length that fits nothing. */
+/** Yields the bytes in chunks that do not line up with frame boundaries. */
 export async function* inPieces(bytes: Uint8Array, length = 997): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length);
 }
@@ -27,7 +27,7 @@ export interface Restored extends TestEngine {
   readonly result: RestoreResult;
 }
 
-/** An engine on a new store that got the backup so many milliseconds after it was made. */
+/** An engine on a new store, restored `laterMs` after the backup was made. */
 export async function restored(bytes: Uint8Array, laterMs = 0): Promise<Restored> {
   const store = new ScriptedStore();
   const clock = new ManualClock();

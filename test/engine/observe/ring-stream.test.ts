@@ -76,7 +76,7 @@ async function take(stream: AsyncGenerator<ChangeEvent>, count: number): Promise
   return events;
 }
 
-test("a reader that is too slow is told how many passed by, and gets the others", async () => {
+test("a slow reader learns how many events it missed, and gets the rest", async () => {
   const world = new World(8);
   const stream = world.stream({});
   expect((await take(stream, 1))[0]?.kind).toBe("ready");
@@ -109,14 +109,14 @@ test("a reader of keys gets every state again that it may have missed, none twic
     { kind: "state_committed", key: "often", version: 9, coalesced: true },
     { kind: "ready" },
   ]);
-  // The ring still has versions 6 to 9; they were told with the newest and are passed over.
+  // The ring still has versions 6 to 9; they are skipped because the newest was sent.
   const next = take(stream, 1);
   await turn();
   await world.commit("often");
   expect(await next).toMatchObject([{ kind: "state_committed", key: "often", version: 10 }]);
 });
 
-test("going on behind an event of the ring repeats and leaves out nothing", async () => {
+test("resuming after an event in the ring repeats and omits nothing", async () => {
   const world = new World(16);
   const first = world.stream({});
   await take(first, 1);
@@ -132,7 +132,7 @@ test("going on behind an event of the ring repeats and leaves out nothing", asyn
   ]);
 });
 
-test("an end wakes a reader that waits", async () => {
+test("ending a stream wakes its waiting reader", async () => {
   const world = new World(4);
   let over = false;
   const stream = world.stream({}, () => over);
@@ -151,7 +151,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant("restart"), key: fc.nat(3) }) },
 );
 
-test("no commit is lost: the newest version of every key is told, in order", async () => {
+test("no commit is lost: the newest version of every key is reported, in order", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.integer({ min: 1, max: 12 }),
@@ -174,7 +174,7 @@ test("no commit is lost: the newest version of every key is told, in order", asy
               after = event.id;
               if (event.kind === "state_committed") {
                 const before = told.get(event.key ?? "") ?? 0;
-                // A look after a break may repeat what was told, never fall behind it.
+                // A scan after a disconnect may repeat a version, but never sends an older one.
                 expect(event.version).toBeGreaterThanOrEqual(before);
                 told.set(event.key ?? "", event.version ?? 0);
               }
@@ -208,7 +208,7 @@ test("no commit is lost: the newest version of every key is told, in order", asy
   );
 });
 
-test("messages cannot be watched where others write: nobody sees all of them", async () => {
+test("messages cannot be watched on a shared store", async () => {
   const { engine } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
   const refused = { code: "invalid_observation", message: expect.stringContaining("lockd serve") };
   await expect(engine.observation.changes({ queue: "mail" })).rejects.toMatchObject(refused);

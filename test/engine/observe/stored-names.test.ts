@@ -10,7 +10,7 @@ function vastStore(count: number) {
     const digits = String(at).padStart(9, "0");
     return `k/default/${digits.slice(0, 3)}/${digits.slice(3, 6)}/${digits.slice(6)}`;
   };
-  /** The first number whose name stands behind `name`. */
+  /** The first number whose name sorts after `name`. */
   const behind = (name: string): number => {
     let low = 0;
     let high = count;
@@ -42,7 +42,7 @@ test.each([
   ["00", 10, ["000/", "001/", "002/"]],
   ["001/", 10, Array.from({ length: 10 }, (_, at) => `001/00${at}/`)],
   ["001/234/56", 20, Array.from({ length: 10 }, (_, at) => `001/234/56${at}`)],
-])("of three million keys, %j costs a bounded number of looks", async (prefix, limit, names) => {
+])("%j needs a bounded number of lookups in 3 million keys", async (prefix, limit, names) => {
   const { store, read } = vastStore(3_000_000);
   const options = { store, defaultNamespace: "default" };
   const answer = await storedNames(options, { kind: "key", prefix, limit }, undefined);
@@ -52,7 +52,7 @@ test.each([
   expect(read.names).toBeLessThanOrEqual(2 * limit + 2);
 });
 
-test("a caller who goes away is not worked for", async () => {
+test("an aborted call stops listing", async () => {
   const { store, read } = vastStore(3_000_000);
   const gone = AbortSignal.abort(new Error("gone"));
   const options = { store, defaultNamespace: "default" };

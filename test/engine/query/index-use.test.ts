@@ -1,4 +1,4 @@
-/** Queries, flushes and rebuilds over an index that is as simple as can be. */
+/** Queries, flushes and rebuilds over a trivial index. */
 import { describe, expect, test } from "vitest";
 import { NaiveIndex } from "../../support/naive-index.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
@@ -20,7 +20,7 @@ function indexedEngine() {
 }
 
 describe("an index query", () => {
-  test("believes the documents, not the index", async () => {
+  test("checks the index's candidates against the documents", async () => {
     const { engine, index, commit } = indexedEngine();
     for (const n of [1, 2, 3]) await commit(`k${n}`, { n });
     await index.flush("default");
@@ -37,7 +37,7 @@ describe("an index query", () => {
     expect(result.metadata).not.toHaveProperty("index_updated_at");
   });
 
-  test("flushes first when it is asked to, and tells how the index stands", async () => {
+  test("flushes first on request, and reports the index's status", async () => {
     const { engine, index, commit } = indexedEngine();
     await commit("a", {});
     index.pending = 3;
@@ -66,7 +66,7 @@ describe("an index query", () => {
     expect(rest.cursor).toBeUndefined();
   });
 
-  test("reads its candidates many at a time, at first as many as can be shown", async () => {
+  test("reads candidates in batches, the first sized to the page", async () => {
     const { engine, store, index, commit } = indexedEngine();
     for (let n = 0; n < 300; n += 1) await commit(`k${n}`, { n });
     await index.flush("default");
@@ -86,7 +86,7 @@ describe("an index query", () => {
     expect(asked).toEqual([21, 21, 107, 128, 44]);
   });
 
-  test("reads again what it read too long ago, but does not look it up again", async () => {
+  test("rereads stale records without asking the index again", async () => {
     const { clock, engine, index, commit } = indexedEngine();
     for (const key of ["a", "b", "c"]) await commit(key, { n: 1 });
     await index.flush("default");
@@ -105,7 +105,7 @@ describe("an index query", () => {
 });
 
 describe("a flush", () => {
-  test("that is waited for tells the sequence", async () => {
+  test("that is awaited returns the sequence", async () => {
     const { engine } = indexedEngine();
     expect(await engine.queries.flushIndex({ mode: "Sync" })).toEqual({
       namespace: "default",
@@ -155,7 +155,7 @@ describe("a flush", () => {
     expect(reasons).toHaveLength(2);
   });
 
-  test("is refused where there is no index, after the request was found to be right", async () => {
+  test("is validated, then refused where there is no index", async () => {
     const { engine } = testEngine();
     const later = engine.queries.flushIndex({ mode: "later" });
     await expect(later).rejects.toMatchObject({ code: "invalid_mode" });

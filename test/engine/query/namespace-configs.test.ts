@@ -1,4 +1,4 @@
-/** Writes of a configuration whose outcome is not told. */
+/** Namespace configurations, above all writes with an unknown outcome. */
 import { describe, expect, test } from "vitest";
 import { systemRandom } from "../../../src/host/random.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
@@ -22,14 +22,14 @@ describe("a configuration", () => {
     expect(store.applies).toBe(2);
   });
 
-  test("that lands late, after it was written again, is one configuration", async () => {
+  test("that lands late, after its retry, is applied once", async () => {
     const { engine, store } = testEngine();
     store.scripts.push({ kind: "land-late" });
     const written = await engine.queries.setNamespaceConfig(scan);
     expect(await engine.queries.namespaceConfig({})).toEqual(written);
   });
 
-  test("with a condition, lost and replaced by a rival: nobody can know", async () => {
+  test("with a condition, lost and then overwritten, has an unknown outcome", async () => {
     const { engine, store } = testEngine({ store: new ScriptedStore({ exclusive: false }) });
     const rival = testEngine({ store, random: systemRandom() }).engine;
     const { etag } = await engine.queries.setNamespaceConfig(scan);
@@ -57,7 +57,7 @@ describe("a configuration", () => {
     expect(written).toMatchObject({ preferredEngine: "scan", fallbackEngine: "scan" });
   });
 
-  test("of another node holds at once", async () => {
+  test("written by another node takes effect at once", async () => {
     const store = new ScriptedStore({ exclusive: false });
     const { engine } = testEngine({ store, queryEngineDefault: "scan" });
     const other = testEngine({ store }).engine;
@@ -67,7 +67,7 @@ describe("a configuration", () => {
     await expect(refused).rejects.toMatchObject({ code: "query_engine_unavailable" });
   });
 
-  test("of a namespace that cannot be is refused by a rejection, not by an exception", async () => {
+  test("of an invalid namespace rejects instead of throwing synchronously", async () => {
     const { queries } = testEngine().engine;
     const refused = queries.namespaceConfig({ namespace: "no good!" }).catch(String);
     expect(await refused).toContain("invalid_namespace");

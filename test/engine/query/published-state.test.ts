@@ -66,7 +66,7 @@ const records: fc.Arbitrary<KeyRecord> = fc
     binding: undefined,
   }));
 
-test("the committed half, and nothing of what is staged", () => {
+test("a query sees the committed state and nothing staged", () => {
   fc.assert(
     fc.property(records, (record) => {
       const bytes = encodeRecord(record, id);
@@ -112,7 +112,7 @@ test("a damaged record is named", () => {
   }
 });
 
-test("keys that belong to lockd itself", () => {
+test("queue and diagnostics keys are internal, similar names are not", () => {
   for (const key of ["q/a/msg/1", "q/a/state/1", "lockd-diagnostics/a"]) {
     expect(isInternalKey(key)).toBe(true);
   }

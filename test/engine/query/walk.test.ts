@@ -1,4 +1,4 @@
-/** How a scan gets along with everything else that goes on. */
+/** How a scan shares the process with other work, and handles concurrent changes. */
 import { describe, expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
 import type { EngineOptions } from "../../../src/engine/options.ts";
@@ -24,7 +24,7 @@ async function hide({ engine }: TestEngine, key: string): Promise<void> {
   await engine.release(lease);
 }
 
-/** Time that moves by a step with every look at it; rests take one turn of the event loop. */
+/** A clock that advances by `stepMs` on every read; a pause takes one event loop turn. */
 function steppingClock(stepMs: number) {
   let now = 1_700_000_000_000;
   const counted = { rests: 0 };
@@ -46,7 +46,7 @@ function steppingClock(stepMs: number) {
 const long = JSON.stringify({ text: "x".repeat(20_000), n: 1 });
 
 describe("a scan", () => {
-  test("rests after each slice, and others get their turn", async () => {
+  test("yields to other work after each slice", async () => {
     const { clock, counted } = steppingClock(1);
     const fixture = testEngine({ clock });
     for (let n = 0; n < 300; n += 1) await commit(fixture, `k${n}`, { n });
@@ -61,12 +61,12 @@ describe("a scan", () => {
       });
     });
     await scan;
-    // A slice is 5 ms: at one look a record and a millisecond a look, five records.
+    // A slice is 5 ms: five records, at one clock read per record and 1 ms per read.
     expect(counted.rests).toBeGreaterThanOrEqual(300 / 5 - 1);
     expect(order).toEqual(["lease", "scan"]);
   });
 
-  test("a page has a thousand rows at most, a hundred when nobody says", async () => {
+  test("returns a hundred rows by default and a thousand at most", async () => {
     const world = testEngine();
     for (let n = 0; n < 1_001; n += 1) await commit(world, `k${n}`, {});
     const pageOf = async (limit: number | undefined) => {
@@ -77,7 +77,7 @@ describe("a scan", () => {
     for (const limit of [undefined, 0, -1]) expect(await pageOf(limit)).toEqual([100, true]);
   });
 
-  test("is one of many that take turns: others wait for one slice, not for all", async () => {
+  test("takes turns with other scans, so other work waits for one slice only", async () => {
     const { clock } = steppingClock(1);
     const fixture = testEngine({ clock });
     for (let n = 0; n < 100; n += 1) await commit(fixture, `k${n}`, { n });
@@ -107,7 +107,7 @@ describe("a scan", () => {
     expect(shortRounds).toBeLessThan(10);
   });
 
-  test("stops where it is when it is called off", async () => {
+  test("stops at once when it is aborted", async () => {
     const { clock, counted } = steppingClock(1);
     const fixture = testEngine({ clock });
     for (let n = 0; n < 300; n += 1) await commit(fixture, `k${n}`, { n });
@@ -131,7 +131,7 @@ describe("a scan", () => {
     await expect(fixture.engine.queries.keys({}, { signal })).rejects.toBe("no");
   });
 
-  test("a page that grew old is read again: what was hidden meanwhile is not shown", async () => {
+  test("rereads a stale page, so that a key hidden meanwhile is not shown", async () => {
     const fixture = testEngine();
     for (const key of ["a", "b", "c"]) await commit(fixture, key, { key });
     const rows = (await fixture.engine.queries.documents({}))[Symbol.asyncIterator]();
@@ -146,7 +146,7 @@ describe("a scan", () => {
     expect((await rows.next()).done).toBe(true);
   });
 
-  test("a document replaced between its record and its bytes is shown as it is then", async () => {
+  test("returns the new version of a document replaced while it is read", async () => {
     const fixture = testEngine();
     await commit(fixture, "a", long);
     const { store } = fixture;

@@ -1,4 +1,4 @@
-/** The record machine by itself: turns, plans of several records, and outcomes nobody knows. */
+/** The record machine by itself: turns, plans of several records, and unknown outcomes. */
 import { describe, expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
@@ -71,7 +71,7 @@ describe.each([
     expect(await records.known(ref("a"))).toBe(50);
   });
 
-  test("changes of the same records in opposite order do not wait for each other", async () => {
+  test("changes of the same records in opposite order do not deadlock", async () => {
     const { records, ref, add } = open({ exclusive });
     await add("a", 100);
     await add("b", 100);
@@ -98,7 +98,7 @@ describe.each([
     expect(store.gets).toBe(1);
   });
 
-  test("a plan whose answer was lost counts by any of its records", async () => {
+  test("a plan whose answer was lost is recognised by any of its records", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await add("a");
     store.scripts.push({ kind: "lose-answer" });
@@ -122,14 +122,14 @@ describe.each([
     expect([await add("a"), store.applies]).toEqual([1, 3]);
   });
 
-  test("a plan that lands late takes the place of the next try", async () => {
+  test("a plan that lands late replaces its retry", async () => {
     const { add, records, ref, store } = open({ exclusive });
     store.scripts.push({ kind: "land-late" });
     expect(await add("a")).toBe(1);
     expect(await records.read(ref("a"))).toBe(1);
   });
 
-  test("something new that cannot be seen is never written twice", async () => {
+  test("a new record that cannot be read back is never written twice", async () => {
     const { records, ref, clock, store } = open({ exclusive });
     store.scripts.push({ kind: "lose-request" });
     const made = records.change(() => {
@@ -139,7 +139,7 @@ describe.each([
     expect(store.applies).toBe(1);
   });
 
-  test("something new that is there was made by this change", async () => {
+  test("a new record that exists counts as created by this change", async () => {
     const { records, ref, store } = open({ exclusive });
     store.scripts.push({ kind: "lose-answer" });
     const made = records.change(() => {
@@ -148,12 +148,12 @@ describe.each([
     await expect(made).resolves.toBe("made");
   });
 
-  test("a refusal after an attempt that may have counted is an unknown outcome", async () => {
+  test("a refusal after a possibly applied attempt is an unknown outcome", async () => {
     const random = countingRandom();
     const { records, ref, store } = open({ exclusive, random });
     const rival = open({ store, random });
     store.scripts.push({ kind: "lose-answer" });
-    // The rival finds what this change wrote, and writes over it before anybody can look.
+    // The rival sees this change's write and overwrites it before it can be read back.
     const get = store.get.bind(store);
     let isFirst = true;
     store.get = async (name) => {
@@ -205,7 +205,7 @@ describe.each([
     expect(store.applies).toBe(applied + 1);
   });
 
-  test("a damaged record can be looked at, told, and deleted", async () => {
+  test("a damaged record is reported and can be deleted", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await store.apply([
       { kind: "put", name: "a", bytes: Buffer.from("rubbish"), when: { kind: "any" } },
@@ -230,7 +230,7 @@ describe.each([
     expect(await records.read(ref("a"))).toBe(0);
   });
 
-  test("a write that certainly failed leaves what is known as it was", async () => {
+  test("a write that certainly failed leaves the cache as it was", async () => {
     const { records, ref, add, store } = open({ exclusive });
     await add("a", 5);
     store.scripts.push({ kind: "fail", failure: new StoreFailure("full", "no space left") });
@@ -239,7 +239,7 @@ describe.each([
   });
 });
 
-test("others find something new while its maker still waits for the store", async () => {
+test("others can find a new record before its write is acknowledged", async () => {
   const { records, ref, store } = open();
   let answer = (): void => undefined;
   const until = new Promise<void>((resolve) => {

@@ -1,4 +1,4 @@
-/** How much of the records a process keeps in memory: by their bytes, not by their number. */
+/** The record cache is limited by bytes, not by the number of records. */
 import { expect, test } from "vitest";
 import { put } from "../../../src/engine/records/decision.ts";
 import { openedJson, sealedJson } from "../../../src/engine/records/frame.ts";
@@ -51,7 +51,7 @@ test("long records leave room for fewer than short ones", async () => {
   expect(short.kind.size).toBe(50);
 });
 
-test("the oldest are forgotten, and read again when they are asked for", async () => {
+test("the oldest records are evicted, and reread when needed", async () => {
   const { write, remembered, records, ref, store } = open();
   for (const name of names(50)) await write(name, name.repeat(3_000));
   expect(await remembered(["r0", "r49"])).toEqual(["r49"]);
@@ -62,7 +62,7 @@ test("the oldest are forgotten, and read again when they are asked for", async (
   expect(store.gets).toBe(gets + 1);
 });
 
-test("a record that grows and shrinks counts as what it is now", async () => {
+test("a record that grows and shrinks is charged at its current size", async () => {
   const { write, kind } = open();
   for (const name of names(20)) await write(name, "small");
   for (let round = 0; round < 50; round += 1) {
@@ -79,7 +79,7 @@ test("a single record above the limit is written, and not kept", async () => {
   expect(await records.known(ref("huge"))).toHaveLength(2 * bytesMax);
 });
 
-test("what is kept shares no memory with the buffers that it came in", async () => {
+test("cached records share no memory with the buffers they came in", async () => {
   const { engine, store } = testEngine();
   const received = Buffer.alloc(64 * 1024, `{"n":1}`);
   const body = received.subarray(7, 14);

@@ -1,4 +1,4 @@
-/** Changes of one record follow each other, whatever the store does to the one that made it. */
+/** Changes of one record take turns, even when the store delays the write that created it. */
 import { expect, test } from "vitest";
 import { create, put } from "../../../src/engine/records/decision.ts";
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";
@@ -20,7 +20,7 @@ const codec = {
   },
 };
 
-test("who waits for a record gets it when the answer to its making comes late", async () => {
+test("a waiting change gets a record whose creation is acknowledged late", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
   const kind = new RecordKind(codec, { bytesMax: 10_000, isLasting: false });

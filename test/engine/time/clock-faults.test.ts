@@ -107,7 +107,7 @@ describe.each([
     test.each([
       ["in a running server", false],
       ["before a server starts again", true],
-    ])("takes no message its time to live, %s", async (_when, restarts) => {
+    ])("does not shorten a message's TTL, %s", async (_when, restarts) => {
       const machine = machineOf();
       let engine = await machine.start();
       await engine.queues.enqueue({ ...queue, ttlSeconds: 60 }, Buffer.from("m"));
@@ -117,7 +117,7 @@ describe.each([
       expect(await soon(machine, engine)).toHaveLength(1);
     });
 
-    // Several processes at once could not go back together.
+    // Processes on a shared store cannot all step back together.
     test.runIf(exclusive || aheadMs > 0)("shows in the times of what is written next", async () => {
       const machine = machineOf();
       await acquire(await machine.start(), "holder", 5);
@@ -156,7 +156,7 @@ describe.each([
     expect(await comes(await machine.start())).toBe(true);
   });
 
-  test("a message comes when a board learns what time it is", async () => {
+  test("a message is delivered when a wrong clock is corrected", async () => {
     const machine = machineOf();
     await enqueue(await machine.start(), 6 * 3600);
     await machine.reboot(8 * hour, -day);
@@ -183,7 +183,7 @@ describe.each([
     expect(await soon(machine, engine, true)).toHaveLength(1);
   });
 
-  test("a clock that was set once prolongs no time to live twice", async () => {
+  test("one clock step does not extend a TTL twice", async () => {
     const machine = machineOf();
     const engine = await machine.start();
     await engine.queues.enqueue({ ...queue, ttlSeconds: 120 }, Buffer.from("m"));
@@ -206,7 +206,7 @@ describe.each([
     expect([await dequeue(engine), await dequeue(engine)]).toEqual([first, second]);
   });
 
-  test("messages of a clock that nobody kept are not late by as much as it was ahead", async () => {
+  test("messages written by an unsaved clock that was ahead are not delayed", async () => {
     const machine = machineOf();
     machine.setWall(day);
     const first = await machine.start();
@@ -221,7 +221,7 @@ describe.each([
     expect(await comes(engine)).toBe(true);
   });
 
-  test("a lease of a clock that nobody kept frees itself after its own time", async () => {
+  test("a lease written by an unsaved clock expires after its TTL", async () => {
     const machine = machineOf();
     machine.setWall(day);
     await acquire(await machine.start(), "gone", 30);

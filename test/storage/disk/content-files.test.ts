@@ -23,7 +23,7 @@ async function* megabytes(count: number): AsyncGenerator<Uint8Array> {
   for (let n = 0; n < count; n += 1) yield Buffer.alloc(1024 * 1024, n);
 }
 
-/** What all file handles have in common. */
+/** The prototype of all file handles. */
 async function handlesOf(directory: string): Promise<FileHandle> {
   const probe = await open(directory, "r");
   await probe.close();
@@ -62,7 +62,7 @@ test("a long body is synced while it is written, and at its end", async () => {
   expect(await textOf(content, "long")).toBe("1 1 1 1 1 1 1 1 1");
 });
 
-test("a failure of an early sync fails the body: no later sync would tell of it", async () => {
+test("a failed background sync fails the body: no later sync would report it", async () => {
   const directory = directoryOf();
   const calls = await watchSyncs(directory, 1);
   const content = new ContentFiles(directory);
@@ -84,7 +84,7 @@ test("a source that breaks during an early sync leaves nothing", async () => {
   expect(readdirSync(path.join(directory, "content", "tmp"))).toEqual([]);
 });
 
-test("chunks that are lent are one piece of memory", async () => {
+test("lent chunks share one buffer", async () => {
   const content = new ContentFiles(directoryOf());
   await content.write("long", megabytes(3));
   const found = await content.read("long");
@@ -99,7 +99,7 @@ test("chunks that are lent are one piece of memory", async () => {
   await found?.body.close();
 });
 
-test("the buffers of a write that fails are in nobody's use when they are freed", async () => {
+test("a failed write frees its buffers only when they are no longer in use", async () => {
   const directory = directoryOf();
   const prototype = await handlesOf(directory);
   const { promise: broke, resolve: breakNow } = Promise.withResolvers<void>();

@@ -1,4 +1,4 @@
-/** FUSE file systems are known by the program behind them. */
+/** FUSE file systems are classified by their driver. */
 import { expect, test } from "vitest";
 import { fuseMounted, whyNoDatabase } from "../../../src/storage/disk/file-systems.ts";
 
@@ -15,7 +15,7 @@ const mounts = [
   `47 22 0:51 / /mnt/host ${options} - virtiofs share rw`,
 ].join("\n");
 
-/** As `stat` answers it. */
+/** The device number as `stat` reports it. */
 function device(major: number, minor: number): number {
   return (minor & 0xff) | (major << 8) | ((minor & ~0xff) << 12);
 }

@@ -1,4 +1,4 @@
-/** A store that lost its database is no new store. */
+/** A store that lost its database must not be taken for a new one. */
 import { existsSync, mkdtempSync, rmSync, truncateSync, unlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -37,13 +37,13 @@ describe.each([
     const opened = openStore(`disk://${directory}`, { gear: "exclusive" });
     await expect(opened).rejects.toMatchObject(refusal);
     expect(existsSync(file)).toBe(existed);
-    // Who really wants to start anew can say so.
+    // Deleting the marker file allows a fresh start.
     unlinkSync(path.join(directory, "lockd.made"));
     expect(await tokenOf("k")).toBe(1);
   });
 });
 
-test("a store of before there was a mark gets one and goes on counting", async () => {
+test("a store from before the marker file gets one and keeps counting", async () => {
   await tokenOf("a");
   unlinkSync(path.join(directory, "lockd.made"));
   await tokenOf("b");

@@ -1,4 +1,4 @@
-/** Databases of the first lockds, whose objects have no row ids, are used as they are. */
+/** Databases of early versions, whose `objects` table has no row ids, are used as they are. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -55,7 +55,7 @@ async function lookOver(store: Store) {
   return { objects, changes, names: (await store.list("k/", { limit: 1_000 })).names };
 }
 
-test.each<Gear>(["shared", "exclusive"])("%s: says what a new database says", async (gear) => {
+test.each<Gear>(["shared", "exclusive"])("%s: answers like a new database", async (gear) => {
   await withStore("old", "shared", async () => {});
   for (const end of ["", "-wal", "-shm"])
     rmSync(`${directory}/old/lockd.db${end}`, { force: true });

@@ -1,4 +1,4 @@
-/** Replaces a file under its guard, once with each token; refused ones are as they should be. */
+/** Replaces a file under its guard, once with each token; refusals are expected. */
 import { rmSync, writeFileSync } from "node:fs";
 import { checkFence, stageReplacement } from "../../../src/storage/fence/token-guard.ts";
 

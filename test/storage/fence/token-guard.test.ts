@@ -39,7 +39,7 @@ async function replaceWith(token: number, content: string) {
   return await checkFence({ file, token, replacement }, now);
 }
 
-test("a token passes when none above it was seen, and again", async () => {
+test("a token passes, repeatedly, unless a higher one was seen", async () => {
   expect(await checkFence({ file, token: 5 }, now)).toMatchObject({ seen: undefined });
   expect(await checkFence({ file, token: 5 }, now)).toMatchObject({ seen: 5 });
   expect(await checkFence({ file, token: 9 }, now)).toMatchObject({ seen: 5, token: 9 });
@@ -66,7 +66,7 @@ test("a stale holder's content does not replace a newer one's; modes stay", asyn
   expect(statSync(file).mode & 0o777).toBe(0o640);
 });
 
-test("a newer holder that comes by between check and replacement is noticed", async () => {
+test("a newer holder between check and replacement is noticed", async () => {
   await checkFence({ file, token: 1 }, now);
   const guard = new Database(`${file}.fence`);
   // Raises the token as another process would at that very moment.
@@ -89,7 +89,7 @@ test("all names of a file have one guard", async () => {
   });
 });
 
-test("a link to a file that is yet to be made has the guard the file will have", async () => {
+test("a dangling link has the guard that its target will have", async () => {
   const [link, far] = [path.join(directory, "link"), path.join(directory, "far")];
   symlinkSync("report.json", link);
   symlinkSync(link, far);
@@ -108,7 +108,7 @@ test("a link to a file that is yet to be made has the guard the file will have",
   });
 });
 
-test("what cannot be a guard is said", async () => {
+test("an unusable guard is reported", async () => {
   const nowhere = checkFence({ file: path.join(directory, "no", "x"), token: 1 }, now);
   await expect(nowhere).rejects.toMatchObject({ code: "fence_unusable" });
   mkdirSync(`${file}.fence`);

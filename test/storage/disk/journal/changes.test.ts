@@ -1,4 +1,4 @@
-/** The order of changes while segments move from the overlay into SQLite between any two looks. */
+/** The order of changes while segments move from the overlay into SQLite between any two reads. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
@@ -15,7 +15,7 @@ test("a reader that follows the changes misses none while segments move", async 
   let moved = 0;
   const mover: SegmentMover = {
     move: async (file) => {
-      // In SQLite first, out of the overlay some turns later: looks in between see both.
+      // Into SQLite first, out of the overlay some turns later: reads in between see both.
       moveSegment(file, rows);
       moved += 1;
       for (let turns = 0; turns < moved % 4; turns += 1) await turn();

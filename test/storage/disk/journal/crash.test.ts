@@ -26,7 +26,7 @@ interface Note {
 
 const names = ["a", "b", "c", "d"];
 
-/** A transfer of two names and, now and then, a delete: a mix of two plans shows. */
+/** Changes two names, sometimes by a delete, so that a mix of two plans is detectable. */
 function planOf(n: number): Plan {
   const [one = "", other = ""] = [names[n % 4], names[(n + 1) % 4]];
   const text = `${n}:${"x".repeat((n * 37) % 700)}`;

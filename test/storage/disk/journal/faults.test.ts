@@ -28,7 +28,7 @@ import {
 const cleanUps = new CleanUps();
 afterEach(() => cleanUps.run());
 
-/** Stores that live side by side, so that the test does not wait for one sync after the other. */
+/** Stores tested concurrently, so that the test does not wait for one sync after the other. */
 const livesAtOnce = 8;
 
 const none: Fault = { kind: "none" };
@@ -66,11 +66,11 @@ function possibleTexts(written: readonly Written[], name: string): (string | und
 interface FaultyLife {
   readonly calls: number;
   readonly written: readonly Written[];
-  /** Outcome of a write once whatever was in the way has passed. */
+  /** Outcome of a write after the fault is over. */
   readonly after: string;
 }
 
-/** One life of a store in which the n-th call of a file operation fails. */
+/** Runs a store from open to close, with the n-th file operation failing. */
 async function faultyLife(failing: number, fault: Fault): Promise<FaultyLife> {
   const directory = cleanUps.directory("fault");
   const rows = cleanUps.rows(directory);
@@ -95,7 +95,7 @@ async function faultyLife(failing: number, fault: Fault): Promise<FaultyLife> {
   return { calls, written, after };
 }
 
-/** The mover tries again a little later; so does this. */
+/** Retries a write for a while, because the mover retries only after a pause. */
 async function settled(store: Store): Promise<string> {
   return await until(async () => {
     const outcome = await outcomeOf(put(store, "after", "x".repeat(1_000)));
@@ -130,7 +130,7 @@ describe.each([
       for (let failing = first; failing <= calls; failing += livesAtOnce) {
         const { written, after } = await faultyLife(failing, fault);
         for (const { outcome } of written) outcomes.add(outcome);
-        // A full disk is no reason to stop for ever.
+        // A full disk must not fail the store permanently.
         if (!name.startsWith("EIO")) expect(after).toBe("applied");
       }
     };
@@ -183,7 +183,7 @@ describe("what is decided on top of a write that is not durable yet", () => {
     await store.close();
   });
 
-  test("a conflict is told when what it conflicts with can be read", async () => {
+  test("a conflict is reported once the conflicting write is readable", async () => {
     const { store } = await withOneFault(errnoOf("EIO"));
     const first = store.apply([putStep("a", "1", absent)]);
     expect(await store.get("a")).toBeUndefined();
@@ -232,7 +232,7 @@ describe("what is decided on top of a write that is not durable yet", () => {
     }
   });
 
-  test("a plan that waits to be refused is surely not applied when the device fails", async () => {
+  test("a pending conflict is certainly not applied when the device fails", async () => {
     const { store, arm } = await withOneFault(errnoOf("EIO"));
     arm();
     const results = [1, 2].map((n) => outcomeOf(store.apply([putStep("a", `${n}`, absent)])));
@@ -311,7 +311,7 @@ describe("segments that do not fit together", () => {
     writeFileSync(segmentPath(directory, named), Buffer.concat([header, ...frames]));
   }
 
-  test("one missing in between stops the opening, unless SQLite has what follows", async () => {
+  test("a missing one fails the open, unless SQLite has the following one", async () => {
     const directory = cleanUps.directory("gap");
     const rows = cleanUps.rows(directory);
     lay(directory, 1, 1);
@@ -325,7 +325,7 @@ describe("segments that do not fit together", () => {
     expect(await textOf(rows, "a")).toBe("3");
   });
 
-  test("one under another's name stops the opening", async () => {
+  test("one under another's name fails the open", async () => {
     const directory = cleanUps.directory("swapped");
     const rows = cleanUps.rows(directory);
     lay(directory, 2, 1);

@@ -8,7 +8,7 @@ import {
 export type Fault =
   | { readonly kind: "none" }
   | { readonly kind: "short"; readonly length: number }
-  /** With `length`: so much was written before. */
+  /** `length` bytes are written before the error. */
   | { readonly kind: "error"; readonly error: Error; readonly length?: number };
 
 export type FileCall =

@@ -1,4 +1,4 @@
-/** A mover that lags, fails, dies or is busy: writers wait or are told, readers never notice. */
+/** A mover that lags, fails, dies or is busy: writers wait or fail, readers never notice. */
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
@@ -79,7 +79,7 @@ async function held() {
   return { ...opened, mover };
 }
 
-/** Resolves when the disk has taken a few other writes: one that came before is done by then. */
+/** Waits for a few unrelated disk writes, by which time an earlier write is done too. */
 async function othersWritten(directory: string): Promise<void> {
   const file = path.join(directory, "..", `${path.basename(directory)}-beside`);
   for (let n = 0; n < 5; n += 1) {
@@ -89,7 +89,7 @@ async function othersWritten(directory: string): Promise<void> {
   await rm(file);
 }
 
-/** Writes until the journal may not grow and a write is not answered; that one. */
+/** Writes until the journal is full and a write blocks; returns that write. */
 async function fillUp(
   store: Store,
   directory: string,
@@ -100,7 +100,7 @@ async function fillUp(
     void waiting.then(() => {
       isAnswered = true;
     });
-    // A slow disk is no full journal: only with the last segment in use a write can wait.
+    // Tell a slow disk from a full journal: a write blocks only once all segments are in use.
     await until(() => isAnswered || segmentsIn(directory).length >= unmovedSegmentsMax + 2);
     if (!isAnswered) await othersWritten(directory);
     if (!isAnswered) return { count, waiting };
@@ -116,7 +116,7 @@ async function moveAll(mover: HeldMover, closing: Promise<void>): Promise<void> 
 }
 
 describe("a mover that lags", () => {
-  test("writers wait when too much is unmoved, and go on when it gets on", async () => {
+  test("writers wait when too much is unmoved, and resume when it catches up", async () => {
     const { store, mover, directory, rows } = await held();
     const { count, waiting } = await fillUp(store, directory);
     expect(count).toBeGreaterThan(unmovedSegmentsMax * 6);
@@ -130,7 +130,7 @@ describe("a mover that lags", () => {
     expect(await textOf(rows, `n/${count % 50}`)).toContain(`${count}:`);
   });
 
-  test("a waiting writer is told when the mover fails for now, and goes on later", async () => {
+  test("a transient mover failure fails a waiting writer; later writes work", async () => {
     const { store, mover, directory } = await held();
     const { waiting } = await fillUp(store, directory);
     await mover.fail(new StoreFailure("full", "no space for the database"));
@@ -178,7 +178,7 @@ describe("a mover that lags", () => {
 });
 
 describe("listing", () => {
-  test("a change in the overlay shows before the mover took it away and after", async () => {
+  test("a change in the overlay is listed before and after it is moved", async () => {
     const directory = cleanUps.directory("tombstone");
     const rows = cleanUps.rows(directory);
     rows.writeMoved(
@@ -248,14 +248,14 @@ describe("listing", () => {
 });
 
 describe("the worker", () => {
-  test("one that cannot work says so, and stopping it returns", async () => {
+  test("reports that it cannot work, and can still be stopped", async () => {
     const mover = new Mover("/nonexistent/lockd.db");
     await expect(mover.move("/nonexistent/1.seg")).rejects.toBeInstanceOf(StoreFailure);
     await mover.stop();
     await mover.stop();
   });
 
-  test("a database that others keep busy delays it; writers are told, then go on", async () => {
+  test("is delayed by a busy database; writes fail, then work again", async () => {
     const directory = cleanUps.directory("busy");
     const rows = cleanUps.rows(directory);
     const mover = new Mover(rows.path);

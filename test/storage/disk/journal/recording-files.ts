@@ -35,7 +35,7 @@ export interface LoggedOperation {
 export class RecordingFiles implements JournalFiles {
   readonly log: LoggedOperation[] = [];
   readonly #note: () => unknown;
-  /** Which file stands under a path now; numbers as {@link powerCut} gives them. */
+  /** The file currently at each path, numbered as by {@link powerCut}. */
   readonly #ids = new Map<string, number>();
   #created = 0;
 
