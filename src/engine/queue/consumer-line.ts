@@ -1,17 +1,17 @@
 /** The consumers that wait for one queue, first come first served. */
 import type { Clock, ScheduledCall } from "../ports/clock.ts";
 
-/** How long a consumer waits for a message, and what else ends its wait. */
+/** How long a consumer waits for a message, and the signal that cancels the wait. */
 export interface Patience {
-  /** Milliseconds; 0: not at all; undefined: for ever. */
+  /** Milliseconds; 0: do not wait; undefined: wait forever. */
   readonly waitMs: number | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
 interface Waiter {
-  /** Place in line: who came earlier keeps its place when its candidate came to nothing. */
+  /** Position in line; a consumer whose candidate could not be delivered keeps its position. */
   readonly ticket: number;
-  /** Ends the wait; undefined: without a candidate. */
+  /** Ends the wait with a candidate, or with undefined on timeout. */
   serve(messageId: string | undefined): void;
   fail(error: unknown): void;
 }
@@ -22,7 +22,7 @@ export class ConsumerLine {
   readonly #waiters: Waiter[] = [];
   #tickets = 0;
 
-  /** `onLeave` is called whenever somebody leaves, served or not. */
+  /** `onLeave` is called whenever a consumer leaves the line, served or not. */
   constructor(clock: Clock, onLeave: () => void) {
     this.#clock = clock;
     this.#onLeave = onLeave;
@@ -38,8 +38,8 @@ export class ConsumerLine {
   }
 
   /**
-   * Waits for a candidate; undefined when the time is over.
-   * @throws the reason of an aborted signal, what `failAll` says
+   * Waits for a candidate message; undefined on timeout.
+   * @throws the reason of an aborted signal, the error given to `failAll`
    */
   wait(ticket: number, { waitMs, signal }: Patience): Promise<string | undefined> {
     return new Promise((resolve, reject) => {
@@ -73,7 +73,7 @@ export class ConsumerLine {
     });
   }
 
-  /** Gives a candidate to the first in line, who must exist. */
+  /** Hands a candidate to the first consumer in line, which must exist. */
   serve(messageId: string): void {
     this.#waiters[0]?.serve(messageId);
   }

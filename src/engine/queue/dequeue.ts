@@ -1,6 +1,6 @@
 /**
- * How consumers get messages: what is known to be ready at once, else the next that comes while
- * they wait in line. `deliver.ts` makes the candidates deliveries.
+ * Dequeue: a consumer gets the messages that are ready, or waits in line for the next one.
+ * `deliver.ts` turns the candidates into deliveries.
  */
 
 import { failure, LockdError } from "../../api/errors.ts";
@@ -13,7 +13,7 @@ import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import type { QueueParts } from "./queue-records.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
 
-/** Candidates one call may find taken, gone or in the way before it lets others have a turn. */
+/** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesPerTurnMax = 64;
 
 /** Storage errors in a row before a dequeue answers `waiting`. */
@@ -22,14 +22,13 @@ const failuresMax = 5;
 /** Milliseconds a damaged message is hidden from consumers. */
 const damagedHideMs = 30_000;
 
-/** Milliseconds leasing may add to a consumer's wait. */
+/** Milliseconds by which delivery attempts may overrun a consumer's wait time. */
 const overtimeMsMax = 2_000;
 
-/** Milliseconds. What a page may wait to be filled: so long a message, at most. */
+/** Milliseconds to wait for a partial page to fill: per requested message, and in total. */
 const fillMsPerMessage = 5;
 const fillMsMax = 40;
 
-/** A consumer at its queue. */
 export interface Consumer {
   readonly parts: QueueParts;
   readonly queue: LiveQueue;
@@ -61,7 +60,7 @@ export function dequeue(
     const count = withState ? 1 : pageSize;
     const page = await takeReady(consumer, count);
     const signal = call.waitSignal ?? call.signal;
-    // What was ready goes to whoever still listens; what was waited for only to who is all there.
+    // After `waitSignal`, ready messages are still returned, but awaited ones are given back.
     const given = page.length === 0 ? signal : call.signal;
     if (page.length === 0) page.push(await takeFirst(consumer, signal));
     if (page.length < count) await fill(consumer, page, count, signal);
@@ -73,7 +72,7 @@ export function dequeue(
   });
 }
 
-/** One delivery within the consumer's patience. @throws waiting, what `take` does */
+/** One delivery within the request's wait time. @throws waiting, and as `take` */
 export async function takeFirst(
   consumer: Consumer,
   signal: AbortSignal | undefined,
@@ -86,7 +85,7 @@ export async function takeFirst(
 }
 
 /**
- * One delivery, or undefined when there is none within the consumer's patience.
+ * One delivery, or undefined when there is none within the wait time.
  * @throws the reason of an aborted signal, shutdown_draining
  */
 export async function take(consumer: Consumer, patience: Patience): Promise<Delivery | undefined> {
@@ -97,7 +96,7 @@ export async function take(consumer: Consumer, patience: Patience): Promise<Deli
   const turn = { ticket: queue.line.ticket(), hasLooked: false };
   const until = clock.monotonicMs() + wholeMs;
   for (let failures = 0, looked = 0; failures < failuresMax; looked += 1) {
-    // Those who only meet what others have taken let these others go on.
+    // A consumer that keeps losing candidates to others pauses, so that they can finish.
     if (looked % candidatesPerTurnMax === candidatesPerTurnMax - 1) {
       await pause(clock, candidateRetryMs);
     }
@@ -121,7 +120,7 @@ export async function take(consumer: Consumer, patience: Patience): Promise<Deli
   return undefined;
 }
 
-/** Up to `count` deliveries of what is known to be ready, all at once. */
+/** Delivers up to `count` messages that are known to be ready, concurrently. */
 export async function takeReady(consumer: Consumer, count: number): Promise<Delivery[]> {
   const { queue } = consumer;
   if (!queue.isComplete) await queue.load();
@@ -135,7 +134,7 @@ export async function takeReady(consumer: Consumer, count: number): Promise<Deli
   return results.filter((one) => one !== undefined && one !== "failed");
 }
 
-/** Adds to a page what comes within a short while; never fails, the page counts. */
+/** Tops up a page with messages that arrive shortly. A failed wait only ends the top-up. */
 async function fill(
   consumer: Consumer,
   page: Delivery[],
@@ -162,7 +161,7 @@ async function nextCandidate(
   if (!queue.isComplete) await queue.load();
   const known = queue.next();
   if (known !== undefined) return known;
-  // Once: who comes back from a candidate that was none waits for news like everybody else.
+  // Scan only once per call: after a failed candidate the consumer waits like any other.
   if (!queue.isComplete && !turn.hasLooked) {
     turn.hasLooked = true;
     await queue.look();
@@ -176,7 +175,7 @@ async function nextCandidate(
   return waiting;
 }
 
-/** The delivery; undefined when the candidate was none; "failed" when the store failed. */
+/** The delivery; undefined if the candidate was undeliverable; "failed" on a store error. */
 async function tried(
   { parts, queue, request }: Consumer,
   messageId: string,
@@ -188,11 +187,11 @@ async function tried(
     return undefined;
   } catch (error) {
     const code = error instanceof LockdError ? error.code : undefined;
-    // The transaction is over: that is no fault of the message, and others may have it at once.
+    // txn_conflict is no fault of the message, so other consumers may have it at once.
     const retryMs = code === "txn_conflict" ? 0 : candidateRetryMs;
     queue.retryLater(messageId, code === "store_corrupt" ? damagedHideMs : retryMs);
     if (!(error instanceof LockdError) || code === "txn_conflict") throw error;
-    // Nothing else is delivered in a transaction that may hold what nobody was given.
+    // The transaction may now hold a message that its consumer never got: deliver no more in it.
     if (error.outcomeUnknown && request.txnId !== undefined) throw error;
     parts.options.telemetry.debug("queue.dispatcher.core", "queue.delivery_failed", {
       queue: queue.target.queue,

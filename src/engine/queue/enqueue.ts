@@ -1,6 +1,6 @@
 /**
- * Where a message comes from: its payload is taken in, then one plan makes its record, its place in
- * its group and its dedupe key. In a transaction it is staged instead: it waits for the decision.
+ * Enqueue: reads the payload, then writes the message, its group's tail and its dedupe key in one
+ * plan. In a transaction the message is staged instead, until the decision.
  */
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
@@ -31,12 +31,12 @@ import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts"
 const inlinePayloadBytesMax = 8 * 1024;
 
 /**
- * Messages of one transaction and queue that are looked at for a dedupe key that is used again in
- * it; beyond them the commit finds out.
+ * Staged messages of the same transaction and queue that an enqueue checks for its dedupe key.
+ * Duplicates among older ones are detected at commit.
  */
 const stagedKeyLooksMax = 100;
 
-/** @throws what the request is refused with, txn_conflict, store errors */
+/** @throws as checkEnqueue, txn_conflict, store errors */
 export async function enqueue(
   parts: QueueParts,
   raw: EnqueueRequest,
@@ -48,7 +48,7 @@ export async function enqueue(
   const { target, txnId, contentType } = request;
   const members = txnId === undefined ? [] : await stagedIds(parts, txnId, target);
   const at: MessageAt = { ...target, messageId: ids.next(members.at(-1)) };
-  // Only a stream can be waited for; asking for the signal costs the carrier an object.
+  // Only a stream needs the signal, and reading `call.signal` may allocate one.
   const signal = body instanceof Uint8Array ? undefined : call.signal;
   const { size, place } = await takeIn(options.store, at, body, signal);
   const correlationId = correlationOf(call.correlationId, () => options.random.uuid());
@@ -100,7 +100,7 @@ async function takeIn(
       if (next.done === true) isDone = true;
       else {
         bytes += next.value.length;
-        // The source may use its memory again.
+        // Copied, because the source may reuse its buffer.
         head.push(isWhole ? next.value : Uint8Array.prototype.slice.call(next.value));
       }
     }
@@ -117,16 +117,16 @@ async function takeIn(
   }
 }
 
-/** A copy: the caller may use its buffer again. */
+/** Copies the bytes: the caller may reuse its buffer. */
 function inline(parts: readonly Uint8Array[]): Pick<Payload, "size" | "place"> {
   const bytes = ownedBytes(parts);
   return { size: bytes.length, place: { kind: "inline", bytes } };
 }
 
 /**
- * The message; in a transaction as it waits for the decision, while no clock of it runs. It is
- * stored where it will be, with a mark, and nobody sees it. The commit takes the mark off, and only
- * then the message joins its group and takes its dedupe key; a rollback deletes it
+ * The new message. In a transaction it is staged: stored under its final name but marked invisible,
+ * with its delay, TTL and dedupe window not yet running. The commit removes the mark, and only then
+ * does the message join its group and take its dedupe key; a rollback deletes it
  * (docs/decisions/0010-staged-messages.md).
  */
 function messageOf(
@@ -150,7 +150,7 @@ function messageOf(
     attempts: 0,
     failureAttempts: 0,
     fencingToken: 0,
-    // Older servers on the same store know no mark; to them it is not due.
+    // Older servers on the same store ignore `staged`; this hides the message from them too.
     notVisibleUntilMs: instantMsMax,
     visibilitySeconds: 0,
     staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },
@@ -177,8 +177,8 @@ async function stagedIds(
 }
 
 /**
- * Makes the message durable as a part of its transaction: its record and that of the transaction
- * are one plan. @throws txn_conflict, store errors
+ * Writes the staged message and its entry in the transaction's record in one plan.
+ * @throws txn_conflict, store errors
  */
 async function stage(
   parts: QueueParts,
@@ -191,7 +191,7 @@ async function stage(
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
   if (first !== undefined) return { kind: "duplicate", of: first };
   return records.change<Enqueued>((view) => {
-    // A staged message has no lease: each keeps its transaction open for as long as one would.
+    // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtUnix = Math.floor(view.nowMs / 1000) + options.defaultTtlSeconds;
     const places = [{ namespace: at.namespace, key: messageKeyOf(at) }];
     const terms = { places, expiresAtUnix, sends: true } as const;
@@ -202,8 +202,8 @@ async function stage(
 }
 
 /**
- * The message that has the dedupe key already: a committed one, or one of the same transaction. Two
- * transactions do not see each other; of their messages the one that is committed first appears.
+ * The message that already holds the dedupe key: a committed one, or one of the same transaction.
+ * Transactions do not see each other's keys; the first to commit wins.
  */
 async function holderOf(
   records: QueueRecords,

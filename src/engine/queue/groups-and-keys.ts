@@ -1,11 +1,11 @@
 /**
- * The small records beside messages, and what they say. Pure.
+ * The records of ordered groups and dedupe keys. Pure.
  *
- * An ordered group is a chain: every message of it names the one enqueued before, and may be
- * delivered or leave once that one is gone. The group's record names the last one. Ids are never
- * used again, so "is gone" stays true, and every server decides alike without asking the others.
+ * An ordered group is a chain: each message names its predecessor, and may be delivered or removed
+ * only once that one is gone. The group's record names the last message. Ids are never reused, so
+ * "gone" is permanent and all servers decide alike without coordination.
  *
- * The record of a dedupe key names the message the key stands for until its window is over.
+ * A dedupe key's record names the message that holds the key until its window ends.
  */
 import { hash } from "node:crypto";
 import { openedJson, sealedJson } from "../records/frame.ts";
@@ -20,19 +20,19 @@ import {
 } from "./message.ts";
 
 /**
- * Milliseconds a dedupe key is kept behind its window. A commit that a crash held up asks what had
- * the key when it was decided, and the clock of another server may be behind.
+ * Milliseconds a dedupe key is kept after its window ends. A commit delayed by a crash needs to
+ * know who held the key at the time of the decision, and another server's clock may be behind.
  */
 export const dedupeKeyGraceMs = 60_000;
 
-/** `g/...`: behind which message the next one of the group comes. */
+/** Stored under `g/`: the predecessor for the group's next message. */
 interface GroupRecord {
   readonly writeId: string;
   /** Id of the member that was enqueued last; it may be gone by now. */
   readonly tail: string;
 }
 
-/** `d/...`: the message a key stands for, with what its producer was answered. */
+/** Stored under `d/`: the message that holds a key, and the result of its enqueue. */
 export interface DedupeRecord
   extends Pick<Message, "maxAttempts" | "notVisibleUntilMs" | "correlationId"> {
   readonly writeId: string;
@@ -40,7 +40,7 @@ export interface DedupeRecord
   readonly untilMs: number;
   readonly visibilitySeconds: number | undefined;
   readonly payloadBytes: number;
-  /** When the key was taken, on the clock that found it free; absent in older records. */
+  /** When the key was taken, by the writer's clock; absent in older records. */
   readonly enteredMs?: number;
 }
 
@@ -56,7 +56,7 @@ export function dedupeRecordOf(
     messageId,
     untilMs: message.dedupe?.untilMs ?? 0,
     maxAttempts: message.maxAttempts,
-    // Of a staged one: if it were committed at once.
+    // For a staged message, assume an immediate commit.
     notVisibleUntilMs: staged === undefined ? notVisibleUntilMs : enqueuedAtMs + staged.delayMs,
     visibilitySeconds: message.defaultVisibilitySeconds,
     payloadBytes: message.payload.size,
@@ -68,28 +68,28 @@ function enteredMsOf({ enteredMs, messageId }: DedupeRecord): number {
   return enteredMs ?? timeOfMessageId(messageId);
 }
 
-/** True while a second message with the key counts as the first. */
+/** True while another message with this key counts as a duplicate. */
 export function isTaken(key: DedupeRecord | undefined, nowMs: number): key is DedupeRecord {
   return key !== undefined && key.untilMs > nowMs;
 }
 
-/** True when nobody has to know any more what a key stood for. */
+/** True when the key's record may be deleted. */
 export function isForgettable({ untilMs }: Pick<DedupeRecord, "untilMs">, nowMs: number): boolean {
   return untilMs + dedupeKeyGraceMs <= nowMs;
 }
 
-/** What the record of a dedupe key says to a message that a commit lets appear. */
+/** How a commit treats a staged message that has a dedupe key. */
 type KeyVerdict =
   /** The key is free. */
   | "enter"
-  /** The window of this one was over before the key was taken: both are messages. */
+  /** This message's window ended before the other one took the key: both are kept. */
   | "late"
-  /** Another message has the key within this one's window. */
+  /** Another message took the key within this one's window: this one is a duplicate. */
   | "second";
 
 /**
- * The same whenever it is asked, even when the commit is applied later than a window: what counts
- * is the time of the decision, not now.
+ * Judged at the time of the decision, not now, so the verdict is the same even if the commit is
+ * applied after the window has ended.
  */
 export function keyVerdict(
   key: DedupeRecord | undefined,
@@ -99,7 +99,7 @@ export function keyVerdict(
   return enteredMsOf(key) < windowEndMs ? "second" : "late";
 }
 
-/** Names are hashed: callers choose groups and keys freely, and long. */
+/** Group names and dedupe keys are hashed because they are arbitrary and may be long. */
 export function groupName({ namespace, queue }: QueueId, group: string): string {
   return `${groupPrefix}${namespace}/${queue}/${hash("sha256", group)}`;
 }

@@ -1,9 +1,9 @@
 /**
- * What can be seen of queues without taking anything: the head of one, its numbers, all there are.
+ * Read-only views of queues: head, counts and listing.
  *
- * Where this process is the only writer, or its last look came to the end of the queue, memory
- * knows the numbers. Elsewhere a look stops as soon as there is enough to deliver, and records are
- * read for the numbers alone: up to a limit, and the answer says when that was reached.
+ * Counts come from memory if this process is the only writer or its last scan reached the end of
+ * the queue. Otherwise the scan stopped once it had enough to deliver, and records are read just to
+ * count them, up to a limit; the result says when that limit was hit.
  */
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
@@ -28,16 +28,16 @@ import type { QueueParts } from "./queue-records.ts";
 import { type ReadyCounts, ReadySet } from "./ready-set.ts";
 import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
 
-/** Looks at a head that is gone when it is read. */
+/** Retries when the head message is gone by the time it is read. */
 const headAttemptsMax = 3;
 
 /**
- * Records looked at to count queues whose numbers are not in memory, in one call: up to half a
- * second. Beyond it is said that there are at least so many.
+ * Records one call reads to count queues that are not fully in memory (up to half a second). Beyond
+ * that, counts are reported as lower bounds.
  */
 export const queueCountScanMax = 100_000;
 
-/** Messages, and dead letters, of a queue whose payloads one call looks for: the oldest ones. */
+/** Oldest messages, and oldest dead letters, per queue whose payloads one call checks. */
 const payloadsCheckedMax = 1_000;
 
 export async function queueStats(
@@ -107,7 +107,7 @@ async function* changesOf(
         };
         continue;
       }
-      // The queue's own timer serves those who watch it, too.
+      // Arms the queue's timer, which also wakes watchers.
       queue.serve();
       await news.promise;
       news = Promise.withResolvers();
@@ -118,7 +118,7 @@ async function* changesOf(
   }
 }
 
-/** Queues in an order of the store's; those with nothing in them are not there. */
+/** Lists non-empty queues in the store's name order. */
 export async function listQueues(
   parts: QueueParts,
   request: api.QueueListRequest,
@@ -130,7 +130,7 @@ export async function listQueues(
   const queues: api.QueueSummary[] = [];
   const add = async (target: QueueId): Promise<void> => {
     const found = await summaryOf(parts, target, count, checksPayloads);
-    // All there is may wait for the decision of a transaction: then there is nothing yet.
+    // A queue that holds only staged messages counts as empty.
     if (found.ready + found.delayed + found.inFlight + found.dead > 0) queues.push(found);
   };
   if (present(request.queue) !== "") {
@@ -166,7 +166,7 @@ async function nextQueue(
   };
   const [one, other] = await Promise.all([nextOf(messagePrefix), nextOf(deadLetterPrefix)]);
   if (one === undefined || other === undefined) return one ?? other;
-  // The order in which their messages' names stand, or the next listing would skip one.
+  // Compare in the store's name order, or the next listing would skip a queue.
   return nameOf(messagePrefix, one) <= nameOf(messagePrefix, other) ? one : other;
 }
 
@@ -221,7 +221,7 @@ function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
   return Math.max(0, Math.floor((nowMs - enqueuedAtMs) / 1000));
 }
 
-/** The counts of one call: together they look at so many records, and at one page of each queue. */
+/** Counts for one call. All queues share one scan budget, but each gets at least one page. */
 class Count {
   readonly #ports: Pick<EngineOptions, "store" | "clock">;
   #left = queueCountScanMax;
@@ -230,7 +230,7 @@ class Count {
     this.#ports = ports;
   }
 
-  /** Of a queue that has just been looked at. @throws store errors */
+  /** Call `queue.look()` first. @throws store errors */
   async messages(queue: LiveQueue): Promise<ReadyCounts & { readonly isAll: boolean }> {
     if (queue.knowsAll) return { ...queue.counts(), isAll: true };
     const found = new ReadySet();
@@ -240,7 +240,7 @@ class Count {
       const { objects, more } = await this.#ports.store.scan(prefix, options);
       for (const { name, bytes } of objects) {
         const messageId = name.slice(prefix.length);
-        // A damaged one cannot be delivered; looks at the queue report it.
+        // Damaged records cannot be delivered; the queue's own scan reports them.
         const read = unlessDamaged(() => readFacts(name, bytes));
         if (!isMessageId(messageId) || "damage" in read || read.value.staged) continue;
         found.set(messageId, read.value, 1);
@@ -260,7 +260,7 @@ class Count {
     return { count, isAll };
   }
 
-  /** Page after page, until the last one or the limit; true when it was the last one. */
+  /** Reads pages until the end or until the budget is spent; true if it reached the end. */
   async #pages(look: (options: PageOptions) => Promise<NamePage>): Promise<boolean> {
     let after: string | undefined;
     for (let left = Math.max(this.#left, listLimitMax); left > 0; ) {
@@ -275,7 +275,7 @@ class Count {
   }
 }
 
-/** How many of a queue's oldest messages and dead letters have lost theirs. @throws store errors */
+/** Counts missing payloads among the oldest messages and dead letters. @throws store errors */
 async function lostPayloads(store: Store, target: QueueId): Promise<number> {
   let lost = 0;
   for (const prefix of [nameOf(messagePrefix, target), nameOf(deadLetterPrefix, target)]) {
@@ -283,7 +283,7 @@ async function lostPayloads(store: Store, target: QueueId): Promise<number> {
     for (const { name, bytes } of page.objects) {
       const read = unlessDamaged(() => decodeMessage(name, bytes));
       if ("damage" in read || (await hasPayload(store, read.value.message))) continue;
-      // Who settles a message deletes its payload behind its record: it may just have left.
+      // An ack deletes the record first and then the payload: it may just have been acked.
       if ((await callStore(() => store.get(name))) !== undefined) lost += 1;
     }
   }

@@ -1,17 +1,17 @@
-/** The queues this process has in memory, how many consumers wait at them, and what these hold. */
+/** The queues this process has in memory, with counts of their consumers and deliveries. */
 import { failure } from "../../api/errors.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
 import { type Message, type MessageAt, messagePrefix, nameOf, type QueueId } from "./message.ts";
 
-/** Queues one process keeps in memory; idle ones make room, then `queue_busy`. */
+/** Queues one process keeps in memory; idle ones are evicted, and if none is idle: `queue_busy`. */
 const trackedQueuesMax = 10_000;
 
 export class QueueDirectory {
   readonly #ports: LiveQueuePorts;
-  /** In the order of their last use, so that the first idle one is the one to drop. */
+  /** Least recently used first, so that the first idle one is the one to evict. */
   readonly #queues = new Map<string, LiveQueue>();
-  /** When deliveries made here end, by the name of their message. */
+  /** Lease expiry (Unix seconds) of this process's deliveries, by message name. */
   readonly #held = new Map<string, number>();
   /** Consumers waiting or trying, over all queues. */
   consumers = 0;
@@ -27,7 +27,7 @@ export class QueueDirectory {
       .map(({ target, line }) => ({ ...target, waiting: line.length }));
   }
 
-  /** Deliveries made here that still are in their consumers' hands. */
+  /** How many of this process's deliveries are still leased. */
   liveLeases(nowUnix: number): number {
     for (const [name, expiresAtUnix] of this.#held) {
       if (expiresAtUnix <= nowUnix) this.#held.delete(name);
@@ -36,7 +36,7 @@ export class QueueDirectory {
   }
 
   /**
-   * Runs `use` with the queue in memory; it stays there until then.
+   * Runs `use` with the queue, which is not evicted meanwhile.
    * @throws queue_busy when too many queues are in use
    */
   async with<Answer>(target: QueueId, use: (queue: LiveQueue) => Promise<Answer>): Promise<Answer> {
@@ -49,10 +49,7 @@ export class QueueDirectory {
     }
   }
 
-  /**
-   * The same for a consumer, of whom only so many are served at once.
-   * @throws queue_busy
-   */
+  /** As `with`, but counts toward the limit on concurrent consumers. @throws queue_busy */
   async withConsumer<Answer>(
     target: QueueId,
     use: (queue: LiveQueue) => Promise<Answer>,
@@ -79,7 +76,7 @@ export class QueueDirectory {
     this.peek(at)?.changed(at.messageId, message);
   }
 
-  /** Another process wrote something somewhere. */
+  /** Called when another process has written to the store. */
   storeChanged(): void {
     if (!this.#ports.settings.usesWatch) return;
     for (const queue of this.#queues.values()) queue.storeChanged();

@@ -1,6 +1,6 @@
 /**
- * What queues keep in the store, and every change of it. A message, the place it takes in its
- * group, its dedupe key and its state change together, in one plan of the record machine.
+ * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
+ * change atomically, in one plan of the record machine.
  */
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
@@ -52,7 +52,7 @@ import { giveBack, type MessageDecision } from "./transitions.ts";
 /** Bytes of messages kept decoded in memory when this process is the only writer. */
 const cachedBytesMax = 16 * 1024 * 1024;
 
-/** What the verbs of queues share. */
+/** Dependencies shared by the queue operations. */
 export interface QueueParts extends EngineParts {
   readonly records: QueueRecords;
   readonly directory: QueueDirectory;
@@ -94,12 +94,12 @@ export class QueueRecords {
     return { kind: this.#letters, name: nameOf(deadLetterPrefix, at, at.messageId) };
   }
 
-  /** The message as it is in the store now, past every cache. */
+  /** Reads the message from the store, bypassing caches. */
   read(at: MessageAt): Promise<StoredMessage | undefined> {
     return this.#parts.shell.records.read(this.#message(at));
   }
 
-  /** Whether a message has left the queue; for good, because ids are never used again. */
+  /** Whether a message has left the queue. That is permanent, because ids are never reused. */
   async isGone(at: MessageAt): Promise<boolean> {
     return (await this.read(at)) === undefined;
   }
@@ -108,13 +108,13 @@ export class QueueRecords {
     return { at, current: view.look(this.#message(at)) };
   }
 
-  /** @throws what the decision refuses with, cas_mismatch, store errors */
+  /** @throws the error of a refusing decision, cas_mismatch, store errors */
   change<Answer>(decide: (view: View) => Decision<Answer>): Promise<Answer> {
     return this.#parts.shell.records.change(decide);
   }
 
   /**
-   * Takes one message a step further, in one plan with what `others` adds when it is written.
+   * Applies a transition to one message. If it writes, the writes of `others` join the same plan.
    * @throws as change
    */
   transact<Answer>(
@@ -130,7 +130,7 @@ export class QueueRecords {
     });
   }
 
-  /** Makes a delivery ready again that its consumer got nothing of. */
+  /** Requeues a delivery that never reached its consumer. */
   async giveBack({ payload, leaseId, state, ...delivery }: Delivery): Promise<void> {
     if (!(payload instanceof Uint8Array)) await payload.close();
     const { namespace, queue, messageId } = delivery;
@@ -147,7 +147,7 @@ export class QueueRecords {
     );
   }
 
-  /** What a transition made of a message, as a part of a change. */
+  /** Turns a transition's decision into writes for a plan. */
   decided<Answer>(
     view: View,
     { at, current }: SeenMessage,
@@ -164,8 +164,8 @@ export class QueueRecords {
       const isNew = before === undefined || before.staged !== undefined;
       return { kind: "write", writes: [isNew ? this.#unsure(at, write) : write], answer };
     }
-    // Nobody but its holder can have deleted it while the lease still runs. Who holds no lease only
-    // tidies up: then it does not matter who did it.
+    // While the lease runs, only its holder can have deleted the message. A delete without a lease
+    // is cleanup, and it does not matter who did it.
     const lease = before !== undefined && isLeased(before, view.nowMs) ? before.lease : undefined;
     const oursUntilMs = (lease?.expiresAtUnix ?? Number.POSITIVE_INFINITY) * 1000;
     const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
@@ -177,17 +177,17 @@ export class QueueRecords {
     return { kind: "write", writes, answer };
   }
 
-  /** The end of a message's state, with everything it points at. */
+  /** The writes that delete a message's state and everything it refers to. */
   stateErased(view: View, at: MessageAt): readonly Write[] {
     return this.#parts.shell.erased(view, stateName(at));
   }
 
-  /** What becomes of a message's state, as a part of a change. @throws what `step` refuses with */
+  /** The writes that apply `step` to a message's state. @throws the error `step` refuses with */
   stateChanged(view: View, at: MessageAt, step: Transition<unknown>): readonly Write[] {
     return writesOf(this.#parts.shell.decide(view, stateName(at), step));
   }
 
-  /** A new message, at the end of its group and under its dedupe key if it has them. */
+  /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
   enqueued(view: View, at: MessageAt, message: Message): Decision<Enqueued> {
     const key = message.dedupe && view.look(this.#key(at, message.dedupe.key));
     if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
@@ -198,15 +198,15 @@ export class QueueRecords {
     return { kind: "write", writes, answer: { kind: "new", message: next } };
   }
 
-  /** A new message and nothing beside it. */
+  /** The write that creates a message, without group or dedupe records. */
   created(view: View, at: MessageAt, message: Message): Write {
     const write = create(this.#message(at), { message, etag: view.writeId });
     return this.#unsure(at, { ...write, done: () => this.#directory.changed(at, message) });
   }
 
   /**
-   * Lets a message appear that was enqueued in a transaction, or deletes it when it is the second
-   * with its key. Only now it joins its group, so that an open transaction holds nobody up.
+   * Makes a staged message visible at commit, or deletes it if it is a duplicate. It joins its
+   * group only now, so that an open transaction does not block the group.
    */
   appeared(
     view: View,
@@ -231,7 +231,7 @@ export class QueueRecords {
     return also(this.decided(view, seen, { kind: "put", next, answer }), beside);
   }
 
-  /** What a dedupe key stands for now. @throws store errors */
+  /** The message that currently holds a dedupe key. @throws store errors */
   async keyHolder(target: QueueId, key: string): Promise<DedupeRecord | undefined> {
     return this.change((view) => {
       const held = view.look(this.#key(target, key));
@@ -239,7 +239,7 @@ export class QueueRecords {
     });
   }
 
-  /** Tells of a change that became durable. */
+  /** After a durable write: updates memory, publishes the event, discards a deleted payload. */
   #written(
     at: MessageAt,
     before: Message | undefined,
@@ -254,7 +254,7 @@ export class QueueRecords {
     if (decision.kind === "delete") discard(payloadObjects(before));
   }
 
-  /** If nobody can say whether it is written, there may be a message that is not known here. */
+  /** If the write's outcome is unknown, the queue may have a message that memory lacks. */
   #unsure(at: QueueId, write: Write): Write {
     return { ...write, unsure: () => this.#directory.peek(at)?.doubt() };
   }

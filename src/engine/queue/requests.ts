@@ -1,6 +1,6 @@
 /**
- * Turns what callers of queues send into what the engine works with, always checking in the same
- * order, so that every carrier reports the same mistake first.
+ * Validates and normalises queue requests. Checks run in a fixed order, so that every transport
+ * reports the same error first.
  */
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { parseDecimal } from "../../api/decimals.ts";
@@ -21,8 +21,7 @@ import {
   type QueueName,
 } from "./message.ts";
 
-/** Bytes of a message's attributes as JSON: with them a delivery's meta stays below 4096 bytes,
- * more than which existing C clients refuse. */
+/** Bytes of attributes as JSON. Keeps a delivery's meta below the 4096 that C clients accept. */
 const attributesBytesMax = 2_048;
 
 /** Characters of a payload's content type, for the same reason. */
@@ -31,13 +30,13 @@ const contentTypeLengthMax = 128;
 /** Failure budget of a message whose producer names none. */
 const maxAttemptsDefault = 5;
 
-/** Largest counter a message may ask for; fits every client's 32-bit integers. */
+/** Largest `maxAttempts` or `maxDeliveries`; fits a signed 32-bit integer in every client. */
 const attemptsMax = 2_147_483_647;
 
-/** Messages of one dequeue, and window of a subscription. */
+/** Largest page of a dequeue, and largest window of a subscription. */
 const deliveryPageMax = 64;
 
-/** Priorities reach this far on both sides of 0. */
+/** Priorities range from -priorityMax to priorityMax. */
 const priorityMax = 100;
 
 /** Bytes of the name of an ordered group, and of a dedupe key. */
@@ -48,7 +47,7 @@ const dedupeKeyBytesMax = 256;
 const dedupeWindowSecondsDefault = 300;
 const dedupeWindowSecondsMax = 7 * 24 * 3600;
 
-/** Rows of a listing of queues or dead letters: default, and most. */
+/** Rows in a listing of queues or dead letters: default and maximum. */
 const queueRowsDefault = 100;
 const queueRowsMax = 1_000;
 
@@ -69,14 +68,14 @@ function wholeSeconds(raw: number | undefined, what: string): number {
   return raw;
 }
 
-/** Milliseconds of a delay in seconds: never negative, and never past what can be counted. */
+/** Converts seconds to milliseconds, clamped to 0..instantMsMax. */
 function delayMsOf(seconds: number): number {
   return Math.min(Math.max(0, seconds) * 1000, instantMsMax);
 }
 
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
 
-/** @throws what checkQueue does, missing_owner, invalid_txn, invalid_body */
+/** @throws as checkQueue, missing_owner, invalid_txn, invalid_body */
 export function checkDequeue(request: api.DequeueRequest, defaultNamespace: string) {
   const target = checkQueue(request, defaultNamespace);
   const owner = present(request.owner);
@@ -91,10 +90,10 @@ export function checkDequeue(request: api.DequeueRequest, defaultNamespace: stri
     target,
     owner,
     txnId,
-    /** Its transaction may not lose what is delivered. */
+    /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
     visibilitySeconds: wholeSeconds(request.visibilityTimeoutSeconds, "visibility_timeout_seconds"),
-    /** Undefined: for ever; 0: not at all. */
+    /** Undefined: wait forever; 0: do not wait. */
     waitMs: wait === 0 ? undefined : Math.max(0, wait) * 1000,
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
     withState: request.withState === true,
@@ -133,10 +132,10 @@ function checkSettle(request: api.AckRequest, defaultNamespace: string, needsMet
   const claim: DeliveryClaim = { ...at, leaseId, fencingToken, txnId };
   return {
     claim,
-    /** "" when not given, as the next. */
+    /** "" when not given; likewise `stateEtag`. */
     metaEtag,
     stateEtag: present(request.stateEtag),
-    /** Of the lease of the message's state, if the consumer has it. */
+    /** The claim on the lease of the message's state, if the consumer holds one. */
     state: state.leaseId === "" ? undefined : state,
   };
 }
@@ -146,7 +145,7 @@ function tokenOf(raw: api.MessageAddress["fencingToken"], what: string): number 
 }
 
 /**
- * A message id as a client sent it. Whatever is no UUIDv7 cannot exist, but is not malformed.
+ * Checks only the characters: an id that is not a UUIDv7 is unknown rather than malformed.
  * @throws invalid_queue_key
  */
 export function checkMessageId(text: string): string {
@@ -156,7 +155,7 @@ export function checkMessageId(text: string): string {
   return text;
 }
 
-/** An id no message ever had is the id of no message. @throws not_found */
+/** An id that is not a UUIDv7 cannot name a message. @throws not_found */
 function requireKnown({ namespace, queue, messageId }: MessageAt): void {
   if (isMessageId(messageId)) return;
   throw failure("not_found", `${namespace}/${queue} has no such message`);
@@ -170,7 +169,7 @@ export function checkAck(request: api.AckRequest, defaultNamespace: string): Che
 
 export type CheckedNack = ReturnType<typeof checkNack>;
 
-/** @throws what ack does, invalid_nack_intent, invalid_nack_last_error */
+/** @throws as checkAck, invalid_nack_intent, invalid_nack_last_error */
 export function checkNack(request: api.NackRequest, defaultNamespace: string) {
   const settle = checkSettle(request, defaultNamespace, true);
   const intent = present(request.intent).toLowerCase();
@@ -196,8 +195,8 @@ export function checkExtend(request: api.ExtendRequest, defaultNamespace: string
 }
 
 /**
- * Length of a value as JSON. What is nested too deep to be written is longer than any limit here:
- * each level takes two bytes at least.
+ * Byte length of a value as JSON. A value nested too deeply to serialise exceeds every limit here,
+ * because each level takes at least two bytes.
  */
 function jsonBytes(value: object): number {
   try {
@@ -208,7 +207,7 @@ function jsonBytes(value: object): number {
   }
 }
 
-/** The correlation id of a call that has none of its own to answer with. */
+/** The caller's correlation id if it is acceptable, else a fresh one. */
 export function correlationOf(raw: string | undefined, fresh: () => string): string {
   return acceptedCorrelationId(raw) ?? fresh();
 }
@@ -227,7 +226,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
   const maxDeliveries = wholeSeconds(request.maxDeliveries, "max_deliveries");
   return {
     target,
-    /** The transaction whose commit lets it appear. */
+    /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
     delayMs: delayMsOf(wholeSeconds(request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
@@ -302,7 +301,7 @@ function checkDedupe(request: api.EnqueueRequest) {
   return { key, windowMs: (seconds <= 0 ? dedupeWindowSecondsDefault : seconds) * 1000 };
 }
 
-/** Rows of one answer. @throws invalid_queue_option */
+/** The page size of a listing. @throws invalid_queue_option */
 export function rowLimit(raw: number | undefined): number {
   const limit = raw ?? queueRowsDefault;
   if (Number.isInteger(limit) && limit >= 1 && limit <= queueRowsMax) return limit;

@@ -1,6 +1,6 @@
 /**
- * Where a consumer ends a delivery: ack, nack and extend (`transitions.ts`), with what they mean
- * for the message's state and for a transaction the delivery is part of.
+ * Ack, nack and extend (`transitions.ts`), with their effects on the message's state and on the
+ * transaction that the delivery belongs to.
  */
 import { failure } from "../../api/errors.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
@@ -59,13 +59,13 @@ export async function nackMessage(
   }
   const { message, etag = "" } = settled ?? {};
   if (message && (isExhausted(message) || isOutlived(message, options.clock.wallMs()))) {
-    // If that fails, the next look at the queue does it.
+    // If this fails, the message is removed when it reaches the head of the queue.
     await bestEffort(parts, remove(parts, claim));
   }
   return { requeued: true, metaEtag: etag, correlationId: message?.correlationId ?? "" };
 }
 
-/** @throws as ackMessage, and what the state's lease is refused with */
+/** @throws as ackMessage, and the errors of the state's lease */
 export async function extendDelivery(
   parts: QueueParts,
   request: api.ExtendRequest,
@@ -88,7 +88,7 @@ export async function extendDelivery(
       const writes = transactions().joining.joined(view, txnId, { places, expiresAtUnix });
       return { kind: "write", writes, answer: undefined };
     });
-    // The longer lease stands whatever becomes of the transaction.
+    // The extension stands even if the transaction cannot be extended.
     await bestEffort(parts, open);
   }
   return {
@@ -100,7 +100,7 @@ export async function extendDelivery(
   };
 }
 
-/** The delivery settles its whole transaction; the message follows with the others. */
+/** Decides the delivery's whole transaction; the message is settled like any participant. */
 function decideJointly(
   { transactions }: QueueParts,
   { claim, state }: CheckedSettle,
@@ -113,7 +113,7 @@ function decideJointly(
   return transactions().settleDelivery(txnId, outcome, { places, expiresAtUnix });
 }
 
-/** Moves the end of the state's lease. Refuses as any key does, or with state_not_found. */
+/** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
 function extendState(
   at: MessageAt,
   claim: LeaseClaim,

@@ -1,12 +1,12 @@
 /**
- * A table of messages in arrays of numbers: a million of them take some 60 bytes each and give the
- * garbage collector nothing to look at. Slots are found by message id and used again when freed.
+ * A table of messages in typed arrays: about 60 bytes each, and no objects for the garbage
+ * collector to trace. Slots are looked up by message id and reused when freed.
  */
 const wordsPerId = 4;
 const firstCapacity = 64;
 const empty = -1;
 
-/** Codes of the characters of an id. */
+/** Character codes in ids. */
 const dash = 0x2d;
 const zero = 0x30;
 const letterA = 0x61;
@@ -16,22 +16,22 @@ export const place = { free: 0, ready: 1, timed: 2, taken: 3, parked: 4 } as con
 
 export class Slots {
   due = new Float64Array(firstCapacity);
-  /** When it must not be delivered any more; 0: never. */
+  /** When the message expires; 0: never. */
   expires = new Float64Array(firstCapacity);
   priority = new Int8Array(firstCapacity);
   /** One of `place`. */
   at = new Uint8Array(firstCapacity);
   leased = new Uint8Array(firstCapacity);
-  /** Not a candidate before this instant, whatever the store says; 0: no such thing. */
+  /** Not a candidate before this time, whatever the store says; 0: not held back. */
   held = new Float64Array(firstCapacity);
-  /** Number of the last full look at the store that saw it. */
+  /** Number of the last scan that saw it. */
   seen = new Uint32Array(firstCapacity);
   /** Index in the ready or timed heap. */
   heapIndex = new Int32Array(firstCapacity);
   /** Index in its group's heap. */
   groupIndex = new Int32Array(firstCapacity);
   #ids = new Uint32Array(firstCapacity * wordsPerId);
-  /** The id that was asked for last: its dashes stay. */
+  /** Scratch buffer for `idOf`; the dashes are never overwritten. */
   readonly #text = Buffer.from("00000000-0000-0000-0000-000000000000", "latin1");
   /** The words of the id being looked for. */
   readonly #probe = new Uint32Array(wordsPerId);
@@ -50,7 +50,7 @@ export class Slots {
     return this.#used;
   }
 
-  /** The slot of an id, or -1, where no array has anything. */
+  /** The slot of an id, or -1, which reads as undefined in every array. */
   find(id: string): number {
     const words = wordsOf(id, this.#probe);
     const mask = this.#table.length - 1;
@@ -60,7 +60,7 @@ export class Slots {
     }
   }
 
-  /** A slot for an id that has none. */
+  /** Allocates a slot for an id that has none. */
   add(id: string): number {
     const slot = this.#freed.pop() ?? this.#used++;
     if (slot >= this.due.length) this.#grow();
@@ -76,7 +76,7 @@ export class Slots {
     const mask = this.#table.length - 1;
     let hole = hashOf(this.#words(slot)) & mask;
     while (this.#table[hole] !== slot) hole = (hole + 1) & mask;
-    // What stands behind the hole and may not be found across it moves up.
+    // Backward-shift deletion: move up the entries whose probe sequence crosses the hole.
     for (let at = (hole + 1) & mask; ; at = (at + 1) & mask) {
       const other = this.#table[at] ?? empty;
       if (other === empty) break;
@@ -137,7 +137,7 @@ export class Slots {
     this.#table[at] = slot;
   }
 
-  /** Twice the room, for everything entered so far. */
+  /** Doubles the hash table. */
   #rehash(): void {
     const entered = this.#table.filter((slot) => slot !== empty);
     this.#table = new Int32Array(this.#table.length * 2).fill(empty);
@@ -161,11 +161,11 @@ export class Slots {
 
 interface HeapOrder {
   before(one: number, other: number): boolean;
-  /** Where each slot stands in the heap; read anew each time, because the table grows. */
+  /** Each slot's heap position. A function, because the array is replaced when the table grows. */
   index(): Int32Array;
 }
 
-/** A binary heap of slots that knows where each slot stands, so that any of them can leave. */
+/** A binary heap of slots that tracks their positions, so that any slot can be removed. */
 export class SlotHeap {
   readonly #order: HeapOrder;
   #slots: number[] = [];

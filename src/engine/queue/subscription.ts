@@ -1,6 +1,6 @@
 /**
- * A subscription: deliveries as they come, at most a window of them unresolved. Without the window
- * a slow consumer would have the whole queue leased into its buffers, and every lease would lapse
+ * A subscription streams deliveries, with at most a window of them unsettled. Without the window, a
+ * slow consumer would have the whole queue leased into its buffers, and every lease would expire
  * unprocessed.
  */
 import type { LockdCall } from "../../api/lockd.ts";
@@ -10,10 +10,10 @@ import { type Consumer, take, takeFirst, takeReady, withConsumer } from "./deque
 import type { Message } from "./message.ts";
 import type { QueueParts } from "./queue-records.ts";
 
-/** Deliveries leased at once, the window permitting: their claims share one sync. */
+/** Deliveries leased in one batch, if the window has room, so that they share one disk sync. */
 const aheadMax = 16;
 
-/** Milliseconds between two looks at the records of a full window that others may settle. */
+/** Milliseconds between polls of a full window's records when other processes may settle them. */
 const recheckMs = 250;
 
 /** Resolves with the first delivery. @throws as dequeue */
@@ -40,7 +40,7 @@ class Subscription implements DeliveryStream {
   readonly #stopped = new AbortController();
   readonly #unresolved = new Map<string, Unresolved>();
   readonly #unlisten: () => void;
-  /** Leased and not asked for yet: a few, so that their claims share a disk's sync. */
+  /** Deliveries that are leased but not yet read by the consumer. */
   #ahead: Delivery[];
   /** Ends a wait for room in the window. */
   #freed = new AbortController();
@@ -78,7 +78,7 @@ class Subscription implements DeliveryStream {
     this.#unlisten();
     for (const one of this.#signals) one.removeEventListener("abort", this.#stop);
     const { records } = this.#consumer.parts;
-    // Nobody has seen them: they need not wait for their leases to end.
+    // The consumer never saw these, so requeue them without waiting for their leases to expire.
     await Promise.allSettled(unread.map((delivery) => records.giveBack(delivery)));
   }
 
@@ -92,10 +92,10 @@ class Subscription implements DeliveryStream {
       } else if (this.#unresolved.size < pageSize) {
         if (!(await this.#take())) return undefined;
       } else {
-        // Who does not wait for messages waits for room only while there is one to take it:
-        // otherwise the last delivery's lease would end, and the stream begin anew with it.
+        // A no-wait subscription waits for room only while another message is ready. Otherwise the
+        // last delivery's lease would expire and the stream would deliver that message again.
         if (waitMs === 0 && !(await this.#hasMore())) return undefined;
-        // Nobody waits for a window that only its own consumer can open.
+        // Check again: the window may have opened, or the stream stopped, during the await.
         const isFull = this.#unresolved.size >= pageSize;
         if (isFull && !this.#stopped.signal.aborted) await this.#roomInWindow();
       }
@@ -103,7 +103,7 @@ class Subscription implements DeliveryStream {
     return undefined;
   }
 
-  /** Takes all that is ready, else the first that comes. False when nothing more will come. */
+  /** Leases the ready messages, or else the next to arrive. False when the stream should end. */
   async #take(): Promise<boolean> {
     const { parts, request } = this.#consumer;
     const waitMs = request.waitMs === 0 ? 0 : undefined;
@@ -118,7 +118,7 @@ class Subscription implements DeliveryStream {
       });
       for (const delivery of page) this.#track(delivery);
       this.#ahead.push(...page);
-      // Closed meanwhile: nobody will ask for these.
+      // Closed meanwhile: give these back.
       if (signal.aborted) await this.close();
       return page.length > 0;
     } catch (error) {
@@ -132,7 +132,7 @@ class Subscription implements DeliveryStream {
     return this.#consumer.queue.head() !== undefined;
   }
 
-  /** False when its lease ended while its consumer was busy with those before. */
+  /** False if the delivery's lease expired while the consumer was busy with earlier ones. */
   #isHeld({ messageId, leaseId, leaseExpiresAtUnix, payload }: Delivery): boolean {
     if (leaseExpiresAtUnix * 1000 > this.#nowMs()) return true;
     if (this.#unresolved.get(messageId)?.leaseId === leaseId) this.#unresolved.delete(messageId);
@@ -145,7 +145,7 @@ class Subscription implements DeliveryStream {
     this.#unresolved.set(messageId, { leaseId, fencingToken, expiresAtMs });
   }
 
-  /** A message was written: the delivery may be resolved now, or its lease end later. */
+  /** Called when a message is written: its delivery may have been settled or extended. */
   #changed(messageId: string | undefined, message: Message | undefined): void {
     const delivery = this.#unresolved.get(messageId ?? "");
     if (messageId === undefined || delivery === undefined) return;
@@ -153,19 +153,19 @@ class Subscription implements DeliveryStream {
       delivery.expiresAtMs = message.lease.expiresAtUnix * 1000;
       return;
     }
-    // Told late, by a producer whose answer took longer than the delivery: nothing was resolved.
+    // A late notification of the enqueue, which completed after the delivery: nothing is settled.
     if (message !== undefined && message.fencingToken < delivery.fencingToken) return;
     this.#unresolved.delete(messageId);
     this.#freed.abort();
   }
 
-  /** Waits until a delivery is resolved, here or by what the store says. */
+  /** Waits until a delivery is settled or expires, or until it is time to poll the store. */
   async #roomInWindow(): Promise<void> {
     const { parts, request } = this.#consumer;
     const { clock, store } = parts.options;
     const { exclusive } = store.capabilities;
     const ends = [...this.#unresolved.values()].map(({ expiresAtMs }) => expiresAtMs);
-    // Others may settle without telling us; where nobody else writes only the clock matters.
+    // Other processes settle without notifying this one; a sole writer only waits for expiry.
     const waitMs = exclusive ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
     this.#freed = new AbortController();
     await pause(clock, waitMs, this.#freed.signal);

@@ -1,9 +1,9 @@
 /**
- * Sweeping of queues: messages that must not be delivered and that nobody asks for, dedupe keys
- * whose window is over, groups without members, and payloads and states whose message is gone.
+ * The idle sweep of queues. Removes expired or exhausted messages that no consumer asks for,
+ * expired dedupe keys, empty groups, and payloads and states whose message is gone.
  *
- * The race it must not lose: an enqueue that has written its payload and not yet its record. So a
- * piece without a message is deleted only when it was seen so twice, a day apart.
+ * An enqueue writes its payload before its record, and the sweep must not delete it in between. So
+ * an orphan is deleted only after it has been seen as one twice, a day apart.
  */
 import { messageKeyOf } from "../../api/message-keys.ts";
 import type { NamedObject } from "../ports/store.ts";
@@ -28,7 +28,7 @@ import { decodeMessage, readFacts } from "./message-codec.ts";
 import type { QueueParts } from "./queue-records.ts";
 import { keep } from "./transitions.ts";
 
-/** Milliseconds a piece of a message must be seen without its record before it is swept away. */
+/** Milliseconds for which an object must have been an orphan before it is deleted. */
 const queueOrphanAgeMs = 24 * 3_600_000;
 
 export class QueueSweeper {
@@ -46,7 +46,7 @@ export class QueueSweeper {
     this.#orphans = orphans;
   }
 
-  /** A key's record that may be the state of a message that is gone. */
+  /** Deletes a key's record if it is the state of a message that is gone. */
   async sweepState(recordName: string): Promise<void> {
     const at = stateOwnerOf(recordName);
     if (at === undefined) return;
@@ -70,9 +70,9 @@ export class QueueSweeper {
   }
 
   /**
-   * A message that waits for a decision which will never reach it, because its transaction was
-   * given up before it did. One that was committed appears now. The others are deleted: at once
-   * when that was rolled back, else when nobody has known of it for a day.
+   * Resolves a staged message that its transaction's decision will never reach. After a commit it
+   * becomes visible; after a rollback it is deleted. If no transaction knows of it, it is deleted
+   * after a day.
    */
   async #staged(at: MessageAt, { message, etag }: StoredMessage, run: SweepRun): Promise<void> {
     const { txnId } = message.staged ?? { txnId: "" };
@@ -101,7 +101,7 @@ export class QueueSweeper {
     if (isForgettable(key, this.#parts.options.clock.wallMs())) await this.#delete(object, run);
   }
 
-  /** Without its last member a group's record says nothing; a day is for who is just adding one. */
+  /** Deletes a group's record once its tail is gone and a day old, which spares new enqueues. */
   async #group(object: NamedObject, run: SweepRun): Promise<void> {
     const { tail } = groupCodec.decode(object.name, object.bytes).value;
     const { records, options } = this.#parts;
@@ -117,7 +117,7 @@ export class QueueSweeper {
     run.orphansDeleted += 1;
   }
 
-  /** True when neither a message nor a dead letter of that id was there, now and a day ago. */
+  /** True when no message or dead letter with that id exists now, nor did a day ago. */
   async #isOrphan(name: string, at: MessageAt): Promise<boolean> {
     const { store } = this.#parts.options;
     const owners = [

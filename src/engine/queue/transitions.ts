@@ -1,14 +1,14 @@
 /**
- * The life of a message, a pure function a step:
+ * The life cycle of a message, one pure function per step:
  *
  *     enqueued ──► ready ──── deliver ────► in flight ──── ack ────► gone
  *                   ▲ ▲                      │ │  │
- *                   │ └── its lease is over ─┘ │  └── nack, too often: `retired` ──► dead letter
+ *                   │ └── its lease expires ─┘ │  └── nack, too often: `retired` ──► dead letter
  *                   └── nack, giveBack ────────┘
  *
- * Each decides on the stored record and the time, and says what is to be written, or throws what
- * the caller is refused with. `queue-records.ts` carries that out, and decides again on the fresh
- * record when somebody else was faster.
+ * Each takes the stored record and the time, and returns what to write or throws the caller's
+ * error. `queue-records.ts` performs the write, and decides again on the fresh record if another
+ * writer was faster.
  */
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import type { GrantRequest } from "../lease/grant.ts";
@@ -43,60 +43,60 @@ export function keep<Answer>(answer: Answer): MessageDecision<Answer> {
   return { kind: "keep", answer };
 }
 
-/** A message in a consumer's hands. */
+/** A message that is leased to a consumer. */
 export interface HeldMessage extends StoredMessage {
   readonly lease: MessageLease;
 }
 
 export interface Delivered extends HeldMessage {
   readonly kind: "delivered";
-  /** Of the message's state, if the consumer wants it. */
+  /** The lease on the message's state, if the consumer asked for the state. */
   readonly stateLease?: Lease;
 }
 
 /** Why a message is not delivered now. */
 export type Obstacle =
-  /** There is no such message, or it was to leave and has left. */
+  /** The message does not exist, or has just been removed. */
   | { readonly kind: "gone" }
   /** Another message of its group comes first. */
   | { readonly kind: "behind"; readonly messageId: string }
-  /** Somebody has it, or its time has not come. */
+  /** It is leased or not due yet. */
   | { readonly kind: "later"; readonly untilMs: number }
-  /** Its time has come, but something it needs can not be had. */
+  /** It is due, but something it needs, such as its state, is unavailable. */
   | { readonly kind: "held"; readonly untilMs: number };
 
-/** What was found out before a message may be delivered or leave. Most messages need none of it. */
+/** Results of the lookups needed before a message is delivered or removed. Most need none. */
 export interface Found {
   /** The transaction it is to be delivered in. */
   readonly txnId?: string;
-  /** The lapsed lease whose transaction was asked for its decision. */
+  /** Id of the expired lease whose transaction has been checked for a decision. */
   asked?: string | undefined;
-  /** The same, if there was a decision: it has done with the message what it does. */
+  /** The same id, if the transaction was decided and the decision has been applied. */
   followed?: string | undefined;
-  /** The message before it in its group, which is gone. */
+  /** Id of the previous message in its group, once that is known to be gone. */
   passed?: string | undefined;
   payload?: ObjectStream | "lost";
 }
 
-/** What is still to be found out; then the message is decided on again. */
+/** A lookup that is still needed; the decision is repeated afterwards. */
 export interface Missing {
   readonly kind: "missing";
   readonly what: "decision of its transaction" | "turn in its group" | "payload";
   readonly message: Message;
 }
 
-/** What a consumer gets a message under. */
+/** The terms of a delivery, from the consumer's request and the server's limits. */
 export interface DeliveryTerms extends Pick<EngineOptions, "defaultTtlSeconds" | "maxTtlSeconds"> {
   readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
-  /** Its transaction may not lose it without being rolled back. */
+  /** If the delivery is lost, its transaction must roll back. */
   readonly txnBound: boolean;
-  /** > 0: what the consumer asks for; else the message's or the server's choice. */
+  /** The requested lease length if > 0; else the message's or the server's default applies. */
   readonly visibilitySeconds: number;
-  /** Set when the consumer wants the message's state: what that is leased under, its first tag. */
+  /** Set if the consumer wants the message's state: terms of that lease, and the initial etag. */
   readonly state: (Pick<GrantRequest, "leaseId" | "tokenFloor"> & { etag: string }) | undefined;
 }
 
-/** Grants the message to a consumer; the token counts up with every delivery. */
+/** Leases the message to a consumer; the fencing token increases with every delivery. */
 export function deliver(
   current: StoredMessage | undefined,
   terms: DeliveryTerms,
@@ -120,7 +120,7 @@ export function deliver(
   const fencingToken = message.fencingToken + 1;
   const expiresAtUnix = deliveryEndUnix(nowMs, visibilitySeconds);
   const lease: MessageLease = { ...terms.lease, fencingToken, expiresAtUnix };
-  // Taken under the id of the transaction that enqueued it: that commit is over and done with.
+  // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
   const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;
   const next: Message = {
     ...message,
@@ -138,9 +138,9 @@ export function deliver(
 }
 
 /**
- * What becomes of a message that must not be delivered any more: it is deleted when its time to
- * live is over, and a dead letter when its failures or deliveries are used up. undefined: nothing,
- * it may be delivered when it is due.
+ * Retires a message that must no longer be delivered: deletes it if its TTL has expired, and makes
+ * it a dead letter if its failures or deliveries are used up. Undefined if it may be delivered when
+ * due.
  */
 export function retired(
   current: StoredMessage | undefined,
@@ -150,13 +150,13 @@ export function retired(
   if (current === undefined || current.message.staged !== undefined) return keep({ kind: "gone" });
   const { message } = current;
   const { lease, previous } = message;
-  // Nothing is asked or settled about what somebody holds: their transaction is alive.
+  // A leased message is left alone, and so is its transaction, which is still live.
   if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
   // What a transaction has committed already must neither be delivered nor buried.
   if (lease?.explicit === true && found.asked !== lease.id) {
     return keep({ kind: "missing", what: "decision of its transaction", message });
   }
-  // A member of a group that leaves out of turn breaks the group's chain.
+  // Removing a group member out of turn would break the group's chain.
   if (previous !== undefined && found.passed !== previous) {
     return keep({ kind: "missing", what: "turn in its group", message });
   }
@@ -166,7 +166,7 @@ export function retired(
   return buried(message, isFailed ? "max_attempts_exceeded" : "max_deliveries_exceeded", nowMs);
 }
 
-/** It becomes a dead letter: nobody's, with the reason of its end. */
+/** Turns the message into a dead letter, without a lease and with the reason in `lastError`. */
 function buried(message: Message, reason: string, nowMs: number): MessageDecision<Obstacle> {
   const time = new Date(nowMs).toISOString();
   const previous = message.lastError === undefined ? {} : { previous: message.lastError };
@@ -175,14 +175,14 @@ function buried(message: Message, reason: string, nowMs: number): MessageDecisio
   return { kind: "bury", letter, answer: { kind: "gone" } };
 }
 
-/** Never past what can be counted. */
+/** Clamped to the latest timestamp that queues support. */
 function deliveryEndUnix(nowMs: number, seconds: number): number {
   return Math.min(leaseEndUnix(nowMs, seconds), Math.floor(instantMsMax / 1000));
 }
 
 /**
- * Deletes the message in its holder's name; answers what it was. Of a delivery in a transaction
- * nothing is written: that is to decide, as for `nack`.
+ * Deletes the message on behalf of its holder and returns it. For a delivery in a transaction
+ * nothing is written, as in `nack`: the transaction's decision settles it.
  */
 export function ack(
   current: StoredMessage | undefined,
@@ -191,7 +191,7 @@ export function ack(
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, claim, nowMs);
   const { message, lease } = held;
-  // An old one is no mistake of the rightful holder.
+  // Only the state's tag is checked: the rightful holder may ack with a stale `meta_etag`.
   if (stateEtag !== "" && message.stateEtag !== undefined && message.stateEtag !== stateEtag) {
     throw staleTag(message, claim, "the state's marker");
   }
@@ -210,7 +210,7 @@ export function nack(
   return { kind: "put", next, answer: { message: next, etag: view.writeId, lease: held.lease } };
 }
 
-/** What the consumer says about a message that was put back, unless it was delivered again. */
+/** Applies a nack to a message that a rollback has requeued, unless it was redelivered since. */
 export function judgeRolledBack(
   current: StoredMessage | undefined,
   request: CheckedNack,
@@ -228,14 +228,14 @@ function judged(message: Message, { isFailure, lastError }: CheckedNack, dueMs: 
   return { ...requeued(message, dueMs), failureAttempts, lastError };
 }
 
-/** Moves the end of the lease to so long from now, which may be earlier; nothing else changes. */
+/** Sets the lease to expire the given time from now, which may shorten it. */
 export function extend(
   current: StoredMessage | undefined,
   { claim, metaEtag, extendBySeconds }: CheckedExtend,
   view: View,
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, claim, view.nowMs, metaEtag);
-  // Not capped by the longest lease.
+  // Not capped by `maxTtlSeconds`.
   const seconds = extendBySeconds > 0 ? extendBySeconds : held.message.visibilitySeconds;
   const lease = { ...held.lease, expiresAtUnix: deliveryEndUnix(view.nowMs, seconds) };
   const notVisibleUntilMs = lease.expiresAtUnix * 1000;
@@ -243,7 +243,7 @@ export function extend(
   return { kind: "put", next, answer: { message: next, lease, etag: view.writeId } };
 }
 
-/** Takes a delivery back that never reached its consumer; nothing when it is somebody else's. */
+/** Requeues a delivery that never reached its consumer, unless that lease has ended. */
 export function giveBack(
   current: StoredMessage | undefined,
   leaseId: string,
@@ -255,15 +255,15 @@ export function giveBack(
   return { kind: "put", next: requeued(current.message, nowMs), answer: true };
 }
 
-/** In nobody's hands, visible from `dueMs`; counters and visibility settings stay. */
+/** The message without a lease, visible from `dueMs`; counters and visibility settings are kept. */
 export function requeued(message: Message, dueMs: number): Message {
   return { ...message, lease: undefined, notVisibleUntilMs: Math.min(dueMs, instantMsMax) };
 }
 
 /**
- * The message if the claim is that of its delivery. The lease is part of the record, so it can
- * neither be missing nor differ from the fence. It is not cleared at its end: a late call fails the
- * same way until the message is delivered again.
+ * The message, if the claim matches its current delivery. The lease is part of the record, so it
+ * cannot get out of step with the fencing token. An expired lease is not cleared: a late call fails
+ * the same way until the message is redelivered.
  * @throws not_found, queue_message_lease_mismatch, lease_expired, cas_mismatch
  */
 function heldMessage(
@@ -273,7 +273,7 @@ function heldMessage(
   metaEtag?: string,
 ): HeldMessage {
   const name = describeMessage(claim);
-  // What waits for the decision of its transaction is not there yet.
+  // A staged message does not exist for consumers yet.
   if (current === undefined || current.message.staged !== undefined) {
     throw failure("not_found", `there is no ${name}`);
   }
@@ -288,7 +288,7 @@ function heldMessage(
     throw failure("lease_expired", detail, { correlationId });
   }
   if (metaEtag !== undefined && etag !== metaEtag) {
-    // Its holder may have lost the answer that told the present one.
+    // Include the current etag: the holder may have lost the response that carried it.
     throw staleTag(message, claim, "meta_etag", etag);
   }
   return { message, etag, lease };

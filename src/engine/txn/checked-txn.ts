@@ -1,4 +1,4 @@
-/** Requests about transactions, checked. The order decides which error a caller sees. */
+/** Validates transaction requests. The order of the checks decides which error a caller sees. */
 import { failure } from "../../api/errors.ts";
 import { isXidText, normalizeNamespace } from "../../api/names.ts";
 import type {
@@ -10,7 +10,7 @@ import type {
 import type { DecisionRequest } from "./decide-txn.ts";
 import type { Participant, TxnRecord } from "./txn-record.ts";
 
-/** Transactions of one page of a listing: default, and most. */
+/** Transactions per page of a listing: default and maximum. */
 const txnListDefault = 100;
 const txnListMax = 1_000;
 
@@ -55,7 +55,7 @@ function checkedRest(request: DecideRequest) {
   return { participants: request.participants?.map(checkParticipant) ?? [], expiresAtUnix, tcTerm };
 }
 
-/** A whole number above 0; 0 when absent. */
+/** A non-negative whole number; 0 when absent. */
 function positive(raw: number | string | undefined, what: string): number {
   if (raw === undefined || raw === "") return 0;
   const value = typeof raw === "number" ? raw : /^\d+$/.test(raw.trim()) ? Number(raw) : Number.NaN;

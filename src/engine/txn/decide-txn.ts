@@ -1,6 +1,4 @@
-/**
- * The decision engine: what a request makes of what is known of a transaction. Pure.
- */
+/** Computes a transaction's next record from a request and its current record or marker. Pure. */
 import { failure, type LockdApiError } from "../../api/errors.ts";
 import {
   type DecisionMarker,
@@ -19,19 +17,19 @@ export interface DecisionRequest {
   readonly txnId: string;
   readonly state: TxnRecord["state"];
   readonly participants?: readonly Participant[];
-  /** 0, as absent: not given. */
+  /** 0 means not given. */
   readonly expiresAtUnix?: number;
   readonly tcTerm?: number;
-  /** The participants are messages that wait for the decision, or may not be lost by it. */
+  /** Sets `TxnRecord.sends`: the participants are staged messages or bound deliveries. */
   readonly sends?: true;
   /**
-   * Recovery decides nothing that was not due when it counts: a pending transaction only once it
-   * has expired, a decided one only while its record is there.
+   * Recovery's precondition, checked again at the time of the write: the transaction is pending and
+   * expired, or it is decided and still has its record.
    */
   readonly only?: "expired" | "decided" | undefined;
 }
 
-/** What time it is, and how long things last; in seconds unless it says otherwise. */
+/** The current time and the configured durations. */
 export interface DecisionTimes {
   readonly nowUnix: number;
   readonly nowMs: number;
@@ -40,16 +38,16 @@ export interface DecisionTimes {
 }
 
 type TxnDecision =
-  /** What is recorded from now on; `changed` when it has to be written first. */
+  /** The resulting record; `changed` if it has to be written. */
   | { readonly kind: "recorded"; readonly record: TxnRecord; readonly changed: boolean }
-  /** Decided, applied and finished before; `again` is to be applied once more. */
+  /** Already finished, only its marker remains; apply the decision to `again` once more. */
   | {
       readonly kind: "remembered";
       readonly state: Outcome;
       readonly decidedAtMs: number;
       readonly again: readonly Participant[];
     }
-  /** There is no record any more that recovery could bring to its end. */
+  /** The record that recovery meant to finish no longer exists. */
   | { readonly kind: "gone" }
   | { readonly kind: "refuse"; readonly error: LockdApiError };
 
@@ -68,10 +66,9 @@ export function decideTxn(
   const marker = known !== undefined && known.expiresAtUnix > nowUnix ? known : undefined;
   if (record === undefined && marker !== undefined) {
     if (state !== "pending") return remembered(marker, request);
-    // An id whose transaction was rolled back begins no new one while that is remembered: a client
-    // that does not know yet would commit the rest of what it took for one transaction. (A
-    // committed id may be used again.) Nor does a message begin one anew: it comes late, and its
-    // producer would take it for a part of what was committed.
+    // A rolled-back id cannot start a new transaction while its marker exists: a client unaware of
+    // the rollback would commit the remainder of what it takes for one transaction. A committed id
+    // may be reused, but not by a message: its producer would take it for part of that commit.
     if (marker.state === "rollback" || sends === true) {
       return { kind: "refuse", error: conflict(txnId, marker.state) };
     }
@@ -97,7 +94,7 @@ function isStillDue(
   return !isDecided(record) && record.expiresAtUnix <= nowUnix;
 }
 
-/** The decision is remembered although its record is gone. */
+/** Answers from the marker of a finished transaction. */
 function remembered(marker: DecisionMarker, request: DecisionRequest): TxnDecision {
   const { state, decidedAtUnix } = marker;
   const refused = termError(marker, request);
@@ -110,7 +107,6 @@ function remembered(marker: DecisionMarker, request: DecisionRequest): TxnDecisi
   return { kind: "remembered", state, decidedAtMs: decidedAtUnix * 1000, again };
 }
 
-/** What an unknown id begins with. */
 function freshRecord(txnId: string, nowUnix: number): TxnRecord {
   return {
     txnId,
@@ -126,12 +122,12 @@ function freshRecord(txnId: string, nowUnix: number): TxnRecord {
 
 type KnownTerm = Pick<TxnRecord, "tcTerm">;
 
-/** A coordinator has to do with it: then what differs is a conflict. */
+/** True if a coordinator's term is involved; only then is a differing outcome a conflict. */
 export function hasTerms(known: KnownTerm, { tcTerm = 0 }: DecisionRequest): boolean {
   return known.tcTerm !== 0 || tcTerm !== 0;
 }
 
-/** A term never goes back. */
+/** A term must never decrease. */
 function termError(known: KnownTerm, request: DecisionRequest): LockdApiError | undefined {
   const { txnId, tcTerm = 0 } = request;
   if (known.tcTerm === 0) return undefined;
@@ -145,7 +141,7 @@ function termError(known: KnownTerm, request: DecisionRequest): LockdApiError | 
   );
 }
 
-/** The request that brings a recorded transaction to its end, if it still is due. */
+/** The request with which recovery finishes a recorded transaction, if it is still due. */
 export function endingOf({ txnId, tcTerm, state }: TxnRecord): DecisionRequest {
   const isPending = state === "pending";
   const only = isPending ? "expired" : "decided";
@@ -156,7 +152,7 @@ export function conflict(txnId: string, state: string): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
-/** The record as the request leaves it. */
+/** Merges the request into the record. */
 function recorded(
   base: TxnRecord,
   isNew: boolean,
@@ -183,14 +179,14 @@ function recorded(
     ...(request.sends === true ? { sends: true as const } : {}),
     decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : times.nowMs,
   };
-  // Answered as for a stored rollback; with terms that is a conflict, and stays stored.
+  // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.
   return { kind: "recorded", record, changed: isNew || differs(base, record) };
 }
 
 function differs(before: TxnRecord, after: TxnRecord): boolean {
   if (before.state !== after.state || before.tcTerm !== after.tcTerm) return true;
   if (before.participants.length !== after.participants.length) return true;
-  // A decision that is there already is not written again only to live a little longer.
+  // A stored decision is not rewritten just to extend its retention.
   if (after.state !== "pending") return false;
   return before.expiresAtUnix !== after.expiresAtUnix || before.sends !== after.sends;
 }

@@ -1,10 +1,10 @@
-/** The story of one transaction, for people. Pure. */
+/** Human-readable explanations of a transaction. Pure. */
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../api/transactions.ts";
 import type { KeyRecord } from "../record/key-record.ts";
 import type { ParticipantStanding } from "./txn-parts.ts";
 import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "./txn-record.ts";
 
-/** True when somebody should look after it: too late, or decided and not through. */
+/** True if it needs attention: pending past its deadline, or decided but not fully applied. */
 export function isInDoubt(record: TxnRecord, nowUnix: number): boolean {
   if (!isDecided(record)) return record.expiresAtUnix <= nowUnix;
   return record.participants.some(({ applied }) => !applied);
@@ -76,7 +76,7 @@ export function explainMarker(
   return { ...marker, record: "finished", participants, story };
 }
 
-/** Who has not followed a decision yet, and what brings it there. */
+/** Lists the participants that have not applied the decision, and how that will be retried. */
 function missingText(participants: readonly TxnParticipantStory[]): readonly string[] {
   const missing = participants.filter(({ applied }) => !applied);
   if (missing.length === 0) return ["every participant has applied it; it is finished soon"];

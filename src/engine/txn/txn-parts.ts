@@ -1,4 +1,4 @@
-/** What the parts of the transaction engine share. */
+/** Settings, dependencies and metrics shared by the transaction engine. */
 import type { EngineParts } from "../engine-parts.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
 import type { Meter } from "../metering/meter.ts";
@@ -15,7 +15,7 @@ import type { Outcome, Participant } from "./txn-record.ts";
 const decisionRetentionSecondsDefault = 24 * 3600;
 
 export interface TxnSettings {
-  /** How this island is called among others; empty while it does not know. */
+  /** Identifies this island among others; empty while unknown. */
   readonly backendHash: string;
   readonly retentionSeconds: number;
   readonly replayIntervalMs: number;
@@ -36,11 +36,11 @@ export interface Decided {
   readonly state: Outcome;
   /** Milliseconds; the same however often it is applied. */
   readonly decidedAtMs: number;
-  /** True when it loses no delivery (`TxnRecord.sends`). */
+  /** See `TxnRecord.sends`. */
   readonly sends?: true;
 }
 
-/** What stands of a participant now, for people. */
+/** A participant's current status, as `explain` shows it. */
 export interface ParticipantStanding {
   readonly now: string;
   readonly owner?: string | undefined;
@@ -49,16 +49,16 @@ export interface ParticipantStanding {
 }
 
 /**
- * Messages of queues and their states as participants. Applying is idempotent: after a crash it is
- * done again.
+ * Applies decisions to queue messages and their states. Idempotent, because applying is repeated
+ * after a crash.
  */
 export interface MessageApplier {
   /**
-   * What the decision makes of it, as a part of a change; nothing when it has been applied. Refused
-   * with queue_message_lease_mismatch when it went on without the transaction.
+   * The writes that apply the decision; none if it has been applied already.
+   * @throws queue_message_lease_mismatch when the message no longer belongs to the transaction
    */
   applied(view: View, participant: Participant, decided: Decided): Decision<undefined>;
-  /** How it stands with the transaction; undefined: as with any key. */
+  /** A message's status in the transaction; undefined if the participant is a key or a state. */
   standing(view: View, participant: Participant, txnId: string): ParticipantStanding | undefined;
 }
 
@@ -97,16 +97,16 @@ export function isLocal({ settings }: TxnParts, { backendHash }: Participant): b
 /** Milliseconds after which an operation on a transaction is reported as slow. */
 const txnWatchdogMs = 10_000;
 
-/** Participants a line of the log names; of more it says how many. */
+/** Participants named in one log line; the rest are only counted. */
 const loggedParticipantsMax = 16;
 
 /**
- * Who made recovery look at transactions: traffic, the idle sweeper, the pass over all of them at
- * the start, or somebody who asked for one.
+ * What triggered recovery: traffic ("transparent"), the idle sweep, startup ("replay"), or a
+ * request for one transaction ("manual").
  */
 export type SweepMode = "transparent" | "idle" | "replay" | "manual";
 
-/** What is timed, and by which histogram. */
+/** The histogram of each timed operation. */
 const timed = {
   decide: "txn.tc.decide.duration_ms",
   prepare: "txn.tc.decide.duration_ms",
@@ -143,15 +143,15 @@ export class TxnMeter {
     this.#telemetry[level](sys, event, fields);
   }
 
-  /** A record or marker that cannot be read is passed over. */
+  /** Reports a record or marker that is skipped because it cannot be read. */
   unreadable(name: string, error: unknown, mode: SweepMode): void {
     this.count("txn.sweep.load_errors", [mode]);
     this.log("warn", "txn.load.error", { name, error: String(error) });
   }
 
   /**
-   * Times `work`, and says so while it takes suspiciously long. `label` is the value of the
-   * histogram's label; it is asked without a result after an error.
+   * Times `work` and logs a warning if it is slow. `label` gives the histogram's label value; it is
+   * called without a result if `work` throws.
    */
   async time<T>(
     operation: keyof typeof timed,
@@ -180,7 +180,7 @@ export class TxnMeter {
   }
 }
 
-/** Participants as they stand in a line of the log: names, and how many more there are. */
+/** Formats participants for a log line: the first few names, and how many more there are. */
 export function participantsText(participants: readonly Participant[]): string {
   const names = participants
     .slice(0, loggedParticipantsMax)

@@ -1,8 +1,8 @@
 /**
  * Records of transactions. Plain immutable data.
  *
- * A transaction record is what decides: from the moment its state is durable every participant goes
- * that way. A marker is what is remembered of it when all participants have.
+ * The record is authoritative: once its decision is durable, every participant follows it. When all
+ * have applied it, the record is replaced by a marker that remembers the outcome.
  */
 import { byBytes } from "../../bytes/byte-order.ts";
 import type { DecisionTimes } from "./decide-txn.ts";
@@ -10,12 +10,12 @@ import type { DecisionTimes } from "./decide-txn.ts";
 export type Outcome = "commit" | "rollback";
 
 export interface Participant {
-  /** Which island; empty while this one does not know its own hash. */
+  /** The participant's island; empty while this island does not know its own hash. */
   readonly backendHash: string;
   readonly namespace: string;
   /** A key, `q/<queue>/msg/<id>` or `q/<queue>/state/<id>`. */
   readonly key: string;
-  /** True once the decision has reached it, or will never have to. */
+  /** True once the decision has been applied to it, or no longer needs to be. */
   readonly applied: boolean;
 }
 
@@ -24,9 +24,9 @@ export interface TxnRecord {
   readonly state: "pending" | Outcome;
   /** Sorted by hash, namespace and key; unique. */
   readonly participants: readonly Participant[];
-  /** Seconds. Pending: when it is given up; decided: until when it is kept at most. */
+  /** Pending: when it is rolled back. Decided: when attempts to apply it are abandoned. */
   readonly expiresAtUnix: number;
-  /** Highest term of a coordinator that touched it; 0 = none, on one island. */
+  /** Highest term of any coordinator that wrote it; 0 if none did, as on a single island. */
   readonly tcTerm: number;
   readonly createdAtUnix: number;
   readonly updatedAtUnix: number;
@@ -36,9 +36,9 @@ export interface TxnRecord {
    */
   readonly decidedAtMs: number;
   /**
-   * True when messages wait for it, or a consumer asked for it (`txn_bound`). Then it loses no
-   * delivery without being rolled back: what was made of a message must not appear while the
-   * message itself goes to somebody else.
+   * True if it has staged messages or a consumer set `txn_bound`. Losing a delivery then rolls the
+   * transaction back: the results of processing a message must not appear while the message itself
+   * goes to another consumer.
    */
   readonly sends?: true;
 }
@@ -56,7 +56,7 @@ export interface DecisionMarker {
   readonly decidedAtUnix: number;
   /** Seconds. From then on it counts as absent. */
   readonly expiresAtUnix: number;
-  /** The first of them, for people who ask later. */
+  /** The first `markerParticipantsMax` participants, for `explain`. */
   readonly participants: readonly Participant[];
 }
 
@@ -118,18 +118,18 @@ function byOrder(one: Participant, other: Participant): number {
   );
 }
 
-/** Participants a finished decision still names, for people who ask later. */
+/** Participants that a marker lists. */
 const markerParticipantsMax = 64;
 
 type MarkerTimes = Pick<DecisionTimes, "nowUnix" | "retentionSeconds">;
 
-/** What is remembered of a decision once all participants have applied it. Pure. */
+/** The marker of a decision that all participants have applied. */
 export function markerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
   const participants = record.participants.map((one) => ({ ...one, applied: true }));
   return remembered({ ...record, participants }, times);
 }
 
-/** Of a decision that was given up: those it never reached are named first, and stay so. Pure. */
+/** The marker of an abandoned decision: unreached participants come first and stay unapplied. */
 export function abandonedMarkerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
   const missing = record.participants.filter(({ applied }) => !applied);
   const reached = record.participants.filter(({ applied }) => applied);
