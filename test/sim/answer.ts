@@ -1,4 +1,4 @@
-/** What calls of the simulated clients share, and their answers in the words the checkers need. */
+/** Types shared by the calls of simulated clients, and their answers reduced for the checkers. */
 import { createHash } from "node:crypto";
 import type { BodyOut, LeaseAddress } from "../../src/api/lockd.ts";
 import type { Files } from "./files.ts";
@@ -11,7 +11,7 @@ export interface LeaseRef extends LeaseAddress {
   readonly fencingToken: number;
 }
 
-/** Of an answer, what can be checked; absent fields are not part of that verb's answer. */
+/** The checkable fields of an answer; those that a verb does not return are absent. */
 export interface Answer {
   readonly token?: number;
   readonly version?: number;

@@ -1,6 +1,6 @@
 /**
- * What holders do with their leases outside lockd: a register per key that refuses a token lower
- * than one it has seen (fencing), and the spans in which each client believes it holds a key.
+ * Models what holders do outside lockd: a register per key that refuses a token lower than one it
+ * has seen (fencing), and the intervals in which each client believes it holds a key.
  */
 import type { Violation } from "./violation.ts";
 
@@ -55,7 +55,7 @@ export class Beliefs {
   overlaps(): readonly Violation[] {
     const found: Violation[] = [];
     const last = new Map<string, Belief>();
-    // A grant that was answered when it was over already was never believed.
+    // Ignore grants that had already expired when their answer arrived.
     const believed = this.spans.filter(({ fromMs, untilMs }) => untilMs > fromMs);
     const sorted = believed.sort((one, other) => one.fromMs - other.fromMs);
     for (const span of sorted) {

@@ -4,7 +4,6 @@ import type { QueueOutcome, QueueWire } from "./queue/wire.ts";
 import type { Rng } from "./rng.ts";
 import type { Scheduler } from "./scheduler.ts";
 
-/** What every client of a simulated world has. */
 export interface CallerParts {
   readonly name: string;
   readonly number: number;
@@ -12,12 +11,12 @@ export interface CallerParts {
   readonly wire: QueueWire;
   readonly scheduler: Scheduler;
   readonly rng: Rng;
-  /** Whatever this client does, so many times. */
+  /** How many rounds this client runs. */
   readonly rounds: number;
   readonly pauseMs: number;
 }
 
-/** A call that a client does not go on after. */
+/** Thrown when a failed call makes a client abandon its round. */
 export class GaveUp extends Error {
   override readonly name = "GaveUp";
   readonly outcome: QueueOutcome;
@@ -32,7 +31,7 @@ export type NodeCall<T> = (lockd: ServedLockd, signal: AbortSignal) => Promise<T
 
 const callTimeoutMs = 12_000;
 
-/** Calls nodes over the wire, and begins transactions under ids of its own. */
+/** Calls nodes over the simulated network, and generates its own transaction ids. */
 export class Caller {
   readonly #parts: CallerParts;
   #txns = 0;
@@ -55,14 +54,13 @@ export class Caller {
     throw new GaveUp(outcome);
   }
 
-  /** A new id of this client. */
   nextTxnId(): string {
     this.#txns += 1;
     const id = (this.#parts.number + 1) * 100_000 + this.#txns;
     return `${id.toString(32).padStart(19, "0")}g`;
   }
 
-  /** Rounds one after the other, with pauses; one that gives up is over. */
+  /** Runs the rounds with pauses between them; `GaveUp` ends only the current round. */
   async rounds(round: (at: number) => Promise<void>): Promise<void> {
     const { scheduler, rng, rounds, pauseMs } = this.#parts;
     for (let at = 0; at < rounds; at += 1) {

@@ -1,4 +1,4 @@
-/** Calls of the simulated clients, and their outcomes in the few words the checkers need. */
+/** Calls of the simulated clients, and their outcomes reduced to what the checkers need. */
 import { LockdError } from "../../src/api/errors.ts";
 import type { CasConditions, Lockd, StateResult } from "../../src/api/lockd.ts";
 import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
@@ -28,7 +28,7 @@ export interface UpdateCall {
   readonly lease: LeaseRef;
   readonly cas: { readonly ifVersion?: number; readonly ifStateEtag?: string };
   readonly body: Uint8Array;
-  /** What the etag of the state will be: the body is compact already. */
+  /** The etag that the state will have; the body is already compact. */
   readonly etag: string;
   readonly fused: boolean;
 }
@@ -168,7 +168,7 @@ async function stateAnswer(state: StateResult): Promise<Answer> {
   return { exists, version, etag };
 }
 
-/** A compact JSON state that no other write of the run has; large ones go beside the record. */
+/** A compact JSON state that is unique in the run; large ones are stored outside the record. */
 export function uniqueState(text: string, large: boolean): Uint8Array {
   const padding = large ? `,"p":"${"x".repeat(9_000)}"` : "";
   return Buffer.from(`{"v":"${text}"${padding}}`);

@@ -1,4 +1,4 @@
-/** Many seeds in a row, what they added up to, and how to replay one that failed. */
+/** Runs many seeds, sums up their results, and says how to replay one that failed. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import type { FaultKind } from "./faults.ts";
@@ -10,7 +10,7 @@ export interface Campaign {
   readonly seeds: Iterable<number>;
   readonly overrides?: ScenarioOverrides;
   readonly mutant?: Mutant;
-  /** Ends the campaign early: enough time, or enough found. */
+  /** Ends the campaign early when it returns true. */
   readonly enough?: (tally: Tally) => boolean;
 }
 
@@ -56,7 +56,7 @@ export function* seedsFrom(first: number, count: number): Generator<number> {
   for (let seed = first; seed < first + count; seed += 1) yield seed;
 }
 
-/** Seeds of a world that failed. */
+/** The seeds of a world that are listed in `seeds.txt` because they once failed. */
 export function keptSeeds(world: string): number[] {
   const text = readFileSync(path.join(import.meta.dirname, "seeds.txt"), "utf8");
   const lines = text.split("\n").map((line) => line.split(" "));

@@ -1,4 +1,4 @@
-/** What happens to nodes, links and clocks while the clients work. */
+/** Injects faults into nodes, links and clocks while the clients work. */
 import type { Faults } from "./faults.ts";
 import type { Links } from "./links.ts";
 import type { SimNode } from "./node.ts";
@@ -13,7 +13,7 @@ export interface ChaosParts {
   readonly rng: Rng;
 }
 
-/** Milliseconds between two looks at the nodes. */
+/** Milliseconds between two rounds of fault draws. */
 const lookMs = 1_000;
 const jumpsMs = [1_000, -1_000, 5_000, -5_000, 60_000, -60_000, 3_600_000, 86_400_000, -86_400_000];
 
@@ -26,7 +26,7 @@ export class Chaos {
     for (const node of parts.nodes) this.#look(node);
   }
 
-  /** Faults stop: everybody runs, is reachable and has the right time. */
+  /** Stops the faults: every node runs, is reachable and has the right time. */
   stop(): void {
     this.#stopped = true;
     const { nodes, links, faults } = this.#parts;
@@ -74,7 +74,7 @@ export class Chaos {
     });
   }
 
-  /** The background tidying of a server, at a random moment; its failures are its own affair. */
+  /** Starts a server's idle sweep at a random moment, ignoring its failures. */
   #sweep(node: SimNode): void {
     const opsMax = this.#parts.rng.pick([5, 100]);
     node.engine.sweep({ opsMax, signal: undefined }).catch(() => undefined);

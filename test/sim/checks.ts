@@ -1,4 +1,4 @@
-/** Every check on the history of a run, besides those that convergence makes on the way. */
+/** The checks on the history of a run; `convergence.ts` has the others. */
 import { describeOperation, type Operation } from "./history.ts";
 import { checkLinearizable, sortOperations, type Verdict } from "./linearize.ts";
 import { epochMs } from "./sim-clock.ts";
@@ -37,10 +37,10 @@ export function checkHistory(world: World): CheckSummary {
 }
 
 /**
- * A grant that ran out while the store was still writing it is not handed out: the engine tries
- * again, so one call may have had an effect before the one it was answered for. Such effects show
- * as tokens that nobody was told; only as many are allowed as there are of those. Where clocks are
- * wrong another node may take any such grant for over, at once.
+ * A grant that expired while it was being written is not handed out: the engine retries, so one
+ * call may have had an earlier effect too. Such effects show as tokens that no caller received, and
+ * only that many are allowed. With wrong clocks, another node may consider any grant expired at
+ * once.
  */
 function expiredGrants(
   operations: readonly Operation[],
@@ -81,7 +81,7 @@ function reportStuck(
   );
 }
 
-/** P02: a grant that began after another was answered has a higher token; none comes twice. */
+/** P02: a grant that began after another was answered has a higher token; no token repeats. */
 function checkTokens(world: World, key: string, operations: readonly Operation[]): void {
   const grants = operations.filter(
     ({ call, outcome }) => call.verb === "acquire" && outcome?.kind === "ok",

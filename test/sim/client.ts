@@ -26,19 +26,19 @@ export interface ClientParts {
   readonly pauseMs: number;
 }
 
-/** Milliseconds a client listens for the answer of a call that does not wait. */
+/** Milliseconds a client waits for the answer to a non-blocking call. */
 const callTimeoutMs = 8_000;
-/** Milliseconds of patience of a caller that waits for ever, as it says. */
+/** Milliseconds after which a client gives up on a call that asked to wait forever. */
 const foreverPatienceMs = 15_000;
 
-/** Few, so that uploads meet each other. */
+/** Few names, so that uploads collide. */
 const fileNames = ["a", "b", "c"] as const;
 
 interface Session {
   readonly lease: LeaseRef;
   readonly belief: Belief;
   readonly ttlSeconds: number;
-  /** The effective version and etag as this client knows them; undefined: it does not. */
+  /** The effective version and etag as this client knows them; undefined if unknown. */
   version: number | undefined;
   etag: string | undefined;
 }
@@ -54,7 +54,7 @@ export class Client {
     this.#home = parts.rng.pick(parts.nodes);
   }
 
-  /** Runs to the end of its budget; ends by itself because every call does. */
+  /** Runs until its calls are used up; terminates because every call has a timeout. */
   async run(): Promise<void> {
     const { rng, scheduler, pauseMs, callsMax } = this.#parts;
     while (this.#calls < callsMax) {
@@ -131,7 +131,7 @@ export class Client {
     const cas = this.#condition(session);
     const call: Call = { verb: "update", key: lease.key, lease, cas, body, etag, fused };
     let outcome = await this.#call(call);
-    // An answer that was lost: the very same call again, perhaps through another node.
+    // After a lost answer, retry the same call, perhaps through another node.
     for (let retry = 0; retry < 2 && isUnknown(outcome) && rng.chance(0.6); retry += 1) {
       outcome = await this.#call(call);
     }
@@ -173,14 +173,14 @@ export class Client {
         : { verb: "detach", key, lease, name: what === "clear" ? undefined : name };
     let outcome = await this.#call(call);
     if (isUnknown(outcome) && rng.chance(0.6)) outcome = await this.#call(call);
-    // A list soon tells what became of it, and the checker need not carry both on for long.
+    // A listing reveals the outcome, so the checker need not track both possibilities for long.
     if (isUnknown(outcome)) await this.#call({ verb: "files", key, lease });
-    // The state's etag is what it was; of the version either one is accepted afterwards.
+    // The state's etag is unchanged; afterwards either version is accepted.
     if (outcome.kind === "ok") session.version = outcome.answer.version;
     else if (isUnknown(outcome)) session.version = undefined;
   }
 
-  /** A list, or one attachment, as the holder sees it or as everybody does. */
+  /** Reads the list or one attachment, as the holder or publicly. */
   async #look(key: string, lease: LeaseRef | undefined): Promise<void> {
     const { rng } = this.#parts;
     if (rng.chance(0.5)) await this.#call({ verb: "files", key, lease });
@@ -202,7 +202,7 @@ export class Client {
     belief.untilMs = Math.max(belief.untilMs, untilMs);
   }
 
-  /** Where clocks are right: what the server says. Else counted from the moment of asking. */
+  /** The server's expiry if clocks are right; otherwise counted from when the call was sent. */
   #believedUntil(answer: Answer, sentMs: number, ttlSeconds: number): number {
     const { expiresAtUnix } = answer;
     const trusted = !this.#parts.clockFaults && expiresAtUnix !== undefined;
@@ -219,7 +219,7 @@ export class Client {
     }
   }
 
-  /** An effect guarded by the lease, on its way for a while; only made while it is believed. */
+  /** Sends a delayed external write under the lease, only while the client believes it holds it. */
   #write(session: Session): void {
     const { rng, scheduler, beliefs } = this.#parts;
     const { belief } = session;

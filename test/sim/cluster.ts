@@ -1,6 +1,6 @@
 /**
- * Nodes over one store, the way to them, and what goes wrong: what the workloads of queues and
- * transactions run on. What they do, and what must be true of it, is their own.
+ * Nodes over one store, with links and faults: the base of the queue and transaction workloads,
+ * which add their own clients and checks.
  */
 import { Chaos } from "./chaos.ts";
 import { canHappen, type FaultKind, type Faults } from "./faults.ts";
@@ -13,15 +13,15 @@ import { StoreTruth } from "./store-truth.ts";
 import type { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
 
-/** Longest jumps of clocks, both ways: what was delayed by a clock that was ahead. */
+/** Longest delay that clock jumps, in both directions, can add to a deadline. */
 const jumpMsMax = 86_400_000 * 30;
 /** Virtual milliseconds of one sweep. */
 const sweepMsMax = 60_000;
-/** Sweeps that may be needed to end a round that traffic cut off, before one starts anew. */
+/** Extra sweeps that may be needed to finish a round that traffic interrupted. */
 const cutOffRounds = 2;
 
 export interface ClusterParts {
-  /** The world's own. */
+  /** The world's own random stream. */
   readonly rng: Rng;
   readonly scheduler: Scheduler;
   readonly faults: Faults;
@@ -87,7 +87,7 @@ export class Cluster {
     if (running > 0) this.violate("P11 progress", `${running} clients did not finish`);
   }
 
-  /** Nothing fails any more; after so long nothing is hung, and clocks that were ahead are not. */
+  /** Stops the faults, then waits for hung calls and for true time to catch up with fast clocks. */
   async peace(settleMs: number): Promise<void> {
     this.#chaos?.stop();
     this.#heal();
@@ -97,12 +97,12 @@ export class Cluster {
     if (this.#parts.clockFaults) await this.pass(jumpMsMax);
   }
 
-  /** The next time it can happen it does, if it can here. */
+  /** Makes the fault happen at the next opportunity, if it applies to this cluster. */
   provoke(kind: FaultKind): void {
     if (canHappen(kind, this.#parts)) this.#parts.faults.provoke(kind);
   }
 
-  /** Runs the world until the promise is settled, or a minute. */
+  /** Runs the world until the promise settles, for at most a minute. */
   async settled<T>(promise: Promise<T>): Promise<T | undefined> {
     const { scheduler } = this.#parts;
     let result: { readonly value: T } | undefined;
@@ -118,7 +118,7 @@ export class Cluster {
     return scheduler.run(scheduler.now + ms);
   }
 
-  /** Every node sweeps everything, so many times, with pauses. */
+  /** Runs `rounds` full sweeps on every node, with pauses between them. */
   async sweepAll(rounds: number, pauseMs: number): Promise<void> {
     const { scheduler } = this.#parts;
     for (let round = -cutOffRounds; round < rounds; round += 1) {
@@ -136,21 +136,21 @@ export class Cluster {
     }
   }
 
-  /** Nobody waits for anything any more. */
+  /** Checks that idle nodes have no timers left. */
   checkTimers(): void {
     for (const { name, timers } of this.nodes) {
       if (timers > 0) this.violate("P12 bounded", `${name} keeps ${timers} timers`);
     }
   }
 
-  /** No caller was told what no error is. */
+  /** Checks that every failure was a proper lockd error. */
   checkOutcomes(): void {
     for (const { outcome } of this.wire.operations) {
       if (outcome?.kind === "broken") this.violate("P15 error codes", outcome.what);
     }
   }
 
-  /** What every report tells. */
+  /** The fields that all reports share. */
   facts() {
     const { trace, faults } = this.#parts;
     return {

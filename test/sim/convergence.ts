@@ -1,6 +1,6 @@
 /**
- * After the faults stopped: everybody who waits is served, every lease can be taken, all nodes see
- * what the store holds, and nothing is left behind.
+ * Checks after the faults have stopped: every waiter is served, every lease can be taken, all nodes
+ * agree with the store, and nothing is left behind.
  */
 import {
   type KeyRecord,
@@ -39,7 +39,7 @@ export async function converge(world: World): Promise<void> {
   await sweepAll(world);
 }
 
-/** Runs the world until the promise is settled, at most so long; undefined when it was not. */
+/** Runs the world until the promise settles, for at most `ms`; undefined if it did not. */
 async function within<T>(world: World, ms: number, promise: Promise<T>): Promise<T | undefined> {
   let result: { readonly value: T } | undefined;
   void promise.then((value) => {
@@ -104,7 +104,7 @@ async function release(world: World, node: SimNode, outcome: Outcome): Promise<v
   await world.network.call(node, call, servedWithinMs);
 }
 
-/** A node knows of exactly the callers that wait at it. */
+/** A node must report exactly the callers that are waiting at it. */
 async function checkWaiters(world: World, key: string, expected: number): Promise<void> {
   if (!world.scenario.exclusive) return;
   for (const node of world.nodes) {
@@ -145,8 +145,8 @@ function storedFiles(record: KeyRecord | undefined): string {
 }
 
 /**
- * Sweeps further apart than any lease: no object is missing and none is left over. The first one
- * may only finish a round that was begun among the faults, so two whole ones follow.
+ * Sweeps further apart than any lease, then checks that no object is missing or left over. The
+ * first sweep may only finish a round begun during the faults, so two full ones follow.
  */
 async function sweepAll(world: World): Promise<void> {
   const node = world.rng.pick(world.nodes);

@@ -34,7 +34,7 @@ export type FaultKind = (typeof faultKinds)[number];
 
 export type FaultRates = Readonly<Record<FaultKind, number>>;
 
-/** Probability of one event; for nodes, clocks and partitions: of one look at a node a second. */
+/** Probability per event; for nodes, clocks and partitions: per node and second. */
 const usualRates: FaultRates = {
   "store-full": 0.02,
   "store-unavailable": 0.03,
@@ -62,7 +62,7 @@ const usualRates: FaultRates = {
 };
 
 const clockKinds: ReadonlySet<FaultKind> = new Set(["clock-jump", "clock-drift"]);
-/** What only an exclusive store (one process, its own disk) or only a shared one can do. */
+/** Faults that apply only to an exclusive store (one process, its own disk) or a shared one. */
 const exclusiveOnly: ReadonlySet<FaultKind> = new Set(["store-unsynced-lost"]);
 const sharedOnly: ReadonlySet<FaultKind> = new Set(["store-write-late", "store-conflict-retry"]);
 
@@ -92,7 +92,7 @@ export class Faults {
     return true;
   }
 
-  /** The next time it can happen it does. */
+  /** Makes the fault happen at the next opportunity. */
   provoke(kind: FaultKind): void {
     this.#due.add(kind);
   }
@@ -126,7 +126,7 @@ export function drawFaults(
     const strength = rng.pick([0.3, 1, 1, 2.5]);
     if (clockKinds.has(kind) && !run.clockFaults) continue;
     if (!canHappen(kind, run)) continue;
-    // A disk that forgets what was not synced is the normal case, not a fault to leave out.
+    // Always enabled: losing unsynced writes is normal for a disk.
     if (enabled || kind === "store-unsynced-lost") {
       rates.set(kind, Math.min(1, usualRates[kind] * strength));
     }

@@ -1,4 +1,4 @@
-/** Calls about attachments, and their answers in the few words the checkers need. */
+/** Calls about attachments, and their answers reduced to what the checkers need. */
 import type { AttachmentInfo } from "../../src/api/attachments.ts";
 import { LockdError } from "../../src/api/errors.ts";
 import type { Lockd } from "../../src/api/lockd.ts";
@@ -73,7 +73,7 @@ export async function fileAnswer(
   }
 }
 
-/** In two pieces, so that there is something between the first byte and the last. */
+/** Sent in two chunks, so that a fault can strike in the middle of the upload. */
 async function* parts(body: Uint8Array): AsyncGenerator<Uint8Array> {
   yield body.subarray(0, 3);
   yield body.subarray(3);

@@ -4,7 +4,7 @@ import type { AttachCall, DetachCall, FileCall } from "./file-calls.ts";
 import { countOf, type Files, shortSum, sumOf, withFile, without } from "./files.ts";
 import type { KeyState } from "./model.ts";
 
-/** As if no removal were staged: what a later update would bring back. */
+/** The attachments ignoring a staged removal; a later update would bring them back. */
 function besideRemoval(state: KeyState): Files {
   return state.stagedFiles ?? state.files;
 }
@@ -13,7 +13,7 @@ export function filesInView(state: KeyState): Files {
   return state.staged === "removal" ? "" : besideRemoval(state);
 }
 
-/** What the answers of changes report: the staged version once anything is staged. */
+/** The version that changes report: the staged one once anything is staged. */
 export function versionInView(state: KeyState): number {
   return hasStaged(state) ? state.stagedVersion : state.version;
 }
@@ -51,7 +51,7 @@ export function afterFileChange(state: KeyState, call: AttachCall | DetachCall):
   return call.verb === "attach" ? attached(state, call).next : detached(state, call).next;
 }
 
-/** The state after a call of the holder (or a public read), or undefined: not this answer. */
+/** The state after a holder's call or a public read; undefined if the answer is impossible. */
 export function afterFileCall(
   state: KeyState,
   call: FileCall,

@@ -12,7 +12,7 @@ interface Change {
   readonly writeId: string;
 }
 
-/** The change of a record that a plan makes; undefined when it makes the record. */
+/** The change that a plan makes to an existing record; undefined if it creates the record. */
 async function changeOf(store: Store, plan: Plan): Promise<Change | undefined> {
   const step = plan[0];
   if (step?.kind !== "put") return undefined;
@@ -23,7 +23,7 @@ async function changeOf(store: Store, plan: Plan): Promise<Change | undefined> {
   return { name: step.name, before, after: record, writeId };
 }
 
-/** Tidies up first and writes the record then; a write that fails has nothing to go back to. */
+/** Deletes dropped objects before writing the record, so a failed write loses them. */
 function deletingEarly(store: Store): Store {
   return withApply(store, async (plan) => {
     const change = await changeOf(store, plan);
@@ -37,7 +37,7 @@ function deletingEarly(store: Store): Store {
   });
 }
 
-/** Writes a commit with what was staged to go still in it. */
+/** Writes a commit that ignores staged deletions. */
 function forgettingDeletions(store: Store): Store {
   return withApply(store, async (plan) => {
     const change = await changeOf(store, plan);
@@ -54,7 +54,7 @@ function forgettingDeletions(store: Store): Store {
   });
 }
 
-/** Shows everybody what only its holder should see. */
+/** Makes staged attachments publicly visible. */
 function showingStaged(store: Store): Store {
   return withApply(store, async (plan) => {
     const change = await changeOf(store, plan);

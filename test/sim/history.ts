@@ -1,7 +1,7 @@
 /**
- * What was called on which node and what it answered, in the order in which it happened. Recorded
- * at the nodes: intervals there are narrower than the clients', so the checks are stricter, and a
- * request that the network executes twice is two operations.
+ * The calls and answers of a run, in order. They are recorded at the nodes, where intervals are
+ * narrower than at the clients, so the checks are stricter; a request that the network duplicates
+ * is two operations.
  */
 import { type Call, describeCall, describeOutcome, type Outcome } from "./calls.ts";
 import type { Scheduler } from "./scheduler.ts";

@@ -1,7 +1,7 @@
 /**
- * What a store must not hold when nobody works with it any more and every retention is over:
- * records and markers of transactions, staged changes and leases of keys, and bytes nothing points
- * at. Used by the simulator and by the soak of a real server.
+ * Finds leftovers in an idle store after every retention has passed: transaction records and
+ * markers, staged changes, leases, and unreferenced objects. Used by the simulator and by the soak
+ * of a real server.
  */
 import { deadLetterPrefix, messagePrefix, payloadObjects } from "../../src/engine/queue/message.ts";
 import { decodeMessage } from "../../src/engine/queue/message-codec.ts";
@@ -12,11 +12,11 @@ import { markerPrefix, txnPrefix } from "../../src/engine/txn/txn-record.ts";
 
 export interface StoreContent {
   readonly objects: readonly { readonly name: string; readonly bytes: Uint8Array }[];
-  /** Names of what was written as a stream. */
+  /** Names of the objects that were written as streams. */
   readonly streams: readonly string[];
 }
 
-/** A sentence for each thing that is left over; markers are so from the end of their time on. */
+/** One sentence per leftover; a marker counts as one once it has expired. */
 export function* leftoversIn(
   { objects, streams }: StoreContent,
   nowUnix = Number.POSITIVE_INFINITY,

@@ -1,7 +1,7 @@
 /**
- * Is there an order of the operations of one key that respects real time and that the model
- * explains? A depth-first search with memory of the dead ends (as Wing and Gong, with Lowe's
- * cache). Operations nobody heard the end of may take effect any time after they began, or never.
+ * Searches for an order of one key's operations that respects real time and that the model
+ * explains: depth first, caching dead ends (Wing and Gong, with Lowe's cache). "Unheard"
+ * operations, whose outcome is unknown, may take effect any time after they began, or never.
  */
 import type { Operation } from "./history.ts";
 import { freshKey, KeyModel, type KeyState, type ModelRules, stateText } from "./model.ts";
@@ -125,7 +125,7 @@ class Search {
     return `${place}|${stateText(state)}`;
   }
 
-  /** Nothing that began after the first unexplained operation was answered can be done yet. */
+  /** When the first unexplained operation was answered; operations begun later cannot be next. */
   #horizon(): number {
     return this.#sorted.heard[this.#first]?.answeredAt ?? 0;
   }
@@ -170,8 +170,8 @@ export function sortOperations(operations: readonly Operation[]): Sorted {
 }
 
 /**
- * Who waited may have been granted the key in the moment of giving up (it is given back then). Who
- * did not wait saw the key held, unless others stood in line at that node: nobody overtakes them.
+ * A blocking acquire may have been granted the key just as it gave up (the grant is withdrawn). A
+ * non-blocking one saw the key held, unless others were waiting at that node: it cannot overtake.
  */
 function sortWaiting(
   operation: Operation,
@@ -194,13 +194,13 @@ function sortWaiting(
   if (!inLine) into.heard.push(operation);
 }
 
-/** A caller that has gone keeps its place until the attempt made for it is over. */
+/** A caller that has left keeps its place in line until the attempt made for it has ended. */
 function mayLinger({ call, outcome }: Operation): boolean {
   if (outcome?.kind !== "failed" || call.verb !== "acquire") return false;
   return outcome.unknown || (outcome.code === "waiting" && call.blockSeconds >= 0);
 }
 
-/** The effect of such an operation may come later than its caller stopped listening. */
+/** Marks an operation as open-ended: it may take effect after its caller stopped waiting. */
 function neverOver(operation: Operation): Operation {
   const ever = Number.POSITIVE_INFINITY;
   return { ...operation, answeredAt: ever, answeredMs: ever };

@@ -13,7 +13,7 @@ export interface LinkParts {
   readonly rng: Rng;
 }
 
-/** What an aborted call is rejected with. */
+/** The rejection of an aborted call. */
 export class CallerGone extends Error {
   override readonly name = "CallerGone";
 }
@@ -27,9 +27,9 @@ export interface Execution<Outcome> {
 
 /** One call as its client sees it: answered once, whoever answers first. */
 interface Pending<Outcome> {
-  /** The client has gone: what is executed for it later ends at once. */
+  /** The client has left: later executions of this call are aborted at once. */
   isAbandoned: boolean;
-  /** Ends what is still being executed for this call. */
+  /** Abort the executions of this call that are still running. */
   readonly executions: Set<AbortController>;
   /** False when it was answered before. */
   settle(outcome: Outcome): boolean;
@@ -39,9 +39,9 @@ type Execute<Outcome> = (signal: AbortSignal) => Execution<Outcome>;
 
 export class Links<Outcome> {
   readonly #parts: LinkParts;
-  /** What a client makes of a call that got no answer. */
+  /** The outcome that a client sees for an unanswered call. */
   readonly #noAnswer: Outcome;
-  /** `to:<node>` and `from:<node>`: nothing passes. */
+  /** Links that are cut, as `to:<node>` and `from:<node>`. */
   readonly #cut = new Set<string>();
   /** Calls being executed, over all nodes. */
   executing = 0;
@@ -85,7 +85,7 @@ export class Links<Outcome> {
     });
   }
 
-  /** A part of an answer that goes on: it arrives after a while, unless the link is cut by then. */
+  /** Sends one part of a streamed answer; it arrives after a delay unless the link is cut. */
   push(node: SimNode, arrives: () => void): void {
     this.#parts.scheduler.after(this.#delay(), () => {
       if (!this.#cut.has(`from:${node.name}`)) arrives();
@@ -133,7 +133,7 @@ export class Links<Outcome> {
     });
   }
 
-  /** The client has gone: what still runs for it is told so, if the node can hear it. */
+  /** The client has left: aborts its running executions, if the node can still be reached. */
   #abandon({ process }: SimNode, pending: Pending<Outcome>): void {
     pending.isAbandoned = true;
     const { life } = process;

@@ -40,11 +40,11 @@ function whole(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number.parseInt(text, 10);
 }
 
-/** A world with what the command line says about it. */
+/** A world with its command-line options. */
 interface Listed {
   readonly flag: string;
   readonly world: SimWorld;
-  /** Asked for by its flag; the first of the list is the core, which has none. */
+  /** Selected by its flag; the first world is the core, which has no flag. */
   readonly isChosen: boolean;
   readonly seeds: string;
 }
@@ -105,12 +105,12 @@ const others: readonly Listed[] = [
   },
 ];
 
-/** Where `npm run sim` begins; the tests of the worlds look elsewhere. */
+/** First seed of `npm run sim`; the tests of the worlds use other ranges. */
 const firstSeed = 10_000;
 /** More than any run gets through. */
 const seedsMax = 1_000_000;
 
-/** So many seeds, or so many minutes of seeds nobody has seen yet. */
+/** Runs a number of seeds, or new seeds for a number of minutes. */
 function campaign({ flag, world, seeds }: Listed, minutes: number | undefined) {
   const from = whole(values.first) ?? firstSeed;
   return world.campaign({
@@ -121,7 +121,7 @@ function campaign({ flag, world, seeds }: Listed, minutes: number | undefined) {
   });
 }
 
-/** The worlds that were asked for, or all of them; in minutes each gets the same. */
+/** Runs the selected worlds, or all; a time limit is split evenly among them. */
 async function everything(): Promise<boolean> {
   const chosen = others.filter(({ isChosen }) => isChosen);
   const worlds = chosen.length > 0 ? chosen : [...others, core];

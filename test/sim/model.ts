@@ -28,7 +28,7 @@ export interface KeyState {
   readonly stagedEtag: string;
   /** Committed attachments. */
   readonly files: Files;
-  /** What they become unless a removal stays staged; undefined: they were not changed. */
+  /** The staged attachments, ignoring a staged removal; undefined if unchanged. */
   readonly stagedFiles: Files | undefined;
   readonly lastLease: number;
   readonly lastVersion: number;
@@ -78,7 +78,7 @@ export class KeyModel {
     return [];
   }
 
-  /** The other states that may follow when it took effect although nobody was told. */
+  /** The other states that may follow if an unanswered operation took effect. */
   afterUnheard(state: KeyState, operation: Operation): readonly KeyState[] {
     const { call } = operation;
     switch (call.verb) {
@@ -251,7 +251,7 @@ export class KeyModel {
     return this.#mayHaveEnded(state, operation) ? ended(state, false) : undefined;
   }
 
-  /** The state as it is, and as it is once its lease ran out if that may be. */
+  /** The state itself, and also the state after its lease expires, if it can have expired. */
   #withoutExpired(state: KeyState, operation: Operation): readonly KeyState[] {
     const over = this.#expired(state, operation);
     return over === undefined ? [state] : [state, over];
@@ -293,7 +293,7 @@ function removed(state: KeyState): KeyState {
   return { ...state, staged: "removal", stagedVersion, stagedEtag: "" };
 }
 
-/** The state without its lease, what was staged committed or dropped. */
+/** The state without its lease, with staged changes committed or dropped. */
 function ended(state: KeyState, commits: boolean): KeyState {
   const free: KeyState = {
     ...state,

@@ -1,7 +1,7 @@
 /**
- * Tests that a world finds the bugs it was made to find: each mutant fails within so many seeds,
- * and lockd as it is passes the very seed that shows it. That lockd passes many seeds is what
- * `npm run sim` is there for, not these tests.
+ * Tests that a world finds its seeded bugs: each mutant fails within a budget of seeds, and the
+ * unmodified engine passes the same seed. Running the engine on many seeds is the job of `npm run
+ * sim`, not of these tests.
  */
 import { expect, test } from "vitest";
 import { seedsFrom } from "./campaign.ts";
@@ -14,7 +14,7 @@ export interface MutantHunt {
     seed: number,
     options: { readonly mutant?: Mutant },
   ) => Promise<{ readonly violations: readonly Violation[] }>;
-  /** Seeds a mutant is looked for in: fewer than `npm run sim` runs. */
+  /** The range of seeds searched for a mutant: smaller than that of `npm run sim`. */
   readonly first: number;
   readonly budget: number;
 }

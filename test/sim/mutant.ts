@@ -1,6 +1,6 @@
 /**
- * A seeded bug, put between the engine and its ports or in front of it: the product has no switch
- * for it. `install` patches a method of the engine for the time of a run and gives it back.
+ * A seeded bug, injected between the engine and its ports or in front of it; the product has no
+ * switch for it. `install` patches an engine method and returns a function that restores it.
  */
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Engine } from "../../src/engine/engine.ts";

@@ -66,12 +66,12 @@ export const mutants: readonly Mutant[] = [
   },
   {
     name: "lost wake-up",
-    bug: "nobody tells the line that a key was released",
+    bug: "waiters are not woken when a key is released",
     install: withoutWaking,
   },
   {
     name: "forgotten re-decision",
-    bug: "who loses a compare-and-swap writes the old decision on the new version",
+    bug: "the loser of a compare-and-swap writes the old decision on the new version",
     store: notDecidingAgain,
   },
   ...fileMutants,

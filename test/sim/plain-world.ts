@@ -1,4 +1,4 @@
-/** A world whose seeds are run one by one, and of which a few counts are told. */
+/** A world that runs its seeds one by one and reports a few counts. */
 import {
   type Replayed,
   type SeedPlan,
@@ -12,7 +12,7 @@ import {
 export interface PlainWorld<Report extends Replayed & { readonly seed: number }> {
   readonly flag: string;
   readonly run: (seed: number, options: { readonly trace?: boolean }) => Promise<Report>;
-  /** What a run did, by the name it is told under; summed over all seeds. */
+  /** A run's counts by label; they are summed over all seeds. */
   readonly counts: (report: Report) => Readonly<Record<string, number>>;
 }
 

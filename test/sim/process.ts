@@ -9,7 +9,7 @@ export class SimProcess {
   #deferred: (() => void)[] = [];
   readonly #onDeath = new Set<() => void>();
 
-  /** Counts up with every death: what was meant for an earlier life is dropped. */
+  /** Incremented at every death, so that events for an earlier life can be dropped. */
   get life(): number {
     return this.#life;
   }
@@ -33,7 +33,7 @@ export class SimProcess {
     else run();
   }
 
-  /** Calls `died` once when this life ends; forget it with the returned function. */
+  /** Calls `died` once when this life ends; the returned function unsubscribes. */
   onDeath(died: () => void): () => void {
     this.#onDeath.add(died);
     return () => this.#onDeath.delete(died);
@@ -43,7 +43,7 @@ export class SimProcess {
     this.#frozen = true;
   }
 
-  /** What came meanwhile, in its order; the caller runs each as an event of its own. */
+  /** Returns the events that arrived while frozen, in order; the caller schedules each one. */
   thaw(): readonly (() => void)[] {
     const deferred = this.#deferred;
     this.#deferred = [];

@@ -1,6 +1,6 @@
 /**
- * The seeded bugs of the record machine: each breaks one of the rules by which it finds out what
- * became of a write.
+ * The seeded bugs of the record machine: each breaks one of its rules for determining the outcome
+ * of a write.
  */
 import { LockdError } from "../../src/api/errors.ts";
 import { type Store, StoreFailure, type VersionTag } from "../../src/engine/ports/store.ts";
@@ -29,7 +29,7 @@ function givingUp(store: Store): Store {
 
 type Change<Answer> = Parameters<typeof Records.prototype.change<Answer>>;
 
-/** Every write of every change is made in another way. */
+/** Passes every write of every change through `other`. */
 function writing(other: (write: Write) => Write): () => () => void {
   function changed<Answer>(decision: Decision<Answer>): Decision<Answer> {
     if (decision.kind === "keep" || decision.writes === undefined) return decision;
@@ -47,7 +47,7 @@ function writing(other: (write: Write) => Write): () => () => void {
     );
 }
 
-/** Why a change gave up is told, not that an earlier attempt of it may count. */
+/** Reports a plain refusal even though an earlier attempt may have taken effect. */
 function refusing(): () => void {
   return replaced(
     Records.prototype,
@@ -68,29 +68,29 @@ function refusing(): () => void {
 export const recordMutants: readonly Mutant[] = [
   {
     name: "unknown taken for success",
-    bug: "a write that was not answered is taken for one that happened",
+    bug: "a write that was not answered is assumed to have happened",
     store: believing,
   },
   {
     name: "unknown taken for failure",
-    bug: "a write that was not answered is taken for one that did not happen",
+    bug: "a write that was not answered is assumed not to have happened",
     store: givingUp,
   },
   {
     name: "somebody else's deletion",
-    bug: "a record that is gone is taken for deleted by whoever tried to",
+    bug: "a missing record is taken as proof of one's own delete",
     install: writing((write) =>
       write.next === undefined ? { ...write, oursUntilMs: Number.POSITIVE_INFINITY } : write,
     ),
   },
   {
     name: "plan without conditions",
-    bug: "a decision is written over whatever there is by now",
+    bug: "a decision is written without checking that the record is unchanged",
     install: writing((write) => ({ unseen: "any", ...write })),
   },
   {
     name: "refusal after an open attempt",
-    bug: "a call is refused although an earlier attempt of it may count",
+    bug: "a call is refused although an earlier attempt of it may have taken effect",
     install: refusing,
   },
 ];

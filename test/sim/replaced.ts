@@ -1,4 +1,4 @@
-/** Puts another method in place of one, until it is put back. */
+/** Replaces a method; the returned function restores it. */
 export function replaced<Class extends object, Name extends keyof Class>(
   prototype: Class,
   name: Name,

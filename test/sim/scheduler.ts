@@ -1,7 +1,7 @@
 /**
- * Virtual time: a heap of events, ordered by time and, where two fall together, by a seeded draw.
- * Between two events everything that waits for promises only runs to its end: one turn of the
- * event loop drains all microtasks, and nothing in a run waits for anything but these events.
+ * Virtual time: a heap of events ordered by time, with ties broken by a seeded draw. Between two
+ * events, one turn of the event loop drains all microtasks; nothing in a run waits for anything but
+ * promises and these events.
  */
 import type { Rng } from "./rng.ts";
 

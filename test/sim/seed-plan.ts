@@ -7,15 +7,15 @@ export interface SeedPlan {
   readonly kept: readonly number[];
   readonly first: number;
   readonly count: number;
-  /** Ends it then; undefined: after `count` seeds. */
+  /** Time limit; undefined: stop after `count` seeds. */
   readonly minutes: number | undefined;
 }
 
 /** A world as the command line knows it. */
 export interface SimWorld {
-  /** True when every seed was good; prints what was done and how to replay what was not. */
+  /** True when every seed passed; prints a summary and how to replay the failures. */
   readonly campaign: (plan: SeedPlan) => Promise<boolean>;
-  /** True when the seed was good; prints what it violates, and with `trace` all that happened. */
+  /** True when the seed passed; prints its violations, and with `trace` every event. */
   readonly replay: (seed: number, trace: boolean) => Promise<boolean>;
 }
 
@@ -63,7 +63,7 @@ export interface Replayed {
   readonly trace: readonly string[];
 }
 
-/** What a replay prints at its end; true when the seed was good. */
+/** Prints the result of a replay; true when the seed passed. */
 export function showReplayed({ violations, traceHash, trace }: Replayed, all: boolean): boolean {
   if (all) console.log(trace.join("\n"));
   for (const { property, key, text, atMs } of violations) {

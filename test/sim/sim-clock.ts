@@ -6,7 +6,7 @@ import type { Scheduler } from "./scheduler.ts";
 /** Wall time at virtual time zero: a round instant, so that traces read well. */
 export const epochMs = 1_700_000_000_000;
 
-/** What a node's hardware clock shows; outlives the processes that read it. */
+/** A node's hardware clock; it outlives the processes that read it. */
 export class HardwareClock {
   readonly #scheduler: Scheduler;
   readonly #originMs: number;
@@ -46,7 +46,7 @@ export class HardwareClock {
     this.#offsetMs += byMs;
   }
 
-  /** Somebody repaired time keeping: from now on this clock is right. */
+  /** Sets the clock to the true time and rate. */
   correct(): void {
     this.#elapsedMs = this.elapsedMs();
     this.#sinceMs = this.#scheduler.now;
@@ -70,7 +70,7 @@ export class SimClock implements Clock {
     this.#life = parts.process.life;
   }
 
-  /** Timers that have neither run nor been cancelled: what a quiet node must not have. */
+  /** Pending timers; an idle node must have none. */
   get timers(): number {
     return this.#timers;
   }

@@ -37,15 +37,15 @@ export interface SimStoreParts {
   readonly rng: Rng;
   readonly trace: Trace;
   readonly exclusive: boolean;
-  /** Who uses it, for the trace. */
+  /** The name of its user, for the trace. */
   readonly user: string;
-  /** Told at every point between two steps of a write: the crash enumeration dies here. */
+  /** Called between the steps of a write; the crash enumeration kills the process here. */
   readonly onPoint: (point: string) => void;
   /** When hung calls are answered at last. */
   readonly healed: Promise<void>;
 }
 
-/** What becomes of one write, drawn when it is sent. */
+/** The fate of one write, drawn when it is sent. */
 type WriteFate =
   | "works"
   | "store-full"
@@ -93,7 +93,7 @@ export class SimStore implements Store {
     return object;
   }
 
-  /** Each of its own moment, as the port allows. */
+  /** Not a snapshot: each name is read at its own time, as the port allows. */
   async getMany(names: readonly string[]): Promise<readonly (StoredObject | undefined)[]> {
     this.calls += 1;
     await this.#travel("store-read-slow");
@@ -238,7 +238,7 @@ export class SimStore implements Store {
     return "works";
   }
 
-  /** The whole plan at one moment, and then the sync. */
+  /** Applies the whole plan atomically, then syncs. */
   async #perform(plan: Plan): Promise<ApplyResult> {
     const { truth, exclusive } = this.#parts;
     const result = truth.stage(plan);
@@ -251,7 +251,7 @@ export class SimStore implements Store {
     return result;
   }
 
-  /** The write takes effect some time after its sender was told that nobody knows. */
+  /** The write takes effect some time after its sender got an unknown outcome. */
   #landLate(plan: Plan): void {
     const { scheduler, truth, rng } = this.#parts;
     scheduler.after(rng.between(1, storeTimeoutMs * 2), () => {
@@ -261,18 +261,18 @@ export class SimStore implements Store {
     });
   }
 
-  /** The way to or from the store: time passes; a dead node hears nothing. */
+  /** One trip to or from the store: time passes, and a dead node never resumes. */
   async #travel(slow?: FaultKind, point?: string): Promise<void> {
     const { faults, rng, onPoint } = this.#parts;
     const isSlow = slow !== undefined && faults.strikes(slow);
     await this.#wait(isSlow ? rng.between(50, 2_500) : rng.between(0.05, 1.5));
     if (point === undefined) return;
     onPoint(point);
-    // Whoever died at this point does not take the next step.
+    // A process that died at this point must not take the next step.
     if (!this.#parts.process.isAlive(this.#life)) await new Promise(() => {});
   }
 
-  /** Until the caller gives up on an answer; now and then that is longer than a lease. */
+  /** Waits until the caller's timeout, which is sometimes longer than a lease. */
   #silence(): Promise<void> {
     const { rng } = this.#parts;
     return this.#wait(storeTimeoutMs * (rng.chance(0.4) ? rng.between(0.5, 4) : 0.2));

@@ -17,7 +17,7 @@ test("the same seed gives the same trace", async () => {
   }
 });
 
-test("few searches give up", async () => {
+test("few linearizability searches are inconclusive", async () => {
   const tally = await runCampaign({ seeds: seedsFrom(first, 20) });
   expect(tally.failed.map(({ seed, violations }) => [seed, violations[0]])).toEqual([]);
   expect(tally.inconclusive / tally.keys).toBeLessThan(0.1);

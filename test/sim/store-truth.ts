@@ -21,7 +21,7 @@ interface PendingWrite {
 export class StoreTruth {
   readonly durable = new Map<string, StoredObject>();
   readonly streams = new Map<string, Uint8Array>();
-  /** Told of every object just before it lands; `object` is undefined when it is deleted. */
+  /** Called just before each object lands; `object` is undefined for a deletion. */
   onLanding: ((name: string, object: StoredObject | undefined) => void) | undefined;
   /** Plans in the volatile cache. */
   #pending: (readonly PendingWrite[])[] = [];
@@ -52,8 +52,8 @@ export class StoreTruth {
   }
 
   /**
-   * The power goes: of the plans that were not synced each is lost or kept as a whole, and a later
-   * one about the same names never outlives an earlier one. True if one was lost.
+   * Power loss: each unsynced plan is lost or kept as a whole, and a later plan on the same names
+   * never survives the loss of an earlier one. True if any was lost.
    */
   loseUnsynced(rng: Rng): boolean {
     const lost = new Set<string>();

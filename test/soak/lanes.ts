@@ -1,4 +1,4 @@
-/** The clients of a soak. Each goes round and round, at its own pace, until it is told to stop. */
+/** The clients of a soak. Each loops at its own pace until it is stopped. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
@@ -8,9 +8,9 @@ import type { HttpLockd } from "../../src/http/http-lockd.ts";
 import type { LockdClient } from "../../src/sdk/types.ts";
 import { keysOfKind, ordersQueue, sharedKey, soakTxnId } from "./soak-names.ts";
 
-/** Messages waiting at most: beyond it producers rest. */
+/** Producers pause while more messages than this are waiting. */
 const backlogMax = 200;
-/** Every so many-th payload and attachment is too large to be kept beside its record. */
+/** Every nth payload and attachment is too large to be inlined. */
 const largeEvery = 5;
 const largeBytes = 40_000;
 
@@ -67,7 +67,7 @@ export class Lanes {
     this.#stopped = true;
   }
 
-  /** Takes what is left in the queue, which was given up by clients that are gone. */
+  /** Consumes the messages that departed clients left in the queue. */
   async drain(visibilityMs: number): Promise<void> {
     for (;;) {
       const asked = { owner: "drain", waitMs: visibilityMs + 1_000 };
@@ -77,7 +77,7 @@ export class Lanes {
     }
   }
 
-  /** lockd's own refusals are part of a busy day; anything else ends the soak. */
+  /** Refusals by lockd are expected under load; any other error ends the soak. */
   async #lane(pauseMs: number, round: () => Promise<void>): Promise<void> {
     while (!this.#stopped) {
       await sleep(pauseMs * (0.5 + Math.random()));
@@ -97,7 +97,7 @@ export class Lanes {
     return Buffer.alloc(number % largeEvery === 0 ? largeBytes : 100, "x");
   }
 
-  /** Two keys, a statement each, the old one gone, and the message that asked for it. */
+  /** One transaction: updates two keys, replaces their statements, and acks the order. */
   async #transfer(fails = false): Promise<void> {
     const number = this.#next();
     const from = number % keysOfKind;
@@ -127,7 +127,7 @@ export class Lanes {
     });
   }
 
-  /** Stages on two keys, takes a message, and is never heard of again. */
+  /** Stages changes on two keys, takes a message, and abandons the transaction. */
   async #abandon(): Promise<void> {
     const number = this.#next();
     const txnId = soakTxnId(number);
@@ -145,7 +145,7 @@ export class Lanes {
     await this.#lockd.queues.dequeue({ ...request, visibilityTimeoutSeconds: 1 });
   }
 
-  /** A lease without a transaction of its own, left to its end with something staged. */
+  /** Stages a change under a lease without a joint transaction, and lets the lease expire. */
   async #expire(): Promise<void> {
     const number = this.#next();
     const key = sharedKey("expired", number);
@@ -167,7 +167,7 @@ export class Lanes {
     const message = await this.#client.dequeue(ordersQueue, asked);
     if (message === null) return;
     const chance = Math.random();
-    // Some are left to their leases, some are put back.
+    // Some deliveries are left to expire, some are nacked.
     if (chance < 0.05) return;
     if (chance < 0.15) await message.defer();
     else {
@@ -176,7 +176,7 @@ export class Lanes {
     }
   }
 
-  /** A process that dies in the middle of everything. */
+  /** A client process that is killed in the middle of a transaction. */
   async #killed(): Promise<void> {
     const script = path.join(import.meta.dirname, "killed-client.ts");
     const args = ["--no-warnings", script, String(this.#port), String(this.#next())];

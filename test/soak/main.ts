@@ -9,12 +9,12 @@ import { type SoakReport, soak } from "./soak.ts";
 const { values } = parseArgs({
   options: {
     seconds: { type: "string", default: "60" },
-    /** Per cent an hour that the heap may grow. Only says something over an hour or so. */
+    /** Allowed heap growth in per cent per hour. Meaningful only for runs of about an hour. */
     "slope-max": { type: "string" },
   },
 });
 
-/** Of the heap, within a short run after its warm-up. */
+/** Allowed heap growth factor in a short run, after its warm-up. */
 const growthMax = 1.5;
 
 /** Leftovers that are named; the rest is only counted. */
@@ -27,7 +27,7 @@ function describe(name: string, samples: readonly Sample[]): string {
   return `${name} ${mib} MiB (${slopePerHour(samples)?.toFixed(1) ?? "?"} %/h)`;
 }
 
-/** How many there are of each kind: what is wrong, whatever thing it is said of. */
+/** Counts the leftovers by kind of problem. */
 function kindsOf(left: readonly string[]): string {
   const kinds = new Map<string, number>();
   for (const text of left) {
@@ -37,7 +37,7 @@ function kindsOf(left: readonly string[]): string {
   return listed([...kinds].map(([kind, count]) => [`"${kind}"`, count]));
 }
 
-/** What is wrong with it, one sentence each. */
+/** The problems of a report, one sentence each. */
 function problemsOf({ left, memory, counts }: SoakReport): readonly string[] {
   const problems = left.slice(0, namedMax).map((text) => `left over: ${text}`);
   if (left.length > namedMax) problems.push(`left over in all: ${kindsOf(left)}`);

@@ -10,7 +10,7 @@ function samples(count: number, bytesAt: (minute: number) => number): readonly S
   }));
 }
 
-test("what does not grow has no slope, whatever the warm-up was", () => {
+test("constant memory has no slope, whatever the warm-up was", () => {
   const flat = samples(61, (minute) => (minute < 15 ? minute * 1_000_000 : 50_000_000));
   expect(slopePerHour(flat)).toBeCloseTo(0, 6);
   expect(growth(flat)).toBe(1);
@@ -27,6 +27,6 @@ test("growth compares the halves after the warm-up", () => {
   expect(growth(samples(101, (minute) => 1_000 + minute * 10))).toBeCloseTo(1.23, 1);
 });
 
-test("too few samples say nothing", () => {
+test("too few samples give no result", () => {
   expect(slopePerHour(samples(2, () => 1))).toBeUndefined();
 });

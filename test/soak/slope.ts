@@ -6,14 +6,14 @@ export interface Sample {
   readonly bytes: number;
 }
 
-/** Caches fill and code is compiled first: this share of the time says nothing. */
+/** Share of the run that is ignored while caches fill and code is compiled. */
 const warmUpShare = 0.3;
 
 const hourMs = 3_600_000;
 
 /**
- * Per cent of its mean by which the quantity grows in an hour, by the line of least squares through
- * the samples after the warm-up; undefined when there are too few.
+ * Growth per hour as a percentage of the mean, from a least-squares fit of the samples after the
+ * warm-up; undefined when there are too few.
  */
 export function slopePerHour(samples: readonly Sample[]): number | undefined {
   const points = warmed(samples);
@@ -29,7 +29,7 @@ export function slopePerHour(samples: readonly Sample[]): number | undefined {
   return variance === 0 ? undefined : ((covariance / variance) * hourMs * 100) / meanBytes;
 }
 
-/** How many times as large the median of the later half is as that of the earlier half. */
+/** The ratio of the later half's median to the earlier half's. */
 export function growth(samples: readonly Sample[]): number {
   const bytes = warmed(samples).map((sample) => sample.bytes);
   const half = Math.floor(bytes.length / 2);

@@ -2,14 +2,14 @@
 
 export const ordersQueue = "orders";
 
-/** Keys of a kind: few, so that what is kept for each of them does not grow. */
+/** Keys of each kind; few, so that per-key data does not grow. */
 export const keysOfKind = 20;
 
 export function sharedKey(kind: string, at: number): string {
   return `${kind}/${at % keysOfKind}`;
 }
 
-/** Ids of transactions that are not the library's: never the same twice in a soak. */
+/** A transaction id chosen by the soak instead of the library; unique within a soak. */
 export function soakTxnId(number: number): string {
   return `${number.toString(32).padStart(19, "0")}g`;
 }

@@ -6,7 +6,7 @@ import path from "node:path";
 const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 const probe = path.join(import.meta.dirname, "memory-probe.ts");
 
-/** Milliseconds without a request after which the server tidies up, and between two looks. */
+/** Milliseconds of idleness before the server sweeps, and between two sweeps. */
 export const sweepGraceMs = 3_000;
 export const sweepIntervalMs = 1_000;
 
@@ -21,7 +21,7 @@ export interface Memory {
 
 export class SoakServer {
   readonly #child: ChildProcess;
-  /** How it ended, if it did without being asked. */
+  /** How the server exited, if it did so unasked. */
   #ended: string | undefined;
 
   constructor(directory: string, port: number) {

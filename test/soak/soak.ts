@@ -1,7 +1,7 @@
 /**
- * A server under a mixed load for as long as one likes: transactions that commit, roll back and are
- * left behind, attachments, messages, leases nobody renews, clients that are killed. Then peace;
- * and nothing may be left of it, on disk or in memory.
+ * A server under mixed load for any length of time: transactions that commit, roll back or are
+ * abandoned, attachments, messages, expiring leases, killed clients. After the load stops, nothing
+ * may be left of it on disk or in memory.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -40,7 +40,7 @@ const samplesWanted = 240;
 /** Milliseconds until every lease is over, the server has been idle, and has swept twice. */
 const quietMs = maxTtlSeconds * 1_000 + sweepGraceMs + 6 * sweepIntervalMs;
 
-/** @throws when the server dies, or a client fails otherwise than lockd refuses */
+/** @throws when the server dies, or a client fails with anything but a lockd refusal */
 export async function soak({ seconds, say }: SoakPlan): Promise<SoakReport> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-soak-"));
   const port = await freePort();

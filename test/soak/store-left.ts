@@ -1,4 +1,4 @@
-/** What a server left in its directory, read when it has ended. */
+/** Finds leftovers in a server's directory after the server has stopped. */
 import { readdir } from "node:fs/promises";
 import path from "node:path";
 import type { PageOptions, Store } from "../../src/engine/ports/store.ts";
@@ -9,7 +9,7 @@ import { leftoversIn, type StoreContent } from "../sim/leftovers.ts";
 
 const pageMax = 1_000;
 
-/** Expired dedupe keys that say nothing. */
+/** Expired dedupe keys that are always tolerated. */
 const expiredKeysSlack = 1_000;
 
 /** A sentence for each thing that should not be there any more. */
@@ -32,7 +32,7 @@ export async function leftIn(directory: string): Promise<readonly string[]> {
   }
 }
 
-/** Dedupe keys go round and round behind enqueues: there may be as many that are over as not. */
+/** Enqueues delete expired dedupe keys gradually, so there may be as many expired as live ones. */
 function expiredKeysIn({ objects }: StoreContent): readonly string[] {
   const nowMs = Date.now();
   let [live, expired] = [0, 0];

@@ -1,4 +1,4 @@
-/** What clients of a server that is killed again and again know for sure, and what they do not. */
+/** Tracks which commits are certain and which are unknown while the server is killed repeatedly. */
 
 interface KeyLedger {
   /** Highest token ever answered. */

@@ -1,4 +1,4 @@
-/** What producers and consumers of a server that is killed again and again know for sure. */
+/** Tracks what producers and consumers know for certain while the server is killed repeatedly. */
 
 export class QueueLedger {
   /** Messages whose enqueue was answered and whose ack was not asked for yet. */

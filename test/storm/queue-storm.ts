@@ -19,7 +19,7 @@ const consumers = 4;
 const subscribers = 2;
 const queue = "storm";
 
-/** Seconds of a lease: short, so that what a kill leaves leased comes again soon. */
+/** Lease length in seconds; short, so that messages leased at a kill are soon redelivered. */
 const visibilityTimeoutSeconds = 2;
 
 /** Bytes of every tenth payload: too long to be kept in the record. */
@@ -63,7 +63,7 @@ class Storm {
     }
   }
 
-  /** Most are acked, some are put back at once, some are left to their leases. */
+  /** Most deliveries are acked, some are nacked, some are left to expire. */
   async settle({ queues }: Pick<HttpLockd, "queues">, delivery: Delivery): Promise<void> {
     const { messageId, fencingToken } = delivery;
     this.ledger.delivered({ messageId, fencingToken, payload: await textOf(delivery) });
@@ -78,7 +78,7 @@ class Storm {
     this.ledger.acked(messageId);
   }
 
-  /** Takes everything that is left; what must be there and is not was lost. */
+  /** Consumes all remaining messages; an expected one that is missing was lost. */
   async drain({ queues }: HttpLockd): Promise<void> {
     for (;;) {
       const request = { queue, owner: "drain", visibilityTimeoutSeconds: 60, pageSize: 64 };
@@ -107,7 +107,7 @@ async function lane(work: (lockd: HttpLockd) => Promise<void>, lockd: HttpLockd)
       await work(lockd);
     } catch (error) {
       if (!(error instanceof LockdError)) throw error;
-      // A lease that ran out under load is no end; a server that is gone is.
+      // An expired lease under load is normal; only a dead server ends the lane.
       if (!(error instanceof LockdApiError)) return;
     }
   }

@@ -1,7 +1,7 @@
 /**
- * Two-key transfers while the server is killed with -9 again and again and started anew: the total
- * never changes, every transfer that was answered is there, and none of those that were refused. A
- * commit whose answer a kill cut is decided again by the client, so none stays unknown.
+ * Two-key transfers while the server is repeatedly killed with -9 and restarted: the total never
+ * changes, every confirmed transfer is present, and no refused one is. The client repeats a commit
+ * whose answer was lost to a kill, so no outcome stays unknown.
  */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -96,7 +96,7 @@ async function serving(endpoints: string): Promise<void> {
   await lockd.close();
 }
 
-/** @throws when a total is wrong, or a transfer is half there, missing, or there unasked */
+/** @throws when a total is wrong, or a transfer is partial, missing, or unexpectedly present */
 export async function transferStorm({ cycles, say }: KillStorm): Promise<string> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-transfers-"));
   const port = await freePort();

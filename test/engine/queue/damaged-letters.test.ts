@@ -42,7 +42,7 @@ const damages: Readonly<Record<string, (bytes: Buffer) => Uint8Array>> = {
 };
 
 describe.each(Object.keys(damages))("%s", (name) => {
-  test("the others are listed, and it is named", async () => {
+  test("the other letters are listed, and the damaged one is reported", async () => {
     const { queues, first, second, third } = await world(damages[name] ?? cutOff);
     const { letters, damaged, cursor } = await queues.deadLetters({ queue });
     expect(letters.map(({ messageId }) => messageId)).toEqual([first, third]);
@@ -50,7 +50,7 @@ describe.each(Object.keys(damages))("%s", (name) => {
     expect(cursor).toBeUndefined();
   });
 
-  test("by itself it is told to be damaged, and stays", async () => {
+  test("addressing it directly reports the damage and leaves it in place", async () => {
     const { queues, store, second, name: stored, bytes } = await world(damages[name] ?? cutOff);
     const one = { queue, messageId: second };
     for (const call of [queues.deadLetter(one), queues.redrive(one), queues.purge(one)]) {
@@ -60,7 +60,7 @@ describe.each(Object.keys(damages))("%s", (name) => {
   });
 });
 
-test("a page may end at it, and the next one goes on behind it", async () => {
+test("a page may end at it, and the next page continues after it", async () => {
   const { queues, first, second, third } = await world(cutOff);
   const one = await queues.deadLetters({ queue, limit: 2 });
   expect(one.letters.map(({ messageId }) => messageId)).toEqual([first]);
@@ -70,7 +70,7 @@ test("a page may end at it, and the next one goes on behind it", async () => {
   expect([two.damaged.length, two.cursor]).toEqual([0, undefined]);
 });
 
-test.each(["redrive", "purge"] as const)("%s of all leaves it alone, and says so", async (verb) => {
+test.each(["redrive", "purge"] as const)("%s of all skips and reports the damage", async (verb) => {
   const { queues, store, second, name, bytes } = await world(cutOff);
   expect(await queues[verb]({ queue, all: true })).toEqual({
     changed: 2,

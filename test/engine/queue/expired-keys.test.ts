@@ -1,4 +1,4 @@
-/** Dedupe keys whose window is over go away on a store that is never idle. */
+/** Expired dedupe keys are deleted even on a store that is never idle. */
 import { expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry, type Telemetry } from "../../../src/engine/ports/telemetry.ts";
@@ -18,7 +18,7 @@ async function put({ engine }: TestEngine, key: string): Promise<boolean> {
 const keysIn = (store: ScriptedStore): number =>
   [...store.objects.keys()].filter((name) => name.startsWith("d/")).length;
 
-/** One xid and one uuid, other ones in every process. */
+/** A fixed xid and uuid, different for each process. */
 const onlyIdsOf = (run: number) => ({
   fraction: () => 0.5,
   xid: () => `${(run * 1_000).toString(32).padStart(19, "0")}g`,
@@ -26,7 +26,7 @@ const onlyIdsOf = (run: number) => ({
     `${run.toString(16).padStart(8, "0")}-0000-7000-8000-${String(run).padStart(12, "0")}`,
 });
 
-test("behind enqueues, without any idle sweep", async () => {
+test("enqueues delete expired keys without any idle sweep", async () => {
   const store = new ScriptedStore();
   const world = testEngine({ store });
   for (let at = 0; at < 300; at += 1) await put(world, `old ${at}`);
@@ -35,13 +35,13 @@ test("behind enqueues, without any idle sweep", async () => {
   expect(await put(world, "old 7")).toBe(true);
   expect(keysIn(store)).toBe(400);
   await world.clock.advance(1_000 + dedupeKeyGraceMs);
-  // Two looks an entry: 600 entries are more than a round through all there can be.
+  // Each new key checks two records, so 600 keys cover more than one full cycle.
   for (let at = 0; at < 600; at += 1) await put(world, `new ${at}`);
   await world.engine.close();
   expect(keysIn(store)).toBe(700);
 });
 
-test("keys that stand for something are never forgotten, however many are entered", async () => {
+test("unexpired keys are never deleted, however many are added", async () => {
   const world = testEngine();
   for (let at = 0; at < 1_000; at += 1) await put(world, String(at));
   for (let at = 0; at < 1_000; at += 1) expect(await put(world, String(at))).toBe(true);
@@ -49,7 +49,7 @@ test("keys that stand for something are never forgotten, however many are entere
   await world.engine.close();
 });
 
-test("processes that enter one key each forget the old ones too", async () => {
+test("processes that add only one key each also delete expired keys", async () => {
   const store = new ScriptedStore();
   const first = testEngine({ store });
   for (let at = 0; at < 40; at += 1) await put(first, `old ${at}`);
@@ -63,7 +63,7 @@ test("processes that enter one key each forget the old ones too", async () => {
   expect(keysIn(store)).toBe(60);
 });
 
-test("a damaged record is left where it is, and holds nothing up", async () => {
+test("a damaged record is left in place and does not block the cleanup", async () => {
   const world = testEngine();
   for (let at = 0; at < 50; at += 1) await put(world, `old ${at}`);
   const [damaged = ""] = [...world.store.objects.keys()].filter((name) => name.startsWith("d/"));
@@ -77,13 +77,13 @@ test("a damaged record is left where it is, and holds nothing up", async () => {
   expect(keysIn(world.store)).toBe(201);
 });
 
-test("a commit that a crash held up beyond the window still finds its key taken", async () => {
+test("a commit delayed past the window by a crash still finds its key taken", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const first = testEngine({ store });
   const random = countingRandom();
   for (let at = 0; at < 1_000; at += 1) random.xid();
   const next = testEngine({ store, clock: first.clock, random });
-  // It has just looked for transactions to finish, and does so again only some seconds later.
+  // This triggers a recovery scan, so the next one is some seconds away.
   await put(next, "before");
   const txnId = "00000000000000000tg0";
   const key = { queue, dedupeKey: "k", dedupeWindowSeconds: 1 };
@@ -115,7 +115,7 @@ test("a commit that a crash held up beyond the window still finds its key taken"
   await next.engine.close();
 });
 
-test("a store that cannot be read is asked now and then, not by every enqueue", async () => {
+test("a failing store is scanned occasionally, not on every enqueue", async () => {
   const warned: string[] = [];
   const telemetry = {
     ...silentTelemetry,

@@ -1,4 +1,4 @@
-/** A consumer that is busy with all it may have: what becomes ready meanwhile waits quietly. */
+/** While a subscriber's window is full, messages that become ready must not cause busy polling. */
 import { expect, test } from "vitest";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -6,7 +6,7 @@ const queue = "jobs";
 
 test.each([
   ["becomes due", { delaySeconds: 5 }],
-  ["outlives itself", { ttlSeconds: 5 }],
+  ["expires", { ttlSeconds: 5 }],
   ["has used up its deliveries", { maxDeliveries: 1 }],
 ])("no timer runs for a message that %s", async (_, how) => {
   const { clock, engine } = testEngine();

@@ -1,4 +1,4 @@
-/** What must never hold up a group, or open a window: messages that are not there in truth. */
+/** Messages that no longer exist, or never did, must not block a group or open a window. */
 import { expect, test } from "vitest";
 import type { ApplyResult, Plan } from "../../../src/engine/ports/store.ts";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
@@ -20,7 +20,7 @@ function put({ engine }: TestEngine, text: string, request = {}) {
   return engine.queues.enqueue({ queue, ...request }, Buffer.from(text));
 }
 
-test("a half enqueued message that outlived itself does not hold up its group", async () => {
+test("a failed enqueue whose TTL has expired does not block its group", async () => {
   const store = new ScriptedStore();
   const world = testEngine({ store });
   await put(world, "first", { group: "g" });
@@ -39,7 +39,7 @@ test("a half enqueued message that outlived itself does not hold up its group", 
   expect(Buffer.from((await next).payload as Uint8Array).toString()).toBe("next");
 });
 
-test("a message that went with an ack of unknown outcome does not hold up its group", async () => {
+test("a message deleted by an ack with unknown outcome does not block its group", async () => {
   const world = testEngine();
   const { clock, store, engine } = world;
   await put(world, "first", { group: "g", maxDeliveries: 1 });
@@ -60,7 +60,7 @@ test("a message that went with an ack of unknown outcome does not hold up its gr
   expect(Buffer.from((await next).payload as Uint8Array).toString()).toBe("next");
 });
 
-test("news of an enqueue that comes after the delivery does not open the window", async () => {
+test("an enqueue notification after the delivery does not open the window", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const world = testEngine({ store });
   const answered = Promise.withResolvers<void>();
@@ -89,7 +89,7 @@ test("news of an enqueue that comes after the delivery does not open the window"
   await stream.close();
 });
 
-test("a message that was settled before its producer was answered holds up no group", async () => {
+test("a message acked before its enqueue returned does not block its group", async () => {
   const world = testEngine();
   const { clock, store } = world;
   const answer = Promise.withResolvers<void>();
@@ -102,7 +102,7 @@ test("a message that was settled before its producer was answered holds up no gr
   };
   const late = put(world, "first", { group: "g", ttlSeconds: 2 });
   await settled();
-  // Found by a look at the store.
+  // The consumer finds the message by scanning the store.
   await world.engine.queues.ack(identityOf(await take(world)));
   answer.resolve();
   await late;

@@ -1,4 +1,4 @@
-/** What a transaction holds is its own: a consumer that comes too late does not decide it. */
+/** A consumer with a stale view of a message must not disturb the transaction that holds it. */
 import { expect, test } from "vitest";
 import { Engine } from "../../../src/engine/engine.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
@@ -37,7 +37,7 @@ async function take(engine: Engine, queue: string, request: object = {}) {
 
 test.each([
   ["of a group", { group: "g" }],
-  ["that is outlived meanwhile", { ttlSeconds: 5 }],
+  ["that expires meanwhile", { ttlSeconds: 5 }],
 ])(
   "a message %s, seen before another process took it, stays with its transaction",
   async (_, how) => {
@@ -59,7 +59,7 @@ test.each([
   },
 );
 
-test("what its own transaction has committed meanwhile does not become a dead letter", async () => {
+test("a message that its transaction has committed does not become a dead letter", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const one = testEngine({ store });
   const other = testEngine({ store });
@@ -71,7 +71,7 @@ test("what its own transaction has committed meanwhile does not become a dead le
   const held = await one.engine.acquire({ key: "k", owner: "w", txnId, ttlSeconds: 60 });
   await one.engine.update(held, Buffer.from("{}"));
   await other.clock.advance(10_000);
-  // By the clock of the one that commits it is still held. Its decision is durable, no more.
+  // By the committer's clock the lease still runs. The decision is durable but not applied.
   const applied = Promise.withResolvers<void>();
   let committed: Promise<unknown> | undefined;
   const rival = async () => {

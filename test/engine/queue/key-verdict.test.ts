@@ -11,12 +11,12 @@ const held = (untilMs: number, enteredMs: number) => ({
 });
 
 test.each([
-  ["nobody has the key", undefined, "enter"],
-  ["whose window was over at the decision", held(1_000, 900), "enter"],
-  // Of the same transaction, applied first; this one much later, after a crash.
-  ["another one of the same decision", held(1_100, 1_001), "second"],
-  ["another one from before, whose window covers the decision", held(1_050, 950), "second"],
-  ["who took the key over behind this one's window", held(1_300, 1_200), "late"],
+  ["the key is free", undefined, "enter"],
+  ["the holder's window ended before the decision", held(1_000, 900), "enter"],
+  // The other message was applied first; this one much later, after a crash.
+  ["the holder is of the same transaction", held(1_100, 1_001), "second"],
+  ["an earlier holder's window covers the decision", held(1_050, 950), "second"],
+  ["the holder took the key after this message's window", held(1_300, 1_200), "late"],
 ])("%s", (_what, link, verdict) => {
   expect(keyVerdict(link, times)).toBe(verdict);
 });

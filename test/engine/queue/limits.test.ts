@@ -1,4 +1,4 @@
-/** Bounds, drains, unknown outcomes and damage: what queues do when something is in the way. */
+/** How queues handle limits, drains, unknown outcomes and damaged records. */
 import { describe, expect, test } from "vitest";
 import { StoreFailure, type VersionTag } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
@@ -26,7 +26,7 @@ async function take(world: ReturnType<typeof testEngine>) {
   return delivery;
 }
 
-/** A value nested so deep that its text cannot be made. */
+/** A value nested too deeply to serialise. */
 function nested(levels: number): Record<string, unknown> {
   let value: Record<string, unknown> = {};
   for (let level = 0; level < levels; level += 1) value = { a: value };
@@ -34,7 +34,7 @@ function nested(levels: number): Record<string, unknown> {
 }
 
 describe("limits", () => {
-  test("attributes nested without end are refused like long ones", async () => {
+  test("very deeply nested attributes are refused as too long", async () => {
     const world = testEngine();
     const deep = nested(100_000);
     await expect(put(world, { attributes: deep })).rejects.toMatchObject({ code: "invalid_body" });
@@ -53,7 +53,7 @@ describe("limits", () => {
     expect(letters).toMatchObject([{ failureAttempts: 2, lastError: { previous } }]);
   });
 
-  test("more waiting consumers than the limit are told that it is busy", async () => {
+  test("consumers beyond the limit get queue_busy", async () => {
     const world = testEngine({ queues: { consumersMax: 2 } });
     const waiting = [1, 2].map(() => world.engine.queues.dequeue(forever));
     await settled();
@@ -104,7 +104,7 @@ describe("limits", () => {
     },
   );
 
-  test("what another process acknowledges opens the window within a second", async () => {
+  test("an ack by another process opens the window within a second", async () => {
     const store = new ScriptedStore({ exclusive: false });
     const here = testEngine({ store });
     const there = testEngine({ store, clock: here.clock });
@@ -126,7 +126,7 @@ describe("limits", () => {
     await stream.close();
   });
 
-  test("a quiet engine keeps no timers, whoever waited", async () => {
+  test("an idle engine keeps no timers after its waiters have left", async () => {
     const world = testEngine();
     const leaving = new AbortController();
     const { signal } = leaving;
@@ -144,7 +144,7 @@ describe("unknown outcomes", () => {
   const script = (store: ScriptedStore, kind: "lose-answer" | "lose-request" | "land-late"): void =>
     void store.scripts.push({ kind });
 
-  test("an enqueue whose answer was lost is found, one that was lost is reported", async () => {
+  test("an enqueue survives a lost answer, and reports a lost request", async () => {
     const world = testEngine();
     script(world.store, "lose-answer");
     const { messageId } = await put(world);
@@ -155,14 +155,14 @@ describe("unknown outcomes", () => {
     expect(await lost).toMatchObject({ code: "store_unavailable", outcomeUnknown: true });
   });
 
-  test("a large payload survives as long as its record may be there", async () => {
+  test("a large payload is kept while its record may still be written", async () => {
     const world = testEngine();
     const large = "x".repeat(20_000);
     script(world.store, "land-late");
     const late = put(world, {}, large).catch((error: unknown) => error);
     await world.clock.advance(5_000);
     expect(await late).toMatchObject({ outcomeUnknown: true });
-    // The next write lets it land.
+    // The next write makes the delayed one land.
     await put(world, { delaySeconds: 60 });
     const delivery = await take(world);
     expect(delivery.payloadBytes).toBe(20_000);
@@ -170,7 +170,7 @@ describe("unknown outcomes", () => {
   });
 
   test.each(["lose-answer", "lose-request"] as const)(
-    "a dequeue whose write is %s",
+    "dequeue and ack take effect once despite %s",
     async (kind) => {
       const world = testEngine();
       const { messageId } = await put(world);
@@ -185,11 +185,11 @@ describe("unknown outcomes", () => {
     },
   );
 
-  test("an ack is not claimed when somebody else may have made it", async () => {
+  test("an ack has an unknown outcome if another consumer may have acked", async () => {
     const slow = testEngine({ store: new ScriptedStore({ exclusive: false }) });
     await put(slow, { visibilityTimeoutSeconds: 1 });
     const delivery = await take(slow);
-    // The answer is lost, and by the time it is looked for the lease is over.
+    // The answer is lost, and the lease has expired by the time the record is read back.
     slow.store.scripts.push({ kind: "lose-answer" });
     const acking = slow.engine.queues.ack(identityOf(delivery)).catch((error: unknown) => error);
     const { get } = slow.store;
@@ -219,7 +219,7 @@ describe("damage", () => {
     expect((await list()).queues).toMatchObject([{ dead: 1, ...lost }]);
   });
 
-  test("nor does a damaged record", async () => {
+  test("a damaged record does not block other messages", async () => {
     const world = testEngine();
     const { messageId } = await put(world);
     const name = `m/default/${queue}/${messageId}`;
@@ -234,7 +234,7 @@ describe("damage", () => {
     expect(stats.available).toBe(false);
   });
 
-  test("storage errors end in waiting, and lose nothing", async () => {
+  test("store errors make a dequeue answer `waiting`, and lose no message", async () => {
     const world = testEngine();
     const { messageId } = await put(world);
     const failure = new StoreFailure("unavailable", "not now");
@@ -252,7 +252,7 @@ describe("sweeping", () => {
   const day = 24 * 3_600_000;
   const everything = { opsMax: 1_000, signal: undefined };
 
-  test("what nobody asks for any more goes, what is needed stays", async () => {
+  test("deletes expired records and orphans, and keeps what is still needed", async () => {
     const world = testEngine();
     await put(world, { ttlSeconds: 1 });
     await put(world, { dedupeKey: "k", dedupeWindowSeconds: 10, group: "g" });
@@ -279,7 +279,7 @@ describe("sweeping", () => {
     expect(kinds()).toEqual([]);
   });
 
-  test("a small budget goes on where it stopped", async () => {
+  test("a sweep with a small budget resumes where it stopped", async () => {
     const world = testEngine();
     for (let at = 0; at < 10; at += 1) await put(world, { ttlSeconds: 1 });
     await world.clock.advance(5_000);
@@ -291,7 +291,7 @@ describe("sweeping", () => {
     expect(world.store.objects.size).toBe(0);
   });
 
-  test("what is damaged is told of and left; what stands behind it is swept", async () => {
+  test("damaged records are reported and kept; later records are still swept", async () => {
     const warned: unknown[] = [];
     const warn = (_sys: string, event: string, fields?: object): unknown =>
       warned.push({ event, ...fields });
@@ -309,7 +309,7 @@ describe("sweeping", () => {
     for (const name of damaged) {
       store.objects.set(name, { bytes: Buffer.from("rubbish"), tag: name as VersionTag });
     }
-    // Its key cannot be read: whether it still is needed nobody knows.
+    // The key's record is unreadable, so this object may still be needed.
     store.streams.set("b/default/a/1", Buffer.from("x"));
     for (let run = 0; run < 3; run += 1) {
       await clock.advance(day);
@@ -325,7 +325,7 @@ describe("sweeping", () => {
     expect((await engine.describe({ key: "z" })).leaseId).toBeUndefined();
   });
 
-  test("a message whose commit was given up appears when what was in its way is gone", async () => {
+  test("a message of an abandoned commit appears once its group's record is repaired", async () => {
     const world = testEngine({ transactions: { retentionSeconds: 100 } });
     const { engine, store, clock } = world;
     const txnId = "00000000000000000tg0";

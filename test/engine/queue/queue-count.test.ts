@@ -1,4 +1,4 @@
-/** What `queue ls` and `stats` say of queues that others write, too: all, or that it is not all. */
+/** On a shared store, `queue ls` and `stats` give exact counts or mark them as lower bounds. */
 import { expect, test } from "vitest";
 import type { NamePage, PageOptions } from "../../../src/engine/ports/store.ts";
 import { queueCountScanMax } from "../../../src/engine/queue/inspect.ts";
@@ -8,7 +8,7 @@ import { testEngine } from "../../support/test-engine.ts";
 
 const queue = "jobs";
 
-/** A queue that looks stop in after two messages. */
+/** A queue whose scans stop after two ready messages. */
 function world(store = new ScriptedStore({ exclusive: false })) {
   const { engine, clock } = testEngine({ store, queues: { pageSize: 2 } });
   const put = (more: object = {}) =>
@@ -21,7 +21,7 @@ async function summary({ queues }: ReturnType<typeof world>) {
   return rows[0];
 }
 
-test("all messages are counted, not only as many as a look needs", async () => {
+test("all messages are counted, not only those that a scan has loaded", async () => {
   const given = world();
   for (let at = 0; at < 300; at += 1) await given.put();
   const held = await given.queues.dequeue({ queue, owner: "w", waitSeconds: -1, pageSize: 2 });
@@ -31,7 +31,7 @@ test("all messages are counted, not only as many as a look needs", async () => {
   const [first] = held;
   if (first === undefined) throw new Error("nothing there");
   await given.queues.nack({ ...identityOf(first), delaySeconds: 30 });
-  // Nobody sees what waits for its transaction.
+  // A staged message is not counted.
   await given.put({ txnId: "0000000000000000000g" });
   expect(await summary(given)).toEqual({
     ...{ namespace: "default", queue, ready: 299, delayed: 7, inFlight: 1, dead: 0 },
@@ -40,7 +40,7 @@ test("all messages are counted, not only as many as a look needs", async () => {
   expect(await given.queues.stats({ queue })).toMatchObject({ pendingCandidates: 299 });
 });
 
-test("what other processes do counts, whatever was known before", async () => {
+test("counts reflect other processes' writes, whatever was in memory", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const [here, there] = [world(store), world(store)];
   for (let at = 0; at < 20; at += 1) await here.put();
@@ -61,7 +61,7 @@ test("a damaged message is not counted and hides no other", async () => {
   expect(await summary(world(given.store))).toMatchObject({ ready: 3 });
 });
 
-/** So many dead letters that nobody ever comes to their end. */
+/** A store with an endless list of dead letters. */
 class EndlessLetters extends ScriptedStore {
   names = 0;
 
@@ -74,7 +74,7 @@ class EndlessLetters extends ScriptedStore {
   }
 }
 
-test("beyond the limit it says that there are at least so many", async () => {
+test("beyond the scan limit the count of dead letters is a lower bound", async () => {
   const store = new EndlessLetters({ exclusive: false });
   const given = world(store);
   await given.put();
@@ -83,7 +83,7 @@ test("beyond the limit it says that there are at least so many", async () => {
   expect(store.names).toBe(queueCountScanMax);
 });
 
-/** As many messages as are asked for, for ever, all of them ready. */
+/** A store with an endless list of ready messages. */
 class EndlessMessages extends ScriptedStore {
   scanned = 0;
 
@@ -100,19 +100,19 @@ class EndlessMessages extends ScriptedStore {
   }
 }
 
-test("so it is with messages, in the list and in the statistics", async () => {
+test("beyond the scan limit message counts are lower bounds, in list and stats", async () => {
   const store = new EndlessMessages({ exclusive: false });
   const given = world(store);
   await given.put();
   const ready = queueCountScanMax;
   expect(await summary(given)).toMatchObject({ ready, dead: 0, atLeast: ["messages"] });
-  // What a look needs comes on top.
+  // The queue's own scan adds a few.
   expect(store.scanned).toBeLessThan(queueCountScanMax + 10);
   const stats = await given.queues.stats({ queue });
   expect(stats).toMatchObject({ pendingCandidates: ready, pendingAtLeast: true });
 });
 
-test("a server that knows all of it counts nothing", async () => {
+test("a sole writer counts from memory, without scanning", async () => {
   const store = new ScriptedStore();
   const given = world(store);
   for (let at = 0; at < 20; at += 1) await given.put();
@@ -127,7 +127,7 @@ test("a server that knows all of it counts nothing", async () => {
   expect(scans).toBe(0);
 });
 
-test("a message whose time has come meanwhile is counted as ready", async () => {
+test("a message that has become due meanwhile is counted as ready", async () => {
   const given = world(new ScriptedStore());
   await given.put({ delaySeconds: 5 });
   expect(await summary(given)).toMatchObject({ ready: 0, delayed: 1 });

@@ -1,4 +1,4 @@
-/** Queues told as stories (test/transcripts/queue): one engine, one queue, a clock by hand. */
+/** Runs the transcripts in test/transcripts/queue: one engine, one queue, a manual clock. */
 import path from "node:path";
 import { LockdApiError } from "../../../src/api/errors.ts";
 import type { AckRequest, Delivery, QueueWatchEvent } from "../../../src/api/queues.ts";
@@ -107,7 +107,7 @@ class Stage {
     return page.map((delivery) => this.#keep(delivery));
   }
 
-  /** A consumer that waits for ever; what it gets is told after the command that made it so. */
+  /** A consumer that waits forever; its delivery is printed after the command that caused it. */
   async #wait(name: string): Promise<readonly string[]> {
     const waiting = this.#world.engine.queues.dequeue({ queue, owner: name, waitSeconds: 0 });
     void waiting.then(
@@ -152,7 +152,7 @@ class Stage {
         delaySeconds: numberOf(args, "delay"),
         lastError: args.get("error"),
       });
-      // A new tag, with which an old lease is not worth more than before.
+      // Keep the new etag, to show that it does not revive the old lease.
       this.#deliveries.set(name, { ...delivery, metaEtag });
     }
     if (verb === "extend") {

@@ -1,6 +1,6 @@
 /**
- * A server that owns its store and cannot find out whether a write made a message looks at the
- * queue again: its consumers get what is there, in the right order.
+ * A sole writer that cannot tell whether a write created a message reloads the queue, so that its
+ * consumers get every message in order.
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -12,7 +12,7 @@ import { testEngine } from "../../support/test-engine.ts";
 
 const queue = "jobs";
 
-/** Can be cut off with a write: it takes effect, and nothing comes back any more. */
+/** A store that can be cut off at a write: the write takes effect, but nothing is answered. */
 class CutStore extends ScriptedStore {
   isCut = false;
 
@@ -76,7 +76,7 @@ test("a redriven message is delivered", async () => {
   expect(await take(given.engine)).toMatchObject({ messageId });
 });
 
-test("a message redriven in its group is delivered, and before those behind it", async () => {
+test("a message redriven in its group is delivered before later members", async () => {
   const given = world();
   const messageId = await deadLetter(given.engine, "g");
   await unheard(given, () => given.engine.queues.redrive({ queue, messageId }));

@@ -31,7 +31,7 @@ async function threeRecorded() {
 const named = [{ txnId: damaged, detail: expect.stringContaining(`t/${damaged}: checksum`) }];
 
 describe("a damaged record", () => {
-  test("is named beside the others, whatever was asked for", async () => {
+  test("is reported alongside the others, whatever the filter", async () => {
     const engine = await threeRecorded();
     const list = async (request: TxnListRequest) => {
       const { transactions, ...rest } = await engine.transactions.list(request);
@@ -41,7 +41,7 @@ describe("a damaged record", () => {
     expect(await list({})).toEqual(all);
     expect(await list({ state: "pending" })).toEqual(all);
     expect(await list({ state: "commit" })).toEqual({ ...all, ids: [] });
-    // It is one of a page, so that a page of nothing but damage has an end too.
+    // It counts toward the limit, so that a page of only damaged records ends too.
     expect(await list({ limit: 2 })).toEqual({ ids: [first], damaged: named, cursor: damaged });
     expect(await list({ limit: 2, cursor: damaged })).toEqual({ ...all, ids: [last], damaged: [] });
     await expect(engine.transactions.explain({ txnId: damaged })).rejects.toMatchObject({
@@ -49,7 +49,7 @@ describe("a damaged record", () => {
     });
   });
 
-  test("is trouble in an overview that shows the others", async () => {
+  test("is reported as trouble in the overview, which still shows the others", async () => {
     const engine = await threeRecorded();
     const overview = await engine.observation.overview({});
     expect(overview.transactions.map(({ txnId }) => txnId)).toEqual([first, last]);

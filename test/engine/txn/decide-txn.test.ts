@@ -1,4 +1,4 @@
-/** The decision engine row by row. */
+/** `decideTxn`, case by case. */
 import { describe, expect, test } from "vitest";
 import { type DecisionRequest, decideTxn } from "../../../src/engine/txn/decide-txn.ts";
 import type { DecisionMarker, Participant, TxnRecord } from "../../../src/engine/txn/txn-record.ts";
@@ -43,10 +43,10 @@ function ask(fields: Partial<DecisionRequest> = {}): DecisionRequest {
 
 const nothing = { record: undefined, marker: undefined };
 
-describe("what is remembered", () => {
+describe("a finished transaction with a marker", () => {
   const view = (known: DecisionMarker) => ({ record: undefined, marker: known });
 
-  test("the same decision is answered, and its participants applied again", () => {
+  test("repeating the decision returns it and applies it to the participants again", () => {
     const again = [participant("b")];
     expect(decideTxn(view(marker()), ask({ participants: again }), times)).toEqual({
       kind: "remembered",
@@ -56,7 +56,7 @@ describe("what is remembered", () => {
     });
   });
 
-  test("the other one is answered as it stands without terms, refused with them", () => {
+  test("the opposite decision gets the stored one without terms, a conflict with terms", () => {
     const rollback = ask({ state: "rollback" });
     expect(decideTxn(view(marker()), rollback, times)).toMatchObject({
       kind: "remembered",
@@ -75,7 +75,7 @@ describe("what is remembered", () => {
     expect(decision).toMatchObject({ kind: "refuse", error: { code } });
   });
 
-  test("beyond the retention it is forgotten", () => {
+  test("is forgotten after the retention period", () => {
     const decision = decideTxn(
       view(marker({ expiresAtUnix: 1_000 })),
       ask({ state: "rollback" }),
@@ -91,7 +91,7 @@ describe("what is remembered", () => {
     expect(refused).toMatchObject({ kind: "refuse", error: { code: "txn_conflict" } });
   });
 
-  test("but no message begins a committed one again: it comes late", () => {
+  test("a late message cannot reuse a committed id", () => {
     const late = { ...ask({ state: "pending" }), sends: true as const };
     const refused = decideTxn(view(marker()), late, times);
     expect(refused).toMatchObject({ kind: "refuse", error: { code: "txn_conflict" } });
@@ -102,7 +102,7 @@ describe("what is remembered", () => {
   });
 });
 
-describe("new records and what is merged into old ones", () => {
+describe("creating and merging records", () => {
   test("a new record without a deadline gets the default", () => {
     expect(decideTxn(nothing, ask({ state: "pending" }), times)).toMatchObject({
       kind: "recorded",
@@ -120,7 +120,7 @@ describe("new records and what is merged into old ones", () => {
     });
   });
 
-  test("the deadline moves out, never in; nothing new is not written", () => {
+  test("the deadline only moves later, and an unchanged record is not written", () => {
     const view = { record: record(), marker: undefined };
     const later = ask({ state: "pending", expiresAtUnix: 1_050 });
     expect(decideTxn(view, later, times)).toMatchObject({ record: { expiresAtUnix: 1_050 } });
@@ -158,7 +158,7 @@ describe("a decision", () => {
     }
   });
 
-  test("what expired cannot be committed; equality counts as expired", () => {
+  test("an expired transaction cannot commit; at the deadline it counts as expired", () => {
     const view = { record: record({ expiresAtUnix: 1_000 }), marker: undefined };
     expect(decideTxn(view, ask(), times)).toMatchObject({
       record: { state: "rollback", expiresAtUnix: 1_100 },
@@ -167,7 +167,7 @@ describe("a decision", () => {
     expect(extended).toMatchObject({ record: { state: "commit" } });
   });
 
-  test("the same decision again takes more participants and a higher term", () => {
+  test("repeating a decision can add participants and raise the term", () => {
     const view = { record: record({ state: "commit", tcTerm: 1 }), marker: undefined };
     const decision = decideTxn(view, ask({ tcTerm: 2, participants: [participant("z")] }), times);
     expect(decision).toMatchObject({
@@ -176,7 +176,7 @@ describe("a decision", () => {
     });
   });
 
-  test("a thousand participants are enough", () => {
+  test("more than 1,000 participants are refused", () => {
     const participants = Array.from({ length: 1_001 }, (_, at) => participant(`k${at}`));
     expect(decideTxn(nothing, ask({ participants }), times)).toMatchObject({
       kind: "refuse",
@@ -194,7 +194,7 @@ describe("recovery decides nothing that is not due", () => {
     expect(decideTxn(view, expire, late)).toMatchObject({ record: { state: "rollback" } });
   });
 
-  test("a decision that is carried on does not touch a new use of the id", () => {
+  test("finishing an old decision does not touch a new use of the id", () => {
     const carryOn = ask({ only: "decided" });
     const view = { record: record(), marker: undefined };
     expect(decideTxn(view, carryOn, times)).toMatchObject({ changed: false });
@@ -202,7 +202,7 @@ describe("recovery decides nothing that is not due", () => {
   });
 });
 
-test("an open transaction that becomes one to be lost with its delivery is written as such", () => {
+test("setting `sends` on an open transaction is a change that must be written", () => {
   const known = { record: record(), marker: undefined };
   const again = ask({ state: "pending", participants: [participant("a")], expiresAtUnix: 1_010 });
   expect(decideTxn(known, again, times)).toMatchObject({ kind: "recorded", changed: false });

@@ -23,7 +23,7 @@ test("a commit of more messages and keys than fit into one plan reaches all of t
     pendingCandidates: count,
   });
   expect((await engine.get({ key: "k", public: true })).version).toBe(1);
-  // The order has gone with its state.
+  // The consumed message is gone, and so is its state.
   const left = [...store.objects.keys()].filter((name) =>
     name.includes(delivery?.messageId ?? "?"),
   );

@@ -23,7 +23,7 @@ test("a message waits for the outcome while the key's lease runs", async () => {
   await expect(engine.queues.dequeue(take)).resolves.toHaveLength(1);
 });
 
-test("renewing the lease renews the transaction; with the last one it is over", async () => {
+test("renewing the lease renews the transaction, which expires with its last lease", async () => {
   const { engine, clock, lease } = await sent(20);
   for (let time = 0; time < 10; time += 1) {
     await clock.advance(10_000);
@@ -35,7 +35,7 @@ test("renewing the lease renews the transaction; with the last one it is over", 
   await expect(engine.queues.dequeue(take)).rejects.toMatchObject({ code: "waiting" });
 });
 
-test("a lease that is given back keeps nothing open", async () => {
+test("a released lease does not keep the transaction open", async () => {
   const { engine, clock, lease } = await sent(20);
   await engine.release({ ...lease, rollback: false });
   await engine.queues.enqueue({ queue: "q", txnId }, Buffer.from("y"));

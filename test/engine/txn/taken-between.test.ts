@@ -1,4 +1,4 @@
-/** Messages of a transaction that others take while it is being decided. */
+/** Other consumers take a transaction's message while the transaction is being decided. */
 import { expect, test } from "vitest";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -6,7 +6,7 @@ import { testEngine } from "../../support/test-engine.ts";
 const txnId = "000000000000000000v0";
 const take = { queue: "orders", owner: "w", waitSeconds: -1 };
 
-/** A message whose delivery in the transaction has lapsed, on a store that two processes write. */
+/** A message whose delivery in the transaction has expired, on a store shared by two processes. */
 async function lapsed() {
   const store = new ScriptedStore({ exclusive: false });
   const one = testEngine({ store });
@@ -21,7 +21,7 @@ async function lapsed() {
   return { store, engine, other: other.engine };
 }
 
-test("a message that somebody else has makes a commit a rollback, and says so", async () => {
+test("a commit answers rollback when another consumer has taken its message", async () => {
   const { engine, other } = await lapsed();
   expect(await other.queues.dequeue(take)).toHaveLength(1);
   await engine.queues.enqueue({ queue: "parcels", txnId }, Buffer.from("tea, wrapped"));
@@ -30,10 +30,10 @@ test("a message that somebody else has makes a commit a rollback, and says so", 
   expect((await engine.get({ key: "k", public: true })).exists).toBe(false);
 });
 
-test("nobody takes a message between the commit and the message that it acknowledges", async () => {
+test("a message cannot be taken between a durable commit and its ack", async () => {
   const { store, engine, other } = await lapsed();
   const gate = Promise.withResolvers<void>();
-  // The other process has asked about the transaction, and is about to take the message.
+  // The other process has checked the transaction, and is about to take the message.
   store.scripts.push({ kind: "wait", until: gate.promise });
   const taking = other.queues.dequeue(take).catch((error: { code?: string }) => error.code);
   while (store.scripts.length > 0) await new Promise(setImmediate);
@@ -42,7 +42,7 @@ test("nobody takes a message between the commit and the message that it acknowle
     gate.resolve();
     await taking;
   };
-  // With a term the decision is durable before its participants follow.
+  // With a term, the decision is durable before it is applied.
   store.scripts.push({ kind: "work" }, { kind: "after", rival });
   const decided = await engine.transactions.decide({ txnId, state: "commit", tcTerm: 3 });
   expect(decided.state).toBe("commit");

@@ -1,4 +1,4 @@
-/** Recovery in traffic and by the idle sweeper: how much, when, and what is given up at last. */
+/** Recovery in traffic and in the idle sweep: batch sizes, timing, and abandoned decisions. */
 import { expect, test } from "vitest";
 import type { VersionTag } from "../../../src/engine/ports/store.ts";
 import type { Telemetry } from "../../../src/engine/ports/telemetry.ts";
@@ -13,7 +13,7 @@ function idOf(number: number): string {
   return `${number.toString(32).padStart(19, "0")}0`;
 }
 
-/** Recorded transactions about keys that nobody ever wrote. */
+/** A store with transaction records whose keys were never written. */
 function withRecords(count: number, fields: Partial<TxnRecord>, shared = true): ScriptedStore {
   const store = new ScriptedStore({ exclusive: !shared });
   for (let number = 1; number <= count; number += 1) {
@@ -33,18 +33,18 @@ function recorded(store: ScriptedStore): number {
   return [...store.objects.keys()].filter((name) => name.startsWith("t/")).length;
 }
 
-/** One request that counts as traffic, and time for what it starts. */
+/** Makes one request that counts as traffic, and waits for the work that it starts. */
 async function traffic({ engine, clock }: TestEngine): Promise<void> {
   await engine.transactions.list({});
   await engine.get({ key: "some", public: true });
   await clock.advance(1);
 }
 
-test("300 decided transactions are ended 128 at a time, once an interval", async () => {
+test("300 decided transactions are finished 128 at a time, once per interval", async () => {
   const store = withRecords(300, {});
   const parts = testEngine({ store, transactions: { replayIntervalMs: 5_000 } });
   const { engine, clock } = parts;
-  // Where decisions are one write, only a process that uses transactions looks after them.
+  // On a shared store, only a process that has used transactions recovers them.
   await engine.transactions.decide({ txnId: idOf(999), state: "commit" });
   const left: number[] = [];
   for (let look = 0; look < 3; look += 1) {
@@ -58,7 +58,7 @@ test("300 decided transactions are ended 128 at a time, once an interval", async
   await engine.close();
 });
 
-test("a dequeue and a subscription look after transactions as a get does", async () => {
+test("a dequeue and a subscription trigger recovery as a get does", async () => {
   for (const verb of ["dequeue", "subscribe"] as const) {
     const store = withRecords(3, {});
     const { engine, clock } = testEngine({ store });
@@ -71,7 +71,7 @@ test("a dequeue and a subscription look after transactions as a get does", async
   }
 });
 
-test("who asks for long intervals gets no look at the first request", async () => {
+test("with a long replay interval the first request triggers no scan", async () => {
   const store = withRecords(3, {});
   const parts = testEngine({ store, transactions: { replayIntervalMs: 60_000 } });
   await parts.engine.transactions.decide({ txnId: idOf(999), state: "commit" });
@@ -83,7 +83,7 @@ test("who asks for long intervals gets no look at the first request", async () =
   await parts.engine.close();
 });
 
-test("the idle sweeper stops within one transaction when somebody comes", async () => {
+test("the idle sweep stops within one transaction when a request arrives", async () => {
   const store = withRecords(20, {});
   const { engine } = testEngine({ store });
   let asked = 0;
@@ -119,7 +119,7 @@ test("a decision older than its retention is forgotten: its id may be used again
   await engine.close();
 });
 
-test("decisions are forgotten behind later ones, without any idle sweep", async () => {
+test("later decisions delete expired markers without any idle sweep", async () => {
   const store = new ScriptedStore();
   const { engine, clock } = testEngine({ store, transactions: { retentionSeconds: 100 } });
   const decide = (number: number) =>
@@ -132,7 +132,7 @@ test("decisions are forgotten behind later ones, without any idle sweep", async 
   expect(markers()).toHaveLength(301);
   await clock.advance(6_000);
   await decide(302);
-  // Looked after now and then only: the next one has to wait for its turn.
+  // Markers are checked once per interval, so the next one has to wait.
   await decide(303);
   await until(() => markers().length === 3);
   await engine.close();
@@ -140,7 +140,7 @@ test("decisions are forgotten behind later ones, without any idle sweep", async 
   expect(engine.meter.total("txn.decision.marker.deleted", "transparent")).toBe(300);
 });
 
-test("a decision that never reaches a participant is given up in the end, and told", async () => {
+test("a decision that never reaches a participant is finally abandoned and reported", async () => {
   const lines: { readonly event: string; readonly fields: unknown }[] = [];
   const telemetry: Telemetry = {
     ...silentTelemetry,

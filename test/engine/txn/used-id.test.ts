@@ -1,4 +1,4 @@
-/** Acquires that name a transaction which is over: a shell goes on with the id it exported. */
+/** Acquires that name a finished transaction, as a shell does that keeps its exported id. */
 import { expect, test } from "vitest";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";
@@ -28,7 +28,7 @@ test.each([false, true])(
     await engine.release({ ...(await staged(tested, "a")), rollback });
     const next = await staged(tested, "a");
     expect(next.txnId).not.toBe(txnId);
-    // Other keys join that one.
+    // Other keys join the new transaction.
     const other = await staged(tested, "b", next.txnId);
     expect(other.txnId).toBe(next.txnId);
     await engine.release(other);
@@ -36,7 +36,7 @@ test.each([false, true])(
   },
 );
 
-test("after a lease that lapsed with changes the same key can be written again", async () => {
+test("after a lease expires with staged changes, its key gets a new transaction", async () => {
   const tested = testEngine();
   await staged(tested, "a");
   await tested.clock.advance(20_000);
@@ -46,7 +46,7 @@ test("after a lease that lapsed with changes the same key can be written again",
   expect(await isCommitted(tested, "a")).toBe(true);
 });
 
-test("and another key does not bring back what had lapsed", async () => {
+test("acquiring another key under that id does not revive the expired changes", async () => {
   const tested = testEngine();
   await staged(tested, "a");
   await tested.clock.advance(20_000);
@@ -56,7 +56,7 @@ test("and another key does not bring back what had lapsed", async () => {
   expect([await isCommitted(tested, "a"), await isCommitted(tested, "b")]).toEqual([false, true]);
 });
 
-test("one that is decided while the acquire waits is over, too", async () => {
+test("a transaction decided while the acquire waits counts as finished", async () => {
   const tested = testEngine();
   const { engine } = tested;
   const held = await engine.acquire({ key: "a", owner: "other" });
@@ -67,7 +67,7 @@ test("one that is decided while the acquire waits is over, too", async () => {
   expect((await waiting).txnId).not.toBe(txnId);
 });
 
-test("while another lease is held under the old id the key joins that one", async () => {
+test("while another lease is held under the old id, the key keeps that id", async () => {
   const tested = testEngine();
   const { engine } = tested;
   const untouched = await acquire(tested, "a");
@@ -82,7 +82,7 @@ test("while another lease is held under the old id the key joins that one", asyn
   expect((await acquire(tested, "c")).txnId).not.toBe(txnId);
 });
 
-test("an id that nobody has decided is kept, also one that was only held", async () => {
+test("an undecided id is kept, even after a lease without changes was released", async () => {
   const tested = testEngine();
   await tested.engine.release(await acquire(tested, "a"));
   expect((await acquire(tested, "a")).txnId).toBe(txnId);
@@ -98,14 +98,14 @@ test("beyond its retention an id counts as unknown", async () => {
   expect(await isCommitted(tested, "a")).toBe(true);
 });
 
-test("what another process on the store decided is seen", async () => {
+test("a decision made by another process on the store is seen", async () => {
   const store = new ScriptedStore({ exclusive: false });
   const [one, other] = [testEngine({ store }), testEngine({ store })];
   await one.engine.release({ ...(await staged(one, "a")), rollback: true });
   expect((await acquire(other, "a")).txnId).not.toBe(txnId);
 });
 
-test("an acquire that is repeated gets the same lease, with its new id", async () => {
+test("a repeated acquire gets the same lease with the same new id", async () => {
   const tested = testEngine();
   const { engine } = tested;
   await engine.release(await staged(tested, "a"));

@@ -1,7 +1,7 @@
 /**
- * A seeded auditor: reads all accounts and their statements, and keeps what lockd promises to be of
- * one moment: what is read under the leases of all accounts, or without any, twice and unchanged.
- * State and statement of one account always belong together.
+ * A seeded auditor: reads all accounts and their statements, and keeps the reads that must be a
+ * consistent snapshot: those made under the leases of all accounts, or made twice without leases
+ * with the same result. An account's state and statement must always match.
  */
 
 import { LockdError } from "../../../src/api/errors.ts";
@@ -11,7 +11,7 @@ import { Caller } from "../caller.ts";
 import type { BankParts } from "./book.ts";
 import { type Account, accountOf, bytesOf, statementName } from "./book.ts";
 
-/** How an account is addressed: in the name of a lease, or by everybody. */
+/** How an account is read: under a lease, or publicly. */
 type Address =
   | { readonly key: string; readonly public: true }
   | {
@@ -66,7 +66,7 @@ export class Auditor {
     await this.#audit("public", addresses);
   }
 
-  /** Two rounds; what is the same in both stood there all the time between them. */
+  /** Reads twice; values that are equal in both rounds held all the time between them. */
   async #audit(kind: "leased" | "public", addresses: readonly Address[]): Promise<void> {
     const { scheduler, books, name } = this.#parts;
     const beganAt = scheduler.now;

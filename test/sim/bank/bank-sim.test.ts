@@ -18,19 +18,19 @@ test("the same seed gives the same trace", async () => {
   }
 });
 
-test("the bank does what it is there for", async () => {
+test("the bank commits transfers and passes its audits", async () => {
   const seeds = 15;
   const tally = await runBankCampaign({ seeds: seedsFrom(first, seeds) });
   expect(tally.failed.map(({ seed, violations }) => [seed, violations[0]])).toEqual([]);
   expect(tally.committed).toBeGreaterThan(5 * seeds);
   expect(tally.audits).toBeGreaterThan(seeds);
-  // What the contract allows is rare, or the checks would not say much.
+  // Repeated and unseen orders are allowed, but must be rare for the checks to mean much.
   expect(tally.repeated + tally.unseen).toBeLessThan(tally.committed / 20);
 });
 
-/** The others show better in the lists of `test/sim/txn`. */
+/** The other transaction mutants are easier to detect in `test/sim/txn`. */
 const alsoHere = new Set(["a participant is skipped"]);
-test("a message left in the hands of a finished commit is seen at once", async () => {
+test("a message still leased by a finished commit is detected at once", async () => {
   const mutant = bankMutants.find(({ name }) => name === "message forgotten by the commit");
   if (mutant === undefined) throw new Error("no such mutant");
   let seen = false;

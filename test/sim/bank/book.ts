@@ -1,11 +1,11 @@
 /**
- * Accounts and orders: what stands in the keys, their statements and the messages, and what the
- * clients of a run know of each transaction.
+ * Accounts and orders: the contents of keys, statements and messages, and what the clients of a run
+ * know of each transaction.
  */
 import type { CallerParts } from "../caller.ts";
 import type { Attempt } from "../txn/client.ts";
 
-/** What every account begins with, before anything is stored in it. */
+/** The balance of an account that has no state yet. */
 export const startBalance = 100;
 
 export const ordersQueue = "orders";
@@ -29,16 +29,16 @@ export interface Order {
 export interface BankAttempt extends Attempt {
   readonly order: Order;
   readonly messageId: string;
-  /** Of the message's lease. */
+  /** The token of the message's lease. */
   readonly fencingToken: number;
   readonly deliveredAt: number;
   /** Virtual milliseconds; as answered. */
   readonly leaseEndsAt: number;
-  /** When an answer said that the commit is through; undefined: none did. */
+  /** When a response confirmed the commit; undefined if none did. */
   settledAt: number | undefined;
 }
 
-/** What somebody read of several accounts, all at one moment as far as lockd promises. */
+/** A read of several accounts that must be a consistent snapshot. */
 export interface Audit {
   readonly mark: string;
   readonly kind: "leased" | "public";
@@ -47,7 +47,7 @@ export interface Audit {
   readonly endedAt: number;
 }
 
-/** What must be found of a run. */
+/** The clients' records of a run, which the checks compare with the store. */
 export interface Books {
   readonly attempts: BankAttempt[];
   readonly audits: Audit[];
@@ -66,13 +66,13 @@ export function accountOf(body: unknown): Account {
   return JSON.parse(Buffer.from(body).toString()) as Account;
 }
 
-/** After the order: one account gives, the other takes. */
+/** The account after the order, as its payer or its payee. */
 export function moved(account: Account, key: string, { order, mark }: BankAttempt): Account {
   const change = key === order.from ? -order.amount : order.amount;
   return { balance: account.balance + change, marks: [...account.marks, mark] };
 }
 
-/** The statement of an account: it repeats the state, under a name that every change changes. */
+/** An account's statement repeats its state, under a name that differs after every change. */
 export function statementName({ marks }: Account): string {
   return `statement-${marks.length % 2}`;
 }
@@ -81,7 +81,6 @@ export function bytesOf(account: Account): Buffer {
   return Buffer.from(JSON.stringify(account));
 }
 
-/** What every client of the bank has. */
 export interface BankParts extends CallerParts {
   readonly accounts: readonly string[];
   readonly books: Books;

@@ -1,4 +1,4 @@
-/** Many seeds of the bank in a row, and what they added up to. */
+/** Runs many seeds of the bank and sums up their results. */
 import type { Mutant } from "../mutant.ts";
 import { type BankReport, runBankSeed } from "./world.ts";
 

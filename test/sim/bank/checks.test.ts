@@ -1,9 +1,9 @@
-/** Each check of the bank, seen to fail. */
+/** Shows that each check of the bank can fail. */
 import { expect, test } from "vitest";
 import { type Account, type Audit, type BankAttempt, type Books, emptyBooks } from "./book.ts";
 import { BankChecks } from "./checks.ts";
 
-/** One transaction that moved 5 from `a` to `b`, as the number of its message says. */
+/** Transaction `number`, which moved 5 from `a` to `b`. */
 function attempt(
   number: number,
   read: readonly string[],
@@ -67,7 +67,7 @@ function found(books: Books, end = after2, ackedBy = new Map<string, readonly st
   return [...new Set(violations.map(({ property }) => property.slice(0, 3)))];
 }
 
-test("what is right is right", () => {
+test("a correct history has no violations", () => {
   const audits = [audit(accounts(100, 100, []), 0), audit(after1, 1_600), audit(after2, 3_000)];
   expect(found(twoTransfers({ audits }))).toEqual([]);
 });
@@ -104,15 +104,15 @@ test("B03: an order that comes again after it was settled in time", () => {
   expect(found(twoTransfers({ attempts: late, ordered: new Map() }))).toEqual([]);
 });
 
-test("B04: an audit that sees what was never committed", () => {
+test("B04: an audit that sees an uncommitted transfer", () => {
   const dirty = accounts(95, 105, ["t8"]);
   expect(found(twoTransfers({ audits: [audit(dirty, 3_000)] }))).toContain("B04");
 });
 
-test("B05: an audit that does not see what was answered before it began", () => {
+test("B05: an audit that misses a commit confirmed before it began", () => {
   expect(found(twoTransfers({ audits: [audit(after1, 3_000)] }))).toEqual(["B05"]);
 });
 
-test("B05: an audit that sees what began after it had ended", () => {
+test("B05: an audit that sees a transfer begun after it ended", () => {
   expect(found(twoTransfers({ audits: [audit(after2, 1_600)] }))).toEqual(["B05"]);
 });

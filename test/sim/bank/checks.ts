@@ -1,8 +1,7 @@
 /**
- * What must hold of the bank when everything has come to its end. One order of all transactions and
- * audits explains every account; the total never changes; every order was carried out, and once -
- * unless its message was delivered again because a commit came too late for the message's lease,
- * which the contract allows and the checks count.
+ * Final checks of the bank. One order of all transactions and audits explains every account; the
+ * total never changes; every order was carried out exactly once. The exception is a message
+ * redelivered because a commit came after its lease expired, which is allowed and counted.
  */
 import { checkLists } from "../txn/checks.ts";
 import { Precedence } from "../txn/precedence.ts";
@@ -11,15 +10,15 @@ import { type Account, type BankAttempt, type Books, startBalance } from "./book
 
 export interface BankEnd {
   readonly accounts: ReadonlyMap<string, Account>;
-  /** Transactions that are remembered as committed, by the messages that took part in them. */
+  /** Committed transactions according to the markers, by participating message. */
   readonly ackedBy: ReadonlyMap<string, readonly string[]>;
-  /** Clocks were right, so that instants of answers and of leases can be compared. */
+  /** Clocks were right, so the times of answers and of leases can be compared. */
   readonly rightClocks: boolean;
 }
 
 export interface BankVerdict {
   readonly violations: readonly Violation[];
-  /** Transactions that are in the accounts. */
+  /** Transactions whose effects are in the accounts. */
   readonly committed: number;
   /** Orders carried out more than once because a commit came too late. */
   readonly repeated: number;
@@ -88,7 +87,7 @@ export class BankChecks {
     this.#violate("B01 conservation", `${when}: the total is ${total} instead of ${expected}`);
   }
 
-  /** By message, because a message that was enqueued is an order, answered or not. */
+  /** Checked per message: every enqueued message is an order, even if its enqueue timed out. */
   #checkOrders(): void {
     const byMessage = new Map<string, BankAttempt[]>();
     for (const messageId of this.#books.ordered.keys()) byMessage.set(messageId, []);
@@ -128,7 +127,7 @@ export class BankChecks {
     );
   }
 
-  /** Every audit saw a beginning of each list, and has its place in the order of everything. */
+  /** Every audit saw a prefix of each list, and fits into the order of all transactions. */
   #checkAudits(): void {
     const { audits } = this.#books;
     const order = new Precedence();

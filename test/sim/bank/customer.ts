@@ -1,4 +1,4 @@
-/** A seeded customer: enqueues orders to move money, and does not repeat what may have worked. */
+/** A seeded customer: enqueues transfer orders, and never retries one with an unknown outcome. */
 
 import { Caller } from "../caller.ts";
 import type { BankParts } from "./book.ts";

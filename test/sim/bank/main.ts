@@ -18,7 +18,7 @@ function show(tally: BankTally, seconds: number): void {
       `in ${seconds.toFixed(0)} s; ${failed.length} failed`,
   );
   console.log(
-    `sim bank: as the contract allows, ${repeated} orders came again because their commit was ` +
+    `sim bank: as is allowed, ${repeated} orders came again because their commit was ` +
       `late, ${unseen} were acknowledged unseen after a doubled dequeue`,
   );
   showFailed(failed, "bank");

@@ -14,7 +14,7 @@ function isRecord(step: Step): step is PutStep {
   return step.kind === "put" && step.name.startsWith(recordPrefix);
 }
 
-/** Every record of a plan is written as `other` would have it. */
+/** Passes every record of a plan through `other` before it is written. */
 function withRecords(
   store: Store,
   other: (next: KeyRecord, before: KeyRecord) => KeyRecord,
@@ -34,7 +34,7 @@ function withRecords(
   });
 }
 
-/** What is staged to come is committed at once. */
+/** Commits staged attachments at once. */
 function promotedEarly(next: KeyRecord): KeyRecord {
   const upserts = next.staged?.attachments?.upserts ?? [];
   if (upserts.length === 0) return next;
@@ -43,7 +43,7 @@ function promotedEarly(next: KeyRecord): KeyRecord {
   return { ...next, attachments: [...others, ...upserts] };
 }
 
-/** A commit that forgets what was staged to go. */
+/** A commit that ignores staged deletions. */
 function deletionsForgotten(next: KeyRecord, before: KeyRecord): KeyRecord {
   const going = before.staged?.attachments?.deleted ?? [];
   if (next.version === before.version || going.length === 0) return next;
@@ -86,7 +86,7 @@ export const bankMutants: readonly Mutant[] = [
   },
   {
     name: "message forgotten by the commit",
-    bug: "messages are taken for settled as soon as the keys are through",
+    bug: "a commit is applied to its keys but not to its messages",
     install: () =>
       replaced(
         Applier.prototype,
@@ -99,10 +99,10 @@ export const bankMutants: readonly Mutant[] = [
   },
 ];
 
-/** Only shows when a process dies in the one moment: `test/sim/crash` dies there. */
+/** Shows only after a crash at one particular step, which `test/sim/crash` provides. */
 export const recoveryMutant: Mutant = {
   name: "recovery skips the message",
-  bug: "whoever finishes a decision for a process that died takes its messages for settled",
+  bug: "recovery after a crash assumes that the messages are settled",
   install: () =>
     replaced(
       Applier.prototype,

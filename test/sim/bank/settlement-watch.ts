@@ -1,7 +1,7 @@
 /**
- * Looks at the store itself during a run: a commit that is finished has settled its messages.
- * One that is still in the transaction's hands by then was forgotten, and will be delivered again.
- * Only with right clocks, because it compares the end of a lease with the true time.
+ * Polls the store during a run: a finished commit must have acked its messages. One that is still
+ * leased by the transaction was forgotten and will be redelivered. Needs right clocks, because it
+ * compares a lease's expiry with the true time.
  */
 
 import type { Namespace } from "../../../src/api/names.ts";

@@ -1,7 +1,7 @@
 /**
- * A seeded teller: takes an order from the queue under a transaction, moves the money between two
- * accounts, replaces their statements, and settles all of it together. Thinks too long at times,
- * goes away, and repeats old calls when everything is long over.
+ * A seeded teller: dequeues an order in a transaction, moves the money between two accounts,
+ * replaces their statements, and commits all of it together. Sometimes it pauses too long,
+ * vanishes, or repeats old calls long after their transaction has ended.
  */
 import type { AcquireResult, LeaseAddress } from "../../../src/api/lockd.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
@@ -65,7 +65,7 @@ export class Teller {
     else await this.#commit(joint);
   }
 
-  /** Longer than leases at times. */
+  /** Pauses, sometimes for longer than a lease. */
   async #think(): Promise<void> {
     const { scheduler, rng } = this.#parts;
     if (rng.chance(0.12)) await scheduler.sleep(rng.between(500, 8_000));
@@ -100,7 +100,7 @@ export class Teller {
       messageId: delivery.messageId,
       fencingToken: delivery.fencingToken,
       deliveredAt: scheduler.now,
-      // What is left of the lease is told in whole seconds, so it may end a second earlier.
+      // Leases are reported in whole seconds, so this one may end a second earlier.
       leaseEndsAt: beganAt + (request.visibilityTimeoutSeconds - 1) * 1000,
       settledAt: undefined,
     };
@@ -154,7 +154,7 @@ export class Teller {
   async #commit(work: Work): Promise<void> {
     const { rng } = this.#parts;
     work.attempt.asked = "commit";
-    // A coordinator's decision is recorded first, and then reaches one participant after the other.
+    // A coordinator's decision is recorded first, then applied to one participant at a time.
     const isCoordinated = rng.chance(0.25);
     for (let time = 0; time < 3; time += 1) {
       const way = isCoordinated ? "coordinate" : rng.pick(["ack", "decide", "release"] as const);
@@ -187,7 +187,7 @@ export class Teller {
     if (state === "commit") attempt.settledAt = now;
   }
 
-  /** `tells`: the answer is how the transaction ended, with all its participants. */
+  /** `tells`: the call's answer states the outcome of the whole transaction. */
   #ending(
     { attempt, delivery, leases }: Work,
     way: "ack" | "nack" | "decide" | "coordinate" | "release",
@@ -225,7 +225,7 @@ export class Teller {
       default: {
         const lease = this.#parts.rng.pick(leases);
         const rollback = state === "rollback";
-        // Released says that the lease is gone, not how the transaction ended.
+        // A release confirms that the lease is gone, not how the transaction ended.
         return { what, tells: false, run: (lockd) => lockd.release({ ...lease, rollback }) };
       }
     }

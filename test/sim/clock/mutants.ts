@@ -1,4 +1,4 @@
-/** The seeded bugs of the clock of a store. */
+/** The seeded bugs in the handling of clock changes. */
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";
 import { StoreClock } from "../../../src/engine/time/store-clock.ts";
 import type { Mutant } from "../mutant.ts";
@@ -7,7 +7,7 @@ import { replaced } from "../replaced.ts";
 export const clockMutants: readonly Mutant[] = [
   {
     name: "a restart trusts the wall clock",
-    bug: "nobody reads what the clock showed last",
+    bug: "the last recorded time is not read at startup",
     install: () =>
       replaced(StoreClock, "open", (original) => ({ store, machine }) => {
         const forgetful = Object.create(store, { get: { value: async () => undefined } });
@@ -16,7 +16,7 @@ export const clockMutants: readonly Mutant[] = [
   },
   {
     name: "a step ends leases",
-    bug: "what was running when the clock was set is judged by the new time",
+    bug: "leases that were running when the clock was set are judged by the new time",
     install: () => replaced(RecordKind.prototype, "byClock", () => (value) => value),
   },
 ];

@@ -1,6 +1,6 @@
 /**
- * One machine whose clock is set, wrong after a reboot or right, which sleeps and whose server is
- * killed. Holders of leases work elsewhere, by clocks of their own, and know nothing of all that.
+ * One machine that sleeps, reboots with a right or wrong clock, has its clock set and its server
+ * killed. Lease holders run elsewhere, by their own clocks, and notice none of that.
  */
 import type { AcquireResult } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
@@ -20,16 +20,16 @@ const eventsMax = 60;
 const keys = ["a", "b"] as const;
 const wrongByMs = [0, 0, 5 * second, 10 * minute, hour, day, -5 * second, -10 * minute, -day];
 
-/** Leases end on whole seconds, and clocks are closed in on by 1 %. */
+/** Leases end on whole seconds, and clock corrections are slewed at 1 %. */
 const toleranceMs = 3 * second;
 const toleranceShare = 0.02;
 
 interface Held {
   readonly lease: AcquireResult;
   readonly ttlSeconds: number;
-  /** In true time: until then it is nobody else's. */
+  /** In true time: until then no other holder may get the key. */
   sureUntilMs: number;
-  /** When somebody asked for the key first since the lease was renewed. */
+  /** When another owner first asked for the key since the lease was last renewed. */
   askedAtMs: number | undefined;
 }
 
@@ -69,7 +69,7 @@ class ClockWorld {
     this.#wallIsRight = true;
     await this.machine.advance(31 * minute);
     for (const key of keys) await this.#acquire(key);
-    // Who is refused now has asked long enough when asked again.
+    // A key that is refused now must be free at the second attempt.
     await this.machine.advance(11 * minute);
     for (const key of keys) await this.#acquire(key);
     await this.#dequeue();
@@ -109,7 +109,7 @@ class ClockWorld {
     }
   }
 
-  /** Whoever asks for a key waits for no more than the time of a lease. */
+  /** A key must become free within one lease TTL of the first request for it. */
   #refused(key: string, held: Held | undefined): void {
     const nowMs = this.machine.trueMs;
     if (held === undefined) this.#violated("free in time", key, "held by nobody");
@@ -181,16 +181,16 @@ class ClockWorld {
   async #reboot(offMs: number): Promise<void> {
     const aheadMs = this.#rng.pick(wrongByMs);
     this.#note(`off for ${offMs.toFixed(0)} ms, then ${aheadMs} ms ahead`);
-    // The last thing that it saw of its clock.
+    // A last request, so that the server records its clock before the reboot.
     await this.#engine.status({ key: "a" });
     await this.machine.advance(0);
-    // Two clocks of which one is wrong cannot say how long it was off.
+    // If the clock was wrong before or after, the downtime is unknown.
     if (!this.#wallIsRight || aheadMs !== 0) this.#due.clear();
     await this.machine.reboot(offMs, aheadMs);
     this.#wallIsRight = aheadMs === 0;
     await this.machine.advance(this.#rng.between(second, 40 * second));
     this.#engine = await this.machine.start();
-    // How long it was off is not proven: leases may have all of their time left.
+    // The downtime cannot be proven, so leases may keep all of their remaining time.
     for (const held of this.#held.values()) held.askedAtMs = undefined;
   }
 

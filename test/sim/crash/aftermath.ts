@@ -1,4 +1,4 @@
-/** What the store may hold after the story, however often it was interrupted. */
+/** Checks the store after the story, however often it was interrupted. */
 import type { KeyRecord } from "../../../src/engine/record/key-record.ts";
 import { recordName } from "../../../src/engine/record/key-record.ts";
 import { decodeRecord } from "../../../src/engine/record/record-codec.ts";
@@ -9,13 +9,13 @@ import { storyKeys } from "./story.ts";
 export interface AftermathTerms {
   readonly when: string;
   readonly mayCommit: boolean;
-  /** The client was told so. */
+  /** The client received a commit confirmation. */
   readonly mustCommit: boolean;
-  /** Its lease was over before the decision could reach it: then it is delivered again. */
+  /** The message's lease expired before the decision was applied, so it is redelivered. */
   readonly messageMayStay: boolean;
 }
 
-/** Each part of the transaction: has it happened? */
+/** Whether each part of the transaction took effect. */
 interface Fate {
   readonly parts: ReadonlyMap<string, boolean>;
   readonly messageGone: boolean;
@@ -37,7 +37,7 @@ export function fateOf(truth: StoreTruth): Fate {
   return { parts, messageGone, committed: [...parts.values()].some((one) => one) };
 }
 
-/** All or nothing, and what was answered. */
+/** Checks that the transaction is atomic and agrees with the client's answer. */
 export function aftermath(
   truth: StoreTruth,
   terms: AftermathTerms,
@@ -64,7 +64,7 @@ export function aftermath(
   return found.map((text) => `${terms.when}: ${text}`);
 }
 
-/** When nobody is at work and every age is over. */
+/** Leftovers in the store once all work has ended and every retention has passed. */
 export function leftovers(truth: StoreTruth): readonly string[] {
   return [...leftoversIn(contentOf(truth))];
 }
@@ -73,7 +73,7 @@ export function contentOf(truth: StoreTruth): StoreContent {
   return { objects: truth.objects(""), streams: truth.streamNames("") };
 }
 
-/** Every object and stream, by what tells one version from another. */
+/** The version of every object and stream, by name. */
 export function snapshotOf(truth: StoreTruth): ReadonlyMap<string, string> {
   const all = new Map<string, string>();
   for (const { name, tag } of truth.objects("")) all.set(name, tag);
@@ -87,7 +87,7 @@ function recordOf(truth: StoreTruth, key: string): KeyRecord | undefined {
   return stored === undefined ? undefined : decodeRecord(name, stored.bytes).record;
 }
 
-/** What is committed can be read. */
+/** Committed objects that cannot be read. */
 function missingBytes(truth: StoreTruth, key: string, record: KeyRecord): readonly string[] {
   const { state, attachments } = record;
   const objects = attachments.map(({ object }) => object);

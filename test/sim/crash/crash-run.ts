@@ -1,7 +1,7 @@
 /**
- * One run of the story with deaths: the first life tells the story and dies at a given point of its
- * writes, each further life recovers and dies at a point of its recovery, the last one lives.
- * Everything is virtual and without chance, so a run is replayed by its deaths.
+ * One run of the story with crashes. The first process runs the story and dies at a given point of
+ * its writes; each later one dies at a point of its recovery; the last one survives. Nothing is
+ * random, so the list of deaths replays a run.
  */
 import { Faults } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
@@ -23,11 +23,11 @@ import {
 export interface CrashMode {
   readonly exclusive: boolean;
   readonly end: StoryEnd;
-  /** How long nobody is there after each death. */
+  /** Downtime after each death. */
   readonly downMs: number;
 }
 
-/** Dies at the `at`-th point; what a disk had not synced is lost, or just made it. */
+/** A crash at the `at`-th point; unsynced writes are either lost or kept. */
 export interface Death {
   readonly at: number;
   readonly unsynced: "lost" | "kept";
@@ -35,7 +35,7 @@ export interface Death {
 
 export interface CrashReport {
   readonly violations: readonly string[];
-  /** Points the life after the last death passed: where the next death may be. */
+  /** Crash points that the last process passed: the candidates for the next death. */
   readonly points: number;
   /** What the first death left in the store; "" without one. */
   readonly left: string;
@@ -44,13 +44,13 @@ export interface CrashReport {
 }
 
 const decisionRetentionSeconds = 3_600;
-/** Beyond the story's leases. */
+/** Longer than the story's leases. */
 const leasesOverMs = 2 * 60_000;
-/** Beyond the ages at which the sweepers believe that a piece belongs to nobody. */
+/** Longer than the ages at which the sweepers delete orphans. */
 const orphanMs = 20 * 60_000;
 const queueOrphanMs = 25 * 3_600_000;
 const callMsMax = 60_000;
-/** For what goes on after an answer: finishing, and deleting what nothing points at any more. */
+/** Time for background work after an answer: finishing, and deleting unreferenced objects. */
 const quietMs = 3_000;
 
 export class CrashRun {
@@ -128,7 +128,7 @@ export class CrashRun {
     this.#died = false;
   }
 
-  /** Runs `call` to its end or to this life's end. */
+  /** Runs `call` until it ends or the process dies. */
   async #live(call: () => Promise<unknown>): Promise<void> {
     let isDone = false;
     const finish = (error?: unknown): void => {
@@ -150,7 +150,7 @@ export class CrashRun {
     this.#node.restart();
   }
 
-  /** What a server does by itself once it is there and has nothing else to do. */
+  /** The recovery and sweeping that an idle server does by itself. */
   async #recover(): Promise<void> {
     await this.#live(async () => {
       const { engine } = this.#node;

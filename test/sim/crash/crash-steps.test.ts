@@ -1,7 +1,7 @@
 /**
- * A transaction over two keys, attachments and a message, whose process dies at every step of it,
- * and whose recovery dies at every step of its own: all of it happens or nothing, nothing is left
- * over, and recovering once more changes nothing.
+ * Crashes a transaction over two keys, attachments and a message at every step, and its recovery at
+ * every step too. It must take effect fully or not at all, leave nothing behind, and be unchanged
+ * by one more recovery.
  */
 import { describe, expect, test } from "vitest";
 import { bankMutants, recoveryMutant } from "../bank/mutants.ts";
@@ -21,7 +21,7 @@ const timeoutMs = 120_000;
 
 describe.each(stores)("%s", (_name, store) => {
   test.each(["ack", "release", "decide"] as const)(
-    "ends with %s, in one plan: there is nothing to recover",
+    "ending with %s takes one plan and leaves nothing to recover",
     async (end) => {
       const sum = await enumerateDeaths({ ...store, end, downMs: 0 }, { inRecoveryToo: true });
       expect(sum.failures).toEqual([]);
@@ -33,7 +33,7 @@ describe.each(stores)("%s", (_name, store) => {
   );
 
   test(
-    "ends with the decision of a coordinator, step by step: its recovery dies as well",
+    "a coordinator's stepwise commit stays atomic when its recovery crashes too",
     async () => {
       const mode = { ...store, end: "term", downMs: 0 } as const;
       const sum = await enumerateDeaths(mode, { inRecoveryToo: true });
@@ -45,7 +45,7 @@ describe.each(stores)("%s", (_name, store) => {
   );
 
   test.each(["rollback", "nack"] as const)(
-    "ends with %s",
+    "ending with %s never commits",
     async (end) => {
       const sum = await enumerateDeaths({ ...store, end, downMs: 0 }, { inRecoveryToo: true });
       expect(sum.failures).toEqual([]);
@@ -56,7 +56,7 @@ describe.each(stores)("%s", (_name, store) => {
   );
 
   test(
-    "nobody is there until its leases are over",
+    "a commit stays atomic when the server is down until its leases expire",
     async () => {
       const sum = await enumerateDeaths(
         { ...store, end: "ack", downMs: lateMs },
@@ -69,7 +69,7 @@ describe.each(stores)("%s", (_name, store) => {
   );
 });
 
-/** Those whose bug shows without a second client. */
+/** Mutants whose bug shows without a second client. */
 const visible = new Set([
   "attachment promoted before the decision",
   "deletion forgotten by the commit",
@@ -83,10 +83,10 @@ const mutants = [...bankMutants, recoveryMutant, ...txnMutants].filter(({ name }
   visible.has(name),
 );
 
-test("all of them are there", () => expect(mutants).toHaveLength(visible.size));
+test("every listed mutant exists", () => expect(mutants).toHaveLength(visible.size));
 
 test.each(mutants.map((mutant): readonly [string, Mutant] => [mutant.name, mutant]))(
-  "found by dying: %s",
+  "found by crash enumeration: %s",
   async (_name, mutant) => {
     let failures = 0;
     for (const end of ["ack", "rollback", "term"] as const) {

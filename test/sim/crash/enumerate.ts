@@ -1,4 +1,4 @@
-/** Every place at which the story's process can die, and every place at which its recovery can. */
+/** Enumerates every point at which the story's process, or its recovery, can crash. */
 import type { Mutant } from "../mutant.ts";
 import { type CrashMode, CrashRun, type Death } from "./crash-run.ts";
 
@@ -12,12 +12,12 @@ export interface Enumeration {
   /** Runs that ended with the transaction committed, and those that did not. */
   committed: number;
   undone: number;
-  /** Deaths of a recovery. */
+  /** Crashes during recovery. */
   secondDeaths: number;
   readonly failures: FailedRun[];
 }
 
-/** More points than any life has: what has more is not the story any more. */
+/** More points than any process passes; reaching it means that the run has gone wrong. */
 const pointsMax = 200;
 
 export async function enumerateDeaths(
@@ -39,7 +39,7 @@ export async function enumerateDeaths(
   const seen = new Set<string>();
   for (const first of deathsUpTo((await run([])).points, mode)) {
     const { points, left } = await run([first]);
-    // A bug that was put there needs to be found once.
+    // A seeded bug needs to be found only once.
     if (options.mutant !== undefined && sum.failures.length > 0) break;
     // The same content is recovered in the same way, whichever death left it.
     if (!options.inRecoveryToo || seen.has(left)) continue;
@@ -52,7 +52,7 @@ export async function enumerateDeaths(
   return sum;
 }
 
-/** On a disk of its own what was not synced may be lost or there; elsewhere all is synced. */
+/** With an exclusive disk, unsynced writes may be lost or kept; a shared store syncs everything. */
 function deathsUpTo(points: number, { exclusive }: CrashMode): readonly Death[] {
   const ends = exclusive ? (["lost", "kept"] as const) : (["lost"] as const);
   return Array.from({ length: points }, (_, at) => at + 1).flatMap((at) =>

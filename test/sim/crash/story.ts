@@ -1,6 +1,6 @@
 /**
- * The transaction whose every step is a place to die: two keys, metadata, an attachment that comes
- * and one that goes, and a message that is settled, all under one id.
+ * The "story": the transaction that is crashed at every step. It changes two keys and metadata,
+ * adds one attachment, deletes another and acks a message.
  */
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
@@ -10,9 +10,9 @@ export const storyTxnId = "000000000000000000v0";
 export const storyKeys = ["a", "b"] as const;
 export const storyQueue = "orders";
 
-/** Too long to be kept in a record: it is an object beside it. */
+/** Too long to be inlined in a record, so it becomes a separate object. */
 const longBytes = 10_000;
-/** Of all its leases. */
+/** TTL of all the story's leases. */
 export const leaseSeconds = 40;
 
 /** How the story's client ends it. */
@@ -32,7 +32,7 @@ function long(text: string): Buffer {
   return Buffer.from(JSON.stringify({ of: text, filler: "x".repeat(longBytes) }));
 }
 
-/** What was there before: both keys committed, `a` with an attachment, and one message. */
+/** The initial data: both keys committed, `a` with an attachment, and one message. */
 export async function prepareStory(engine: Engine): Promise<void> {
   for (const key of storyKeys) {
     const lease = { ...(await engine.acquire({ key, owner: "before", ttlSeconds: 20 })), key };
@@ -90,7 +90,7 @@ async function endStory(
     case "decide":
       return engine.transactions.decide({ txnId: storyTxnId, state: "commit" });
     case "term":
-      // What a coordinator decides is recorded first, and reaches one participant after the other.
+      // A coordinator's decision is recorded first, then applied to one participant at a time.
       return engine.transactions.decide({ txnId: storyTxnId, state: "commit", tcTerm: 1 });
     default:
       return engine.transactions.decide({ txnId: storyTxnId, state: "rollback" });

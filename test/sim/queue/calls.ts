@@ -1,4 +1,4 @@
-/** The calls that clients of queues make, with what the checks want to know of each. */
+/** The calls that queue clients make, with the details that the checks need. */
 import type {
   DeadLetterSelection,
   DeliveredState,
@@ -136,7 +136,7 @@ export function letterCall(queue: string, letterId: string): QueueCall {
   };
 }
 
-/** One letter, or all of the queue. */
+/** Redrives or purges one letter, or all letters of the queue. */
 export function changeCall(
   verb: "redrive" | "purge",
   queue: string,

@@ -1,4 +1,4 @@
-/** Many seeds of the queue workload in a row, and what they added up to. */
+/** Runs many seeds of the queue workload and sums up their results. */
 import type { FaultKind } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
 import { queueScenarioOf } from "./scenario.ts";

@@ -17,13 +17,13 @@ export interface FinalState {
   readonly left: ReadonlySet<string>;
 }
 
-/** All there is to know of a run. */
+/** Everything recorded about a run. */
 export interface Evidence {
   readonly history: QueueHistory;
   readonly ledger: QueueLedger;
   readonly final: FinalState;
   readonly clockFaults: boolean;
-  /** The store keeps what it is asked to, at once: neither it nor a node fails. */
+  /** True if neither the store nor any node failed or stalled. */
   readonly calm: boolean;
   readonly exclusive: boolean;
 }
@@ -68,15 +68,14 @@ export class QueueChecks {
   };
 
   /**
-   * Every acknowledged enqueue was settled by an ack, is dead, or is still there. That others went
-   * for a reason of theirs is for `departures.ts` to say.
+   * Every acknowledged enqueue was acked, is a dead letter, or is still queued. Other valid reasons
+   * for leaving are checked in `departures.ts`.
    */
   #nothingLost(): void {
     const { dead, left } = this.#evidence.final;
     const { ledger } = this.#evidence;
     for (const [messageId, [first]] of this.#history.enqueues) {
-      // A duplicate's producer may have been answered first, or alone, and have asked for something
-      // else.
+      // A duplicate's enqueue, with other options, may be the first or only one answered.
       const [asked] = this.#history.asked.get(ledger.payloadOf(messageId) ?? "") ?? [];
       const operation = this.#history.made(messageId) ?? asked ?? first;
       if (dead.has(messageId) || left.has(messageId)) continue;
@@ -94,7 +93,7 @@ export class QueueChecks {
     return ledger.idsOf(ledger.payloadOf(messageId) ?? "").length > 1;
   }
 
-  /** A message is what its producer made it. */
+  /** A message is delivered as its producer enqueued it. */
   #payloads(): void {
     for (const messageId of this.#history.enqueues.keys()) {
       const made = this.#history.made(messageId);
@@ -123,10 +122,10 @@ export class QueueChecks {
       if (ack.verb !== "ack" || ack.outcome?.kind !== "ok") continue;
       const token = Number(ack.about.fencingToken);
       for (const { fencingToken, operation } of handed) {
-        // Where clocks are wrong another server may take a lease for over that still runs here, and
-        // settle the message while the outcome of this ack is being found out.
+        // With wrong clocks, another server may consider a running lease expired and settle the
+        // message while this ack's outcome is still being determined.
         const isNewer = fencingToken > token && !this.#clockFaults;
-        // And a stream there still hands out what it had leased ahead before.
+        // A stream on that server also still hands out what it had leased ahead.
         const isAhead = this.#clockFaults && operation.about.window !== undefined;
         const isLate = operation.invokedAt > ack.answeredAt && !(isAhead && fencingToken <= token);
         if (!isNewer && !isLate) continue;
@@ -167,7 +166,7 @@ export class QueueChecks {
     }
   }
 
-  /** Whoever was answered or not: of the messages with one key only one is ever handed out. */
+  /** Of the messages with one dedupe key, only one is ever delivered, answered or not. */
   #oneOfAKey(): void {
     const keys = new Map<string, string>();
     for (const operation of this.#history.operations) {
@@ -181,7 +180,7 @@ export class QueueChecks {
       if (key === undefined || delivery === undefined) continue;
       const known = handed.get(key);
       if (known === undefined) handed.set(key, messageId);
-      // The same message under a new name is for `departures.ts` to look at.
+      // A redrive under a new id is checked in `departures.ts`.
       else if (this.#maybeRedriven(known, delivery)) continue;
       else this.#report("P09 dedupe", key, `delivered as ${known} and as ${messageId}`);
     }
@@ -214,7 +213,7 @@ export class QueueChecks {
     }
   }
 
-  /** Enqueued before means gone from the queue before the other is delivered. */
+  /** An earlier member of a group must have left the queue before a later one is delivered. */
   #order({ group, earlier, later }: { group: string; earlier: string; later: string }): void {
     const before = this.#history.enqueues.get(earlier)?.[0];
     const after = this.#history.enqueues.get(later)?.[0];
@@ -228,7 +227,7 @@ export class QueueChecks {
     }
   }
 
-  /** While one is certainly in its consumer's hands no other one of its group is handed out. */
+  /** While one member of a group is certainly in flight, no other one is delivered. */
   #oneInFlight(group: string, one: string, other: string): void {
     for (const held of this.#history.handed.get(one) ?? []) {
       const from = held.operation.answeredAt;

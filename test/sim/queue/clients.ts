@@ -48,7 +48,7 @@ export class Producer {
     }
   }
 
-  /** How long, and how often delivered, a message lives. */
+  /** Draws a message's TTL and delivery limit. */
   #limits(): { ttlSeconds?: number; maxDeliveries?: number } {
     const { scenario, rng } = this.#parts;
     const { ttlShare, limitShare } = scenario.extras;

@@ -17,7 +17,7 @@ export function checkDeliveries(evidence: Evidence, report: Report): void {
   if (evidence.exclusive && evidence.calm) checkPriority(evidence, report);
 }
 
-/** Never more often than its producer allows, nor after so many failures. */
+/** A message is not delivered beyond its limits on deliveries and failures. */
 function checkLimits({ history }: Evidence, delivery: Handed, report: Report): void {
   const { messageId, attempts, failureAttempts, payload, operation } = delivery;
   const [asked] = history.asked.get(payload) ?? [];
@@ -33,10 +33,10 @@ function checkLimits({ history }: Evidence, delivery: Handed, report: Report): v
   }
 }
 
-/** Nothing is given away in a second that began when its time to live was over. */
+/** No message is delivered in a second that began after its TTL expired. */
 function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: Report): void {
   const { messageId, payload, queue, operation } = delivery;
-  // What was redriven, in a group under another id, has all the time in the world.
+  // A redriven message (under a new id, if in a group) has no TTL.
   const ids = [messageId, ...ledger.idsOf(payload)];
   if (ids.some((id) => history.changesOf("redrive", { queue, id }).length > 0)) return;
   const ends = (history.asked.get(payload) ?? []).map((asked) => {
@@ -45,7 +45,7 @@ function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: 
       ? Number.POSITIVE_INFINITY
       : Math.ceil(asked.answeredMs) + ttlSeconds * 1000;
   });
-  // The end of a lease is rounded up: this is when the second began in which it was given away.
+  // A lease's end is rounded up; this is the start of the second in which it was granted.
   const givenUnix = delivery.leaseExpiresAtUnix - delivery.visibilityTimeoutSeconds - 1;
   const givenMs = givenUnix * 1000 - epochMs;
   const endMs = Math.max(...ends, 0);
@@ -54,7 +54,7 @@ function checkOutlived({ history, ledger }: Evidence, delivery: Handed, report: 
   report("P08 time to live", messageId, text);
 }
 
-/** Whoever holds a message may acknowledge it: its lease runs, and nobody else tried to end it. */
+/** A holder's ack succeeds if its lease still runs and no other call tried to end it. */
 function checkHolder({ history }: Evidence, messageId: string, report: Report): void {
   const settles = history.settles.get(messageId) ?? [];
   for (const ack of settles) {
@@ -72,7 +72,7 @@ function isLive({ leaseExpiresAtUnix }: Handed, atMs: number): boolean {
   return leaseExpiresAtUnix * 1000 > epochMs + atMs;
 }
 
-/** Of one stream never more deliveries are in flight than its window lets. */
+/** A stream never has more deliveries in flight than its window allows. */
 function checkWindows({ history }: Evidence, report: Report): void {
   const streams = new Map<string, Handed[]>();
   for (const handed of history.handed.values()) {
@@ -100,7 +100,7 @@ function checkWindows({ history }: Evidence, report: Report): void {
   }
 }
 
-/** Where one node knows the whole queue, nothing overtakes what is certainly ready and higher. */
+/** With a sole writer, no message overtakes one of higher priority that is certainly ready. */
 function checkPriority({ history }: Evidence, report: Report): void {
   const waiting: { readonly made: QueueOperation; readonly first: Handed; priority: number }[] = [];
   for (const [messageId, [first]] of history.handed) {
@@ -108,7 +108,7 @@ function checkPriority({ history }: Evidence, report: Report): void {
     // A stream leases ahead of what it hands out.
     const isDirect = first?.operation.about.window === undefined;
     const isPlain = made?.about.delaySeconds === 0 && made.about.group === undefined && isDirect;
-    // A redrive begins to count anew, but for the token.
+    // A redrive resets every counter except the token, so the token marks a first delivery.
     if (first?.fencingToken !== 1 || made === undefined || !isPlain) continue;
     waiting.push({ made, first, priority: numberOf(made, "priority") ?? 0 });
   }

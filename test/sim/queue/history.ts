@@ -1,4 +1,4 @@
-/** The operations of a run, found by what they were about. */
+/** The operations of a run, indexed by message and payload. */
 import type { SeenDelivery } from "./delivery.ts";
 import { isUncertain, type QueueOperation } from "./wire.ts";
 
@@ -63,7 +63,7 @@ export class QueueHistory {
     if (changing.has(verb)) this.changes.push(operation);
   }
 
-  /** The call that made the message, as far as somebody was told. */
+  /** The enqueue that created the message, if its answer said so. */
   made(messageId: string): QueueOperation | undefined {
     return this.enqueues
       .get(messageId)
@@ -78,7 +78,7 @@ export class QueueHistory {
     );
   }
 
-  /** Redrives or purges that may have changed this dead letter, of all or of it alone. */
+  /** Redrives or purges that may have affected this dead letter, singly or with `all`. */
   changesOf(verb: "redrive" | "purge", letter: { readonly queue: string; readonly id: string }) {
     return this.changes.filter((operation) => {
       const letterId = textOf(operation, "letterId");

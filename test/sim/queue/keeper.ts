@@ -34,7 +34,7 @@ export class Keeper {
     if (what === "look") await this.#call(letterCall(queue, messageId));
     else if (what !== "both") await this.#change(what, queue, messageId);
     else {
-      // Two operators who know nothing of each other.
+      // Two operators acting concurrently.
       const other = rng.pick(["redrive", "purge"] as const);
       await Promise.all([
         this.#change("redrive", queue, messageId),
@@ -43,7 +43,7 @@ export class Keeper {
     }
   }
 
-  /** Whoever does not know what became of it does it again. */
+  /** Retries after an unknown outcome. */
   async #change(
     verb: "redrive" | "purge",
     queue: string,

@@ -1,6 +1,6 @@
 /**
- * What became of every message in the store itself: when its record came, when it went, and what
- * it was then. No answer of any node is needed for it, so it is exact under every fault.
+ * Tracks every message in the store itself: when its record was created, when it was deleted, and
+ * its last content. It needs no answer from any node, so it is exact under every fault.
  */
 
 import type { StoredObject } from "../../../src/engine/ports/store.ts";
@@ -22,9 +22,9 @@ export interface Removal {
   readonly queue: string;
   readonly messageId: string;
   readonly atMs: number;
-  /** As it was to the last. */
+  /** Its last content. */
   readonly message: Message;
-  /** The other of the two was there: the letter of the message, or the message of the letter. */
+  /** Its counterpart existed: the message's dead letter, or the letter's message. */
   readonly hasOther: boolean;
   readonly payload: string;
 }
@@ -45,7 +45,7 @@ export class QueueLedger {
   readonly deaths: Death[] = [];
   readonly #truth: StoreTruth;
   readonly #scheduler: Scheduler;
-  /** By message id: what its producer put into it. */
+  /** Payloads by message id. */
   readonly #payloads = new Map<string, string>();
   /** By payload: the ids of messages that ever had it. */
   readonly #ids = new Map<string, string[]>();
@@ -58,8 +58,8 @@ export class QueueLedger {
   }
 
   /**
-   * Ids under which a payload ever was a message, in the order in which they came: more than one
-   * when it was redriven in a group.
+   * The ids of all messages that ever had this payload, oldest first; more than one after a redrive
+   * in a group.
    */
   idsOf(payload: string): readonly string[] {
     return this.#ids.get(payload) ?? [];
@@ -69,7 +69,7 @@ export class QueueLedger {
     return this.#payloads.get(messageId);
   }
 
-  /** When its record was deleted first; never: infinity. */
+  /** When its record was first deleted; infinity if never. */
   goneMs(messageId: string): number {
     return this.#goneMs.get(messageId) ?? Number.POSITIVE_INFINITY;
   }

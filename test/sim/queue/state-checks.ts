@@ -1,8 +1,7 @@
 /**
- * The states of messages: what a nack leaves is there for the next
- * delivery, what a lapsed lease staged is not, only the newest lease writes, and nobody finds the
- * state of another message. What may be there is carried along as a set; it has one member where
- * nothing fails.
+ * Checks message states: a nack keeps changes for the next delivery, an expired lease drops them,
+ * only the newest lease can write, and no delivery sees another message's state. The possible
+ * values are tracked as a set, which has one member when nothing fails.
  */
 import { epochMs } from "../sim-clock.ts";
 import type { SeenState } from "./calls.ts";
@@ -64,7 +63,7 @@ export class StateChecks {
     }
   }
 
-  /** From delivery to delivery, what the state may be. */
+  /** Tracks the state's possible values from delivery to delivery. */
   #follow(messageId: string, stateful: readonly Handed[]): void {
     let published: ReadonlySet<Value> = new Set([undefined]);
     for (const delivery of stateful) {
@@ -85,7 +84,7 @@ export class StateChecks {
     }
   }
 
-  /** Only a nack keeps what was staged; where something fails, perhaps not even that. */
+  /** Only a nack keeps staged changes, and under faults even a nack may not. */
   #afterwards(delivery: Handed, work: Work, published: ReadonlySet<Value>): ReadonlySet<Value> {
     const settles = this.#evidence.history.settles.get(delivery.messageId) ?? [];
     const nacks = settles.filter(
@@ -111,7 +110,7 @@ function tokenOf({ state }: Handed): number {
   return state?.fencingToken ?? 0;
 }
 
-/** No write was certainly done before `by`; undefined: at the end. */
+/** True if no write certainly completed before `by` (undefined: the end of the run). */
 function isBare({ writes }: Work, by: QueueOperation | undefined): boolean {
   return !writes.some((write) => isDone(write, by));
 }
@@ -120,7 +119,7 @@ function isDone({ outcome, answeredAt }: QueueOperation, by: QueueOperation | un
   return outcome?.kind === "ok" && answeredAt < (by?.invokedAt ?? Number.POSITIVE_INFINITY);
 }
 
-/** What may be staged at `by`: the last that was done, and whatever may have come after it. */
+/** Values that may be staged at `by`: the last completed write, and any that may have followed. */
 function valuesAt({ writes }: Work, by: QueueOperation | undefined): ReadonlySet<Value> {
   const done = writes.filter((write) => isDone(write, by));
   const lastBegan = Math.max(-1, ...done.map(({ invokedAt }) => invokedAt));

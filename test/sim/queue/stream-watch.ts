@@ -1,7 +1,7 @@
 /**
- * Looks at the store a while after a stream was closed at its node: what the stream had leased and
- * nobody was given is in nobody's hands any more, long before its lease is over. Only where the
- * store does what it is asked and nobody dies, because giving back is a write like any other.
+ * Checks the store shortly after a stream was closed: messages that it leased but never handed out
+ * must be free again, long before their leases expire. Only without store faults and crashes,
+ * because giving a message back is a write that can fail.
  */
 import { messagePrefix } from "../../../src/engine/queue/message.ts";
 import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";

@@ -1,6 +1,6 @@
 /**
- * Seeded subscribers: they open a stream at one node, work on what arrives through any, stop
- * working for longer than their leases last, and go away in the middle.
+ * Seeded subscribers: they open a stream at one node, settle its deliveries through any node, stall
+ * for longer than their leases last, and disconnect midway.
  */
 import type { DeliveryStream, ServedQueues } from "../../../src/api/queues.ts";
 import type { SimNode } from "../node.ts";
@@ -13,7 +13,7 @@ export interface ClosedStream {
   readonly node: SimNode;
   /** The life of the node in which it was closed. */
   readonly life: number;
-  /** Of this stream and of no other. */
+  /** Unique to this stream. */
   readonly owner: string;
   /** Leases of the deliveries that left the node. */
   readonly handed: ReadonlySet<string>;
@@ -34,7 +34,7 @@ interface Session {
   readonly arrived: SeenDelivery[];
 }
 
-/** Milliseconds between two looks at what has arrived. */
+/** Milliseconds between polls for new deliveries. */
 const lookMs = 40;
 
 export class Subscriber {
@@ -121,7 +121,7 @@ export class Subscriber {
     }
   }
 
-  /** Its client reads slowly now and then; what the stream leased ahead waits as long. */
+  /** Simulates a client that sometimes reads slowly, which delays messages leased ahead. */
   async #written({ process }: SimNode): Promise<void> {
     const { rng, scheduler } = this.#parts;
     if (!rng.chance(0.6)) return;

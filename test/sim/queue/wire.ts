@@ -31,7 +31,7 @@ export type QueueVerb =
 
 export interface QueueCall {
   readonly verb: QueueVerb;
-  /** What the checks want to know of the request. */
+  /** The request's details that the checks need. */
   readonly about: Readonly<Record<string, unknown>>;
   readonly run: (queues: ServedQueues, signal: AbortSignal, lockd: ServedLockd) => Promise<unknown>;
 }
@@ -101,7 +101,7 @@ export class QueueWire {
     return this.links.call(node, execute, timeoutMs);
   }
 
-  /** Something begins at a node: a call, or one delivery of a stream. */
+  /** Records the start of an operation at a node: a call, or one delivery of a stream. */
   begin(node: string, { verb, about }: Pick<QueueCall, "verb" | "about">): QueueOperation {
     this.#order += 1;
     const operation: QueueOperation = {

@@ -61,7 +61,7 @@ export class Worker {
     }
   }
 
-  /** Where somebody looks after dead letters there are more of them. */
+  /** More failures in runs with dead-letter operators, so that they have work. */
   get #failures(): number {
     return this.#parts.scenario.extras.keepers > 0 ? 5 : 2;
   }

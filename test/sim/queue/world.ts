@@ -1,4 +1,4 @@
-/** One run of the queue workload: nodes, clients, faults; then peace, and the checks. */
+/** One run of the queue workload: clients under faults; then recovery and checks. */
 import { Cluster } from "../cluster.ts";
 import { type FaultKind, Faults } from "../faults.ts";
 import type { Mutant } from "../mutant.ts";
@@ -28,7 +28,7 @@ export interface QueueReport {
   readonly delivered: number;
 }
 
-/** Virtual milliseconds the clients get, and what is hung after them. */
+/** Virtual milliseconds for the clients' work, then for hung calls to end. */
 const workMsMax = 30 * 60_000;
 const settleMs = 90_000;
 

@@ -1,7 +1,7 @@
 /**
- * What must hold of messages that are moved in transactions: each that was put in once is there
- * once, in whatever queue; what a transaction was answered is what became of its messages; and
- * nobody ever was given one whose transaction nobody asked to commit.
+ * Checks messages moved in transactions: each one enqueued once exists once, in some queue; a
+ * transaction's answer matches the fate of its messages; and no message is delivered unless its
+ * transaction was asked to commit.
  */
 import type { Violation } from "../violation.ts";
 import type { Move } from "./client.ts";

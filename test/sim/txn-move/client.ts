@@ -9,7 +9,7 @@ export interface Move {
   readonly txnId: string;
   /** The message it took; undefined: it only sends. */
   taken: string | undefined;
-  /** What it sent and was answered to be staged, by message id: the mark that is in it. */
+  /** The mark of each message that was confirmed as staged, by message id. */
   readonly sent: Map<string, string>;
   asked: TxnState | undefined;
   answered: TxnState | undefined;
@@ -44,7 +44,7 @@ export class MoveClient {
     };
     moves.push(move);
     if (rng.chance(0.2)) {
-      // Born in a transaction, a pair: both are there or none is.
+      // A pair enqueued in one transaction: both must appear or neither.
       await this.#send(move, `${name}-${count}a`);
       await this.#send(move, `${name}-${count}b`);
       await this.#decide(move, undefined);
@@ -54,7 +54,7 @@ export class MoveClient {
     if (delivery === undefined) return;
     const mark = Buffer.from(delivery.payload as Uint8Array).toString();
     move.taken = mark;
-    // Longer than some deliveries last: then somebody else may have the message.
+    // Longer than some leases, so another consumer may get the message.
     if (rng.chance(0.3)) await scheduler.sleep(rng.between(0, 8_000));
     await this.#send(move, mark);
     if (rng.chance(0.2)) await scheduler.sleep(rng.between(0, 8_000));

@@ -37,7 +37,7 @@ export const moveMutants: readonly Mutant[] = [
   },
   {
     name: "commits what it has lost",
-    bug: "what was made of a message is committed although somebody else has the message by now",
+    bug: "a transaction commits although its message has gone to another consumer",
     install: () => {
       const unasked = replaced(
         EngineTransactions.prototype,

@@ -1,7 +1,7 @@
 /**
- * What must hold of the lists when everything has come to its end: every transaction is in all of
- * its keys or in none, as it was answered; what it read is what stood before it; and one order of
- * all transactions explains every list and the times at which clients saw them begin and end.
+ * Final checks of the lists: every transaction is in all of its keys or in none, matching its
+ * answer; it read exactly the entries before its own; and one order of all transactions explains
+ * every list and the times at which clients saw them begin and end.
  */
 import type { Violation } from "../violation.ts";
 import type { Attempt } from "./client.ts";
@@ -46,7 +46,7 @@ export function checkLists(
   return found;
 }
 
-/** Edges: neighbours in a list, and whoever ended before another began. */
+/** Edges: neighbours in a list, and each transaction that ended before another began. */
 function findCycle(
   committed: readonly Attempt[],
   lists: ReadonlyMap<string, readonly string[]>,

@@ -87,7 +87,7 @@ export class TxnClient {
     return leases;
   }
 
-  /** Of the leases of one transaction some may end long before the others. */
+  /** Varied, so that some leases of a transaction expire long before the others. */
   #ttl(): number {
     return this.#parts.rng.pick([3, 6, 15, 40]);
   }
@@ -102,7 +102,7 @@ export class TxnClient {
         if (rng.chance(0.5)) {
           const what = `release ${lease.key}`;
           await this.#caller.call(what, (lockd) => lockd.release({ ...lease, rollback }));
-          // Released says that the lease is gone, not how the transaction ended.
+          // A release confirms that the lease is gone, not how the transaction ended.
           attempt.endedAt = scheduler.now;
           return;
         }

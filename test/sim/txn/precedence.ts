@@ -1,4 +1,4 @@
-/** Who must come before whom; a cycle means that no order explains everything. */
+/** A graph of "happens before"; a cycle means that no order explains everything. */
 export class Precedence {
   readonly #after = new Map<string, Set<string>>();
 
@@ -7,7 +7,7 @@ export class Precedence {
     this.#after.set(one, known.add(other));
   }
 
-  /** Whoever ended before another began comes before it. */
+  /** Adds an edge from each operation to those that began after it ended. */
   inTime(
     events: readonly {
       readonly mark: string;

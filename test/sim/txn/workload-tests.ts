@@ -10,11 +10,11 @@ interface Report {
 
 export interface Workload<Ran extends Report> extends MutantHunt {
   readonly run: (seed: number, options?: Parameters<MutantHunt["run"]>[1]) => Promise<Ran>;
-  /** What its clients did in a run. */
+  /** How much work the clients completed in a run. */
   readonly done: (report: Ran) => number;
 }
 
-/** What every workload of transactions is held to, and that it finds what it is there to find. */
+/** The tests shared by all transaction workloads: determinism, and finding the seeded bugs. */
 export function workloadTests<Ran extends Report>(workload: Workload<Ran>): void {
   const { run, done } = workload;
 
