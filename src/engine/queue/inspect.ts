@@ -199,7 +199,7 @@ function summaryOf(
 function checkCursor(cursor: string | undefined): string | undefined {
   if (cursor === undefined || cursor === "") return undefined;
   if (/^[a-z0-9._-]{1,128}\/[a-z0-9._-]{1,128}$/.test(cursor)) return cursor;
-  throw failure("invalid_queue_option", "cursor: pass it as the page before gave it");
+  throw failure("invalid_queue_option", "cursor: pass it exactly as the previous page returned it");
 }
 
 /** The message that would be delivered next. */

@@ -271,7 +271,8 @@ function checkContentType(raw: string | undefined): string {
     }
   }
   if (Buffer.byteLength(text) > contentTypeLengthMax) {
-    throw failure("invalid_body", `payload_content_type is longer than ${contentTypeLengthMax}`);
+    const detail = `payload_content_type is longer than ${contentTypeLengthMax} bytes`;
+    throw failure("invalid_body", detail);
   }
   return text;
 }

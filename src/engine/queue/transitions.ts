@@ -193,7 +193,7 @@ export function ack(
   const { message, lease } = held;
   // Only the state's tag is checked: the rightful holder may ack with a stale `meta_etag`.
   if (stateEtag !== "" && message.stateEtag !== undefined && message.stateEtag !== stateEtag) {
-    throw staleTag(message, claim, "the state's marker");
+    throw staleTag(message, claim, "state_etag");
   }
   return lease.explicit ? keep(held) : { kind: "delete", answer: held };
 }
@@ -295,7 +295,7 @@ function heldMessage(
 }
 
 function wrongPart(lease: MessageLease | undefined, claim: DeliveryClaim): string | undefined {
-  if (lease === undefined) return "the lease is missing; it is in nobody's hands";
+  if (lease === undefined) return "the lease is missing; the message is not in flight";
   const other = "mismatch; it was delivered under another lease";
   if (lease.id !== claim.leaseId) return `lease id ${other}`;
   if (lease.fencingToken !== claim.fencingToken) return `fencing token ${other}`;
@@ -309,6 +309,6 @@ function staleTag(
   what: string,
   currentEtag?: string,
 ): LockdApiError {
-  const detail = `${describeMessage(claim)}: ${what} is no longer the given one`;
+  const detail = `${describeMessage(claim)}: the given ${what} is out of date`;
   return failure("cas_mismatch", detail, { correlationId, currentEtag });
 }

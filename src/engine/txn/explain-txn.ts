@@ -49,7 +49,7 @@ export function explainRecord(
     story.push(`was decided at ${time(decidedAtUnix)}: ${state}`, ...missingText(participants));
   } else if (expiresAtUnix <= nowUnix) {
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
-    story.push("will be rolled back by the next look at it: `lockd txn replay` does it now");
+    story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
   } else {
     story.push(`is not decided; it is rolled back at ${time(expiresAtUnix)} if nobody does`);
   }
@@ -69,7 +69,7 @@ export function explainMarker(
     // An abandoned decision names those it never reached.
     ...missing.map(
       ({ namespace, key }) =>
-        `${namespace}/${key} never confirmed it until it was given up; look after it by hand`,
+        `${namespace}/${key} never confirmed it before retries ended; check it by hand`,
     ),
     `is remembered until ${time(marker.expiresAtUnix)}`,
   ];
@@ -88,7 +88,7 @@ function missingText(participants: readonly TxnParticipantStory[]): readonly str
         ? `${namespace}/${key} has not applied it yet: its changes are still staged`
         : `${namespace}/${key} has not confirmed it yet (${now})`,
     ),
-    "it is tried again in traffic, and by the sweeper: `lockd txn replay` does it now",
+    "it is retried in the background: `lockd txn replay` does it now",
   ];
 }
 
