@@ -70,11 +70,11 @@ export { createClient as connect };
 export interface OpenOptions extends SessionOptions {
   /** Store URL: `disk:///var/lib/lockd`, or `mem://` for one that ends with the process. */
   store: string;
-  /** Largest state in bytes; 100 MiB. */
+  /** Largest state in bytes. Default: 100 MiB. */
   jsonBytesMax?: number | undefined;
-  /** Lease time in ms when a renewal names none; 30 000. */
+  /** Lease time in ms when a renewal names none. Default: 30 000. */
   defaultTtlMs?: number | undefined;
-  /** Longest lease in ms; longer ones are clamped; 1 800 000. */
+  /** Longest lease in ms; longer ones are clamped. Default: 1 800 000. */
   maxTtlMs?: number | undefined;
 }
 
@@ -114,7 +114,7 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
     });
     return local.lockd;
   };
-  // A store in memory is this thread's own; others can reach any other store too.
+  // The thread that extends messages cannot reach a store in this thread's memory.
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
   const client = alone ? clientOver(open, rest) : clientOver(open, rest, { kind: "local", store });

@@ -3,7 +3,7 @@ import type { ClientClock } from "../host/client-ports.ts";
 import { untilAborted } from "../host/pause.ts";
 import { limitedSignal } from "../sdk/call-options.ts";
 
-/** Milliseconds; the longest timer there is. It only has to exist. */
+/** The longest delay of a timer; this one only keeps the process alive. */
 const longestMs = 2_147_483_647;
 
 interface InlineCall {
@@ -12,8 +12,8 @@ interface InlineCall {
 }
 
 /**
- * Gives an engine in this process what the HTTP carrier has: time limits, answers to aborts, and a
- * process that stays alive meanwhile, though the engine's timers would let it end.
+ * Gives calls to an in-process engine what HTTP calls have: timeouts, aborts, and a process that
+ * stays alive during the call (the engine's own timers are unreferenced).
  */
 export class InlineCalls {
   readonly #clock: ClientClock;

@@ -6,7 +6,7 @@ import type { Engine } from "../engine/engine.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
 
-/** What an engine in this process may vary by; everything has a default. */
+/** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
   readonly defaultNamespace?: string | undefined;
   readonly jsonBytesMax?: number | undefined;
@@ -20,8 +20,8 @@ export interface InlineOptions {
 }
 
 /**
- * Opens a store in the shared gear and an engine over it. Loads engine and store code on its first
- * use, so that a program that talks to a server never pays for them.
+ * Opens a store in shared mode and an engine over it. Engine and store code is loaded only here, so
+ * that a program that talks to a server never pays for it.
  * @throws invalid_store, store_unusable, store_version_unknown
  */
 export async function openInlineEngine(store: string, options: InlineOptions): Promise<Engine> {
@@ -49,7 +49,7 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
   const clock = await StoreClock.open({ store: opened, machine: new SystemClock() });
   const random = systemRandom();
   const island = await backendHash({ store: opened, storeUrl: store, random, ...notices });
-  // Brought up to date when somebody asks for it: most inline processes are over in a moment.
+  // The index is updated only on demand, as most inline processes are short-lived.
   const index = {
     store: opened,
     storeUrl: store,
@@ -85,8 +85,8 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
 }
 
 /**
- * Finishes what an owner that died left in its journal. Opening a store does that; an engine that
- * is open already would read past it until its next write.
+ * Replays the journal of an owner that died. Opening a store does that; an engine that is already
+ * open would miss those writes until its own next write.
  */
 export async function finishForDeadOwner(store: string): Promise<void> {
   const { openStore } = await import("../storage/open.ts");
@@ -95,8 +95,8 @@ export async function finishForDeadOwner(store: string): Promise<void> {
 }
 
 /**
- * Restores into a store that no server owns. It is this process's alone meanwhile: others that
- * would write are refused. @throws invalid_store, store_owned, store_not_empty, backup_damaged
+ * Restores into a store that no server owns, holding it exclusively so that other writers are
+ * refused. @throws invalid_store, store_owned, store_not_empty, backup_damaged
  */
 async function restoreInline(
   storeUrl: string,

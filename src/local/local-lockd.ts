@@ -125,7 +125,7 @@ function localBackups(carrier: LocalCarrier): Backups {
 
 function localObservation(carrier: LocalCarrier): Observation {
   const streamed: Pick<Observation, "changes"> = {
-    /** Ends when a server takes the store over or leaves it: ask again to go the new way. */
+    /** Ends when a server takes the store over or leaves it; call again to continue. */
     async changes(request, call) {
       const owned = await carrier.hasOwner();
       const stream = await carrier.read("changes", call, ({ observation }, limited) =>
@@ -160,7 +160,7 @@ function localQueries(carrier: LocalCarrier): Queries {
   return Object.assign(new CarriedQueries(carrier.carry), streamed);
 }
 
-/** Reading them keeps the process alive. */
+/** Keeps the process alive while a row is being read. */
 async function* awakeRows(
   { inline }: LocalCarrier,
   documents: QueryDocuments,

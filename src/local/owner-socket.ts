@@ -7,7 +7,7 @@ import type { HttpLockdOptions } from "../http/http-options.ts";
 /** Name of the socket that a server keeps inside the store directory it owns. */
 const socketName = "lockd.sock";
 
-/** Failures to connect: nobody listens, or we are not allowed to. Certainly nothing was sent. */
+/** Failures to connect: nobody listens, or access is denied. Nothing was sent in either case. */
 const unreachableCodes = new Set([
   "EACCES",
   "ECONNREFUSED",
@@ -19,7 +19,7 @@ const unreachableCodes = new Set([
   "EPERM",
 ]);
 
-/** The way to the server that owns a store directory, as far as there is one. */
+/** The connection to the server that owns a store directory, if there is one. */
 export class OwnerSocket {
   readonly path: string;
   readonly #options: Omit<HttpLockdOptions, "endpoints" | "socketPath">;
@@ -36,7 +36,7 @@ export class OwnerSocket {
   get lockd(): HttpLockd | undefined {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) return undefined;
-    // Repeating is decided above, where it is known whether the owner is still there.
+    // No retries here: LocalCarrier makes them, as it knows whether the owner is still there.
     this.#lockd ??= new HttpLockd({
       ...this.#options,
       socketPath: this.path,
@@ -45,7 +45,7 @@ export class OwnerSocket {
     return this.#lockd;
   }
 
-  /** True when `error` says that nobody listens; the socket is then left alone. */
+  /** True when `error` means that nobody listens; this socket file is ignored from then on. */
   foundDead(error: unknown): boolean {
     if (!(error instanceof LockdTransportError) || !isUnreachable(error.cause)) return false;
     this.#dead = this.#identity();
@@ -61,7 +61,7 @@ export class OwnerSocket {
     try {
       stats = statSync(this.path, { throwIfNoEntry: false });
     } catch {
-      // Not even allowed to look: the same as nobody there.
+      // Treat a socket that we may not access as absent.
       return undefined;
     }
     if (stats === undefined || !stats.isSocket()) return undefined;

@@ -1,4 +1,4 @@
-/** `client.acquireForUpdate`: a handler under a lease, run again after failures that pass. */
+/** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
 import { LeaseLostError, LockdApiError, LockdError, LockdTransportError } from "../api/errors.ts";
 import { AcquirePauses } from "../host/backoff.ts";
 import { CallLimit } from "../host/call-limit.ts";
@@ -13,18 +13,16 @@ import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "./types.ts";
 
-/** How an attempt ended; `again`: nothing is left of it, and it may go better next time. */
+/** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
 export type Outcome<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
 
-/** What an attempt begins with. */
 interface Started {
   readonly lease: HeldLease;
   readonly state: StateSnapshot;
 }
 
-/** Runs the handler under the lease, again after failures that pass. */
 export async function acquireForUpdate<T>(
   client: ClientBase,
   request: AcquireRequest,
@@ -62,7 +60,7 @@ export async function acquireForUpdate<T>(
   }
 }
 
-/** A session with its first state, for callers without a handler; it is kept alive. */
+/** acquireForUpdate without a handler: a session that is kept alive, with its initial state. */
 export async function startForUpdate(
   client: ClientBase,
   request: AcquireRequest,
@@ -74,7 +72,7 @@ export async function startForUpdate(
   return session;
 }
 
-/** The error for work that lost a lease by its own doing: a new run would lose it again. */
+/** The error for work that blocked the event loop until its lease expired, as a retry would. */
 export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
   const message =
     `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
@@ -82,7 +80,7 @@ export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostE
   return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
 }
 
-/** Works once under a lease that is kept alive, and ends it. `signal` is the caller's. */
+/** Runs `work` once while renewing the lease, then commits or rolls back. */
 async function runUnder<T>(
   session: Session,
   signal: AbortSignal | undefined,
@@ -101,33 +99,33 @@ async function runUnder<T>(
     thrown = error;
   }
   await session.stopKeepAlive();
-  // The handler committed by itself, with its last change.
+  // The handler has committed already, with updateAndRelease or the like.
   if (result !== undefined && lease.over) return { kind: "done", value: result.value };
   if (result !== undefined && signal?.aborted !== true && lost === undefined) {
     return await commit(session, result.value);
   }
   await rollBack(session);
   if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
-  // A handler that stops because its signal aborted speaks of the lost lease.
+  // If the handler only reacted to its aborted signal, report the lost lease instead.
   if (lost !== undefined && (result !== undefined || speaksOf(thrown, lost.error))) {
     const again = result !== undefined || mayPass(lost.error);
     return { kind: "failed", error: lost.error, again };
   }
-  // After a fused commit of unknown outcome a second run might apply the change twice.
+  // After an update-and-commit of unknown outcome, a retry might apply the change twice.
   const again = lease.raisedHere(thrown) && mayPass(thrown) && !lease.commitUnknown;
   return { kind: "failed", error: thrown, again };
 }
 
-/** Discards what was staged. That it fails is no news: the lease will run out by itself. */
+/** Discards staged changes. A failure is ignored: the lease will expire anyway. */
 async function rollBack(session: Session): Promise<void> {
   const { closeTimeoutMs: timeoutMs } = session.lease.options;
   await session.release({ rollback: true, timeoutMs }).catch(() => session.lease.end());
 }
 
 /**
- * After a failed commit the lease is given back, so that a new attempt need not wait for its end.
- * A lost answer is looked up before the handler may run a second time: after the roll-back the
- * commit either happened before or never will.
+ * A failed commit is followed by a rollback, so that the next attempt need not wait for the lease
+ * to expire. If the commit's outcome is unknown, it is looked up before the handler may run again:
+ * after the rollback, the commit has either happened or never will.
  */
 async function commit<T>(session: Session, value: T): Promise<Outcome<T>> {
   const { lease } = session;
@@ -140,7 +138,7 @@ async function commit<T>(session: Session, value: T): Promise<Outcome<T>> {
     } catch (error) {
       const isPassive = error instanceof LockdApiError && error.code === "node_passive";
       if (isPassive && (failureRetries < 0 || repeat < failureRetries)) {
-        // That node has not taken the commit; the handler need not run again.
+        // A passive node has not applied the commit: retry it without rerunning the handler.
         await pause(clock, pauses.next(error.retryAfterMs), undefined);
         continue;
       }
@@ -168,9 +166,9 @@ function mayPass(error: unknown): boolean {
   return isPassing(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
 }
 
-/** True for failures of acquire and first read that a new attempt may mend. */
+/** Whether a failure of the acquire or the first read is worth a retry. */
 function isPassingStart(error: unknown): boolean {
-  // The waiting acquire has retried connections already; its verdict stands.
+  // The acquire has already retried failed connections.
   const acquiring = error instanceof LockdError && error.operation === "acquire";
   if (acquiring && error instanceof LockdTransportError) return error.code === "truncated";
   return mayPass(error);
@@ -192,7 +190,7 @@ class Attempts {
     this.#pauses = new AcquirePauses({ ...backoff, ...request.backoff }, random);
   }
 
-  /** The lease and its state; tries again after failures that pass. */
+  /** Acquires the lease and reads its state, retrying transient failures. */
   async start(): Promise<Started> {
     for (;;) {
       try {
@@ -204,7 +202,7 @@ class Attempts {
     }
   }
 
-  /** Acquire and first read, under forUpdateTimeoutMs. A failed read gives the lease back. */
+  /** Acquire and first read, within forUpdateTimeoutMs. A failed read releases the lease. */
   async #startOnce(): Promise<Started> {
     const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
     const { timeoutMs = forUpdateTimeoutMs } = this.#call;
@@ -220,7 +218,7 @@ class Attempts {
     }
   }
 
-  /** False when there were enough; else resolves after the pause before the next. */
+  /** Waits before the next attempt; false when the retries are used up. */
   async next(error: unknown): Promise<boolean> {
     const { clock, failureRetries } = this.#client.options;
     const retries = this.#request.backoff?.failureRetries ?? failureRetries;

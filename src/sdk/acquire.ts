@@ -1,4 +1,4 @@
-/** `acquire` as the library does it: its terms on the wire, and what becomes of the answer. */
+/** The library's `acquire`: builds the request and turns the grant into a `HeldLease`. */
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { failure, LockdApiError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
@@ -8,10 +8,10 @@ import { HeldLease } from "./held-lease.ts";
 import { heldSince } from "./lease-keeper.ts";
 import type { AcquireRequest, CallOptions } from "./types.ts";
 
-/** Milliseconds that the answer to an acquire is on its way at most, however long that waited. */
+/** Milliseconds that a grant is assumed to be in transit at most, however long its wait was. */
 const answerMsMax = 1_000;
 
-/** A fresh lease, and its state when that was asked for and came along. */
+/** A new lease, with its state if that was requested and the server sent it. */
 export interface Granted {
   readonly lease: HeldLease;
   readonly state: StateResult | undefined;
@@ -31,7 +31,7 @@ export async function acquireLease(
   const ttlSeconds = wireSeconds("ttlMs", given.ttlMs);
   checkOwner(given.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId } = given;
-  // One for all attempts of this call: a grant whose answer was lost is found again.
+  // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
   const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
@@ -54,8 +54,8 @@ export async function acquireLease(
 }
 
 /**
- * A transaction that is over takes no more keys: the lease is under a new one, which whoever named
- * the old one does not mean. Then the key is given back.
+ * Checks that the lease joined the requested transaction. If that one is over, the server grants
+ * the lease in a new one, which the caller did not ask for: the lease is then released.
  * @throws txn_conflict
  */
 export async function checkJoined(
@@ -66,18 +66,18 @@ export async function checkJoined(
 ): Promise<void> {
   const named = txnId?.trim() ?? "";
   if (named === "" || lease.txnId === named) return;
-  // Best effort: it ends by itself, too.
+  // Best effort: the lease expires anyway.
   await lockd.release(lease, call).catch(() => {});
   const detail = `transaction ${named} is over: ${lease.key} cannot join it`;
   throw failure("txn_conflict", detail, { operation: "acquire" });
 }
 
-/** Nobody can guess it, which makes it the proof of who repeats a request. */
+/** Unguessable, so it proves that a repeated request comes from the same caller. */
 function mintIdempotencyKey(): string {
   return process.getBuiltinModule("node:crypto").randomUUID();
 }
 
-/** A bounded wait that is over is a time-out of the caller's own limit. */
+/** Reports a bounded wait that ran out as `acquire_timeout`. */
 function acquireFailure(error: unknown, waitSeconds: number, waitedMs: number): unknown {
   if (!(error instanceof LockdApiError) || waitSeconds <= 0) return error;
   const passing = error.status === 429 || error.status >= 500;

@@ -1,7 +1,4 @@
-/**
- * Answers in the form that callers of the library like: instants are dates, durations milliseconds,
- * and members that would say nothing are left out.
- */
+/** Converts answers to the library's types: dates, milliseconds, and no empty members. */
 import type { AttachmentInfo as WireAttachment } from "../api/attachments.ts";
 import { plainJson } from "../api/json-text.ts";
 import type { DescribeResult } from "../api/lockd.ts";
@@ -19,7 +16,7 @@ import type { AttachmentInfo, KeyDescription } from "./types.ts";
 
 type Given<Members> = { [Name in keyof Members]?: Exclude<Members[Name], undefined> };
 
-/** Without the members that say nothing. */
+/** Drops the members that are undefined or empty strings. */
 export function given<Members extends object>(members: Members): Given<Members> {
   const said: Partial<Members> = {};
   for (const name in members) {

@@ -15,7 +15,7 @@ import type {
   Call,
 } from "./types.ts";
 
-/** Lists and downloads, with every byte checked. `opened` may replace a body before its reader. */
+/** Lists attachments and downloads them verified. `opened` may wrap each body. */
 export function attachmentReader(
   access: Pick<HeldLease, "lockd" | "address" | "carrierCall" | "guarded">,
   opened = (body: BodyOutStream) => body,
@@ -45,14 +45,14 @@ export function attachmentReader(
   };
 }
 
-/** Attachments under a session's lease. Bodies that are still open at its end are cut. */
+/** Attachments under a session's lease. Bodies still open when the session ends are closed. */
 export function attachmentStore(lease: HeldLease): AttachmentStore {
   const attachments = () => lease.lockd.attachments;
   const open = new Set<BodyOutStream>();
   lease.atEnd(() => {
     for (const body of open) body.close().catch(() => {});
   });
-  /** Whoever still reads when the lease was given back gets an error. */
+  /** Wraps a body so that reading it fails once the lease is released. */
   const opened = (source: BodyOutStream): BodyOutStream => {
     const body: BodyOutStream = {
       async *[Symbol.asyncIterator]() {
@@ -133,9 +133,8 @@ function checkedSelector({ id, name }: AttachmentSelector): AttachmentSelector {
 }
 
 /**
- * An attachment's bytes, checked against its length and SHA-256 as they pass. Iterating rejects
- * with `truncated` instead of ending when they are not what was uploaded, so whoever read to the
- * end has all of it.
+ * An attachment's bytes, checked against its length and SHA-256 while they stream. On a mismatch
+ * the iteration rejects with `truncated`, so a reader that reaches the end has all of it.
  */
 export function verifiedBody(body: BodyOut, info: WireInfo): BodyOutStream {
   const damaged = (what: string): LockdTransportError => {

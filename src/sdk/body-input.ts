@@ -4,13 +4,13 @@ import { isReplayable, type ReplayableBody } from "../api/replayable-body.ts";
 import { type KeptBody, keepBody } from "../host/body-spool.ts";
 import type { BodyInput, BodySource } from "./types.ts";
 
-/** A body that can be sent again: functions are called once an attempt, streams are kept. */
+/** A body that can be resent: a function is called once per attempt, a stream is spooled. */
 export async function replayableBody(input: BodyInput): Promise<KeptBody> {
   const body = streamedBody(input);
   return isReplayable(body) ? { body, dispose: () => Promise.resolve() } : await keepBody(body);
 }
 
-/** A body that is never kept: read again for another attempt where its form allows that. */
+/** A body that is never spooled; it can be resent only if its source can be read again. */
 export function streamedBody(input: BodyInput): BodyIn {
   if (typeof input === "function") {
     return readAgain(undefined, async function* () {
@@ -22,7 +22,7 @@ export function streamedBody(input: BodyInput): BodyIn {
   return input instanceof Blob ? readAgain(input.size, () => chunksOf(input)) : chunksOf(input);
 }
 
-/** A body for one attempt, never kept. */
+/** A body for a single attempt, never spooled. */
 export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
   const source = typeof input === "function" ? await input() : input;
   return chunksOf(source);

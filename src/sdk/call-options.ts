@@ -1,4 +1,4 @@
-/** What callers say of a call, and what of it goes over the wire. */
+/** Validates the options of a call and converts them to the units of the wire. */
 import {
   LockdApiError,
   LockdConfigError,
@@ -23,30 +23,30 @@ export function positiveMs(name: string, value: number): number {
   throw new LockdConfigError("invalid_option", `${name} must be a number above 0`);
 }
 
-/** Whole seconds of the wire, rounded up. @throws LockdConfigError unless above 0 */
+/** Converts to whole seconds, rounding up. @throws LockdConfigError unless above 0 */
 export function wireSeconds(name: string, milliseconds: number): number {
   return Math.ceil(positiveMs(name, milliseconds) / 1_000);
 }
 
-/** As {@link wireSeconds}; absent and 0 stay absent. */
+/** As {@link wireSeconds}, but undefined and 0 give undefined. */
 export function secondsOf(name: string, milliseconds: number | undefined): number | undefined {
   if (milliseconds === undefined || milliseconds === 0) return undefined;
   return wireSeconds(name, milliseconds);
 }
 
-/** 0 means what it says here: not to wait. On the wire that is -1, and 0 is for ever. */
+/** In the library 0 means "do not wait". On the wire that is -1, and 0 means "forever". */
 export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
   if (waitMs === undefined || waitMs === "forever") return 0;
   return waitMs === "none" || waitMs === 0 ? -1 : wireSeconds("waitMs", waitMs);
 }
 
-/** @throws LockdConfigError when `who` does not say who it is */
+/** @throws LockdConfigError when the owner is missing or blank */
 export function checkOwner(owner: unknown, who: "acquire" | "a consumer"): void {
   if (typeof owner === "string" && owner.trim() !== "") return;
   throw new LockdConfigError("missing_owner", `${who} needs an owner: a host, job or person`);
 }
 
-/** The caller's signal, which also aborts when the whole call has taken too long. */
+/** Combines the caller's signal with `timeoutMs`; `done` cancels the timer. */
 export function limitedSignal(
   clock: ClientClock,
   { signal, timeoutMs }: CallOptions,
@@ -67,7 +67,7 @@ export function anySignal(first: AbortSignal | undefined, second: AbortSignal): 
   return first === undefined ? second : AbortSignal.any([first, second]);
 }
 
-/** True for failures that another try may be spared: no answer, or a server in trouble. */
+/** True for transient failures: no answer, or a server that is overloaded or failing. */
 export function isPassing(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
   if (error instanceof LockdTransportError) return !error.fatal;

@@ -19,15 +19,15 @@ export class ClientShared {
   readonly sessions = new Set<Session>();
   /** Fencing tokens by their lease ids, for calls that name the lease only. */
   readonly tokens = new Map<string, number>();
-  /** Run when the client closes: consumers and the like. */
+  /** Run when the client closes, to stop consumers and event streams. */
   readonly closers = new Set<() => Promise<void>>();
-  /** Extends leases beside this event loop; undefined where there is no such way. */
+  /** Extends the leases of messages from a worker thread; undefined where none can be used. */
   readonly extending: ExtendingThread | undefined;
   readonly warned = new Set<string>();
   namespace: string;
   stickyLeaseId: string | undefined;
   closed: Promise<void> | undefined;
-  /** True when it makes no calls any more. */
+  /** True once closing has gone so far that new calls are refused. */
   isOver = false;
 
   constructor(
@@ -59,7 +59,7 @@ export class ClientBase {
   readonly shared: ClientShared;
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
-  /** Sent with every call that names none. */
+  /** Sent with every call that has none of its own. */
   readonly correlationId: string | undefined;
 
   constructor(shared: ClientShared, correlationId: string | undefined) {
@@ -80,7 +80,7 @@ export class ClientBase {
     return { signal, timeoutMs, correlationId };
   }
 
-  /** A call that notes in `endpoint` who answered it. */
+  /** As `carrierCall`; `endpoint` is set to the server that answers. */
   notingCall(given: Call<object> | undefined): CarrierCall & { readonly endpoint: string } {
     const noting = {
       ...this.carrierCall(given),
@@ -92,21 +92,21 @@ export class ClientBase {
     return noting;
   }
 
-  /** Runs `close` when the client closes, unless the answered function was called before. */
+  /** Runs `close` when the client closes; the returned function unregisters it. */
   atClose(close: () => Promise<void>): () => void {
     const { closers } = this.shared;
     closers.add(close);
     return () => closers.delete(close);
   }
 
-  /** A warning about the server, which does not get truer by being repeated. */
+  /** Logs each kind of warning once per client. */
   warnOnce(event: string, fields: Record<string, unknown>): void {
     const { warned } = this.shared;
     if (!warned.has(event)) this.options.logger.warn(event, fields);
     warned.add(event);
   }
 
-  /** Watches over a new session: a draining server and the client's end reach it. */
+  /** Registers a new session, so that it is notified of a draining server and of `close`. */
   adopt<S extends Session>(session: S): S {
     const { shared } = this;
     const { leaseId, fencingToken } = session;
@@ -122,12 +122,12 @@ export class ClientBase {
   }
 }
 
-/** A client of this library, with what its parts work with. */
+/** A client with its internal members. */
 export type InsideClient = LockdClient & ClientBase;
 
 /**
- * The inside of a client. No `instanceof`: another copy of this library in the process has a class
- * of its own. @throws LockdConfigError for a client that is not of this library
+ * Gives access to a client's internals. Avoids `instanceof`, as the client may come from another
+ * copy of this library. @throws LockdConfigError for any other object
  */
 export function insideOf(client: LockdClient, caller: string): InsideClient {
   if ("carrierCall" in client) return client as InsideClient;

@@ -14,7 +14,7 @@ import type { ClientLogger, SessionOptions } from "./types.ts";
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */
 const forUpdateTimeoutMsDefault = 900_000;
 
-/** Complete and checked. */
+/** Validated, with defaults filled in. */
 export interface ResolvedSessionOptions extends Complete<SessionOptions> {
   readonly backoff: AcquireBackoff;
 }

@@ -36,7 +36,7 @@ export function clientOver(
   options: SessionOptions,
   extending?: ExtendingCarrier,
 ): LockdClient {
-  // The thread counts on the machine's clock.
+  // The thread uses the system clock, so a custom clock rules it out.
   const beside = options.clock === undefined ? extending : undefined;
   return new Client(new ClientShared(open, resolveSessionOptions(options), beside), undefined);
 }
@@ -109,7 +109,7 @@ class Client extends QueryCalls implements LockdClient {
   readonly describe: LockdClient["describe"] = async (key, o) => {
     const call = this.carrierCall(o);
     const { namespace = this.namespace } = callOptions(o);
-    // The contract sets no limit here.
+    // Unlike other calls, describe has no default timeout.
     const { timeoutMs = Number.POSITIVE_INFINITY } = call;
     return keyDescription(await this.lockd.describe({ namespace, key }, { ...call, timeoutMs }));
   };
@@ -143,7 +143,7 @@ class Client extends QueryCalls implements LockdClient {
 
   async #close(releaseSessions: boolean): Promise<void> {
     const { shared } = this;
-    // First those who still have messages to settle: their calls are made as before.
+    // Stop consumers first, while they can still make the calls that settle their messages.
     const closing = [...shared.closers].map((close) => close());
     if (closing.length > 0) await Promise.all(closing);
     shared.isOver = true;
@@ -181,14 +181,14 @@ class Client extends QueryCalls implements LockdClient {
     );
   }
 
-  /** A view of this client that sends `correlationId` where a call names none. */
+  /** A view of this client with `correlationId` as the default of its calls. */
   correlated(correlationId: string): LockdClient {
     return new Client(this.shared, correlationId);
   }
 }
 
 /**
- * A view of `client` that sends `id` with every call that names none.
+ * A view of `client` that sends the correlation id `id` with every call that has none of its own.
  * @throws LockdConfigError for an invalid id or a client that is not of this library
  */
 export function withCorrelation(client: LockdClient, id: string): LockdClient {

@@ -6,7 +6,7 @@ import {
   LockdTransportError,
 } from "../api/errors.ts";
 
-/** Nested causes looked at; deeper ones would be a cycle. */
+/** Longest chain of causes that is followed, in case it is a cycle. */
 const causeDepthMax = 16;
 
 /** True when sending the same request again can succeed. */

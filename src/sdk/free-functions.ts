@@ -1,4 +1,4 @@
-/** Methods of clients and sessions as functions, for who prefers them. */
+/** Methods of clients and sessions as standalone functions. */
 import { v7 } from "uuid";
 import { callOptions } from "./call-options.ts";
 import type { Session } from "./session.ts";
@@ -82,7 +82,7 @@ export async function updateState(
   return await session.update(body, o);
 }
 
-/** Gives back a lease obtained elsewhere. */
+/** Releases a lease obtained elsewhere. */
 export async function releaseLease(
   client: LockdClient,
   ids: LeaseIds,
@@ -92,7 +92,7 @@ export async function releaseLease(
   await session.release(o);
 }
 
-/** Renews a lease obtained elsewhere; its new end. */
+/** Renews a lease obtained elsewhere and returns its new expiry. */
 export async function keepAliveLease(
   client: LockdClient,
   ids: LeaseIds,
@@ -119,14 +119,14 @@ export async function withLease<T>(
 ): Promise<T> {
   const { signal } = callOptions(o);
   const session = await client.acquire({ ...request, autoKeepAlive: true }, o);
-  // It may be of another copy of this library.
+  // No `instanceof`: the session may come from another copy of this library.
   if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
   let value: T;
   try {
     value = await work(session);
     signal?.throwIfAborted();
   } catch (error) {
-    // The lease ends by itself when this fails; the error of the work is the one that matters.
+    // If the rollback fails the lease expires anyway; the error of `work` matters more.
     await session.release({ rollback: true }).catch(() => {});
     throw error;
   }

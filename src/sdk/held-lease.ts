@@ -22,9 +22,9 @@ export interface LeaseFacts {
   readonly stateEtag?: string | undefined;
   readonly correlationId?: string | undefined;
   readonly endpoint?: string;
-  /** Lease time to renew with; absent leaves it to the server. */
+  /** Lease time for renewals; if absent, the server chooses. */
   readonly ttlSeconds?: number;
-  /** True when the transaction was named by the caller and is decided by whoever coordinates it. */
+  /** True when the caller named the transaction, so that its coordinator decides it. */
   readonly joined?: boolean;
   /** Absent for a lease that was obtained elsewhere. */
   readonly hold?: Hold;
@@ -36,7 +36,7 @@ interface ExpectedState {
   readonly etag: string;
 }
 
-/** A lease in the hands of this process: what is known of its state, what was staged, its end. */
+/** A lease that this process holds: its expiry, its last known state, and what was staged. */
 export class HeldLease {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
@@ -44,7 +44,7 @@ export class HeldLease {
   expiresAtUnix: number;
   fencingToken: number;
   hold: Hold | undefined;
-  /** Milliseconds that the server grants at most, whatever is asked for. */
+  /** Longest lease time that the server was found to grant. */
   longestMs = Number.POSITIVE_INFINITY;
   version: number;
   etag: string;
@@ -52,19 +52,19 @@ export class HeldLease {
   knowsState: boolean;
   /** True once a change may have been staged. */
   dirty = false;
-  /** True after an update that was to commit as well and whose outcome is unknown. */
+  /** True after an update-and-commit whose outcome is unknown. */
   commitUnknown = false;
-  /** The last staged change of known outcome that moves the version at commit. */
+  /** Version and etag after the last confirmed change: what a commit would publish. */
   staged: ExpectedState | undefined;
-  /** The last staged upload of each name whose fate the commit decides. */
+  /** Staged attachments by name, to check later whether they were committed. */
   readonly attached = new Map<string, AttachmentInfo>();
   /** Changes run one at a time in call order. */
   readonly changes = new SerialQueue();
   readonly abort = new AbortController();
-  /** Renews the lease, where that was asked for. */
+  /** Set when the lease is renewed automatically. */
   keeper: LeaseKeeper | undefined;
   readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
-  /** Errors raised by calls under this lease, to tell them from errors of a handler's own. */
+  /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
   readonly #raised = new WeakSet<object>();
   #over = false;
 
@@ -94,13 +94,13 @@ export class HeldLease {
     return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
   }
 
-  /** It was granted or renewed by a request that was sent then. */
+  /** Records a grant or renewal whose request was sent at `sentAt`. */
   heldFor(sentAt: number, ttlMs: number): Hold {
     this.hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
     return this.hold;
   }
 
-  /** Takes over the token of an answer; 0 means that it carried none. */
+  /** Adopts the fencing token of an answer; 0 means that it carried none. */
   sawToken(token: number | undefined): void {
     if (token !== undefined && token > 0) this.fencingToken = token;
   }
@@ -117,19 +117,19 @@ export class HeldLease {
     this.sawState(state);
   }
 
-  /** An attachment was staged, or its deletion: the commit moves the version, not the state. */
+  /** An upload or deletion was staged: the commit will change the version, but not the etag. */
   stagedAttachments(version: number): void {
     this.dirty = true;
     this.version = version;
     this.staged = { version, etag: this.etag };
   }
 
-  /** True when the lease was given back or the session was closed. */
+  /** True once the lease was released or the session closed. */
   get over(): boolean {
     return this.#over;
   }
 
-  /** The session is over, and with it the lease unless it was only a view of one. */
+  /** Ends the session. `leaseOver` is false when the lease lives on with its holder elsewhere. */
   end(leaseOver = true): void {
     if (this.#over) return;
     this.#over = true;
@@ -152,14 +152,14 @@ export class HeldLease {
     }
   }
 
-  /** Runs a change of what is staged: one at a time, in call order. */
+  /** Runs a call that stages a change: one at a time, in call order. */
   change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
     const run = () =>
       this.guarded(operation, async () => {
         try {
           return await work();
         } catch (error) {
-          // It may be staged after all: a later lost lease must not be taken for harmless.
+          // The change may have been staged, so losing the lease is no longer harmless.
           if (isOutcomeUnknown(error)) this.dirty = true;
           throw error;
         }
@@ -168,15 +168,15 @@ export class HeldLease {
   }
 
   /**
-   * The error to give to the caller: a lost lease says whether staged work went with it, and ends
-   * whatever listens to the session's signal.
+   * Records an error of this lease and returns the one to throw. A LeaseLostError is marked if
+   * staged changes were lost, and aborts the session's signal.
    */
   remember(error: unknown): unknown {
     const told =
       error instanceof LeaseLostError && this.dirty && !error.staged
         ? retold(error, { staged: true })
         : error;
-    // What comes behind the end was under way when the lease was given back.
+    // A call that was in flight during the release does not mean that the lease was lost.
     if (told instanceof LeaseLostError && !this.#over) this.abort.abort(told);
     if (typeof told === "object" && told !== null) this.#raised.add(told);
     return told;

@@ -10,34 +10,34 @@ import { failure, LockdError } from "../api/errors.ts";
 import { updatePauseMs } from "../host/backoff.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 
-/** Leases end on whole seconds: up to one later than asked for; with older servers, earlier. */
+/** Leases expire on whole seconds: up to one later than asked for, or on old servers earlier. */
 export const roundedMs = 1_000;
 
-/** Part of the lease time by which the clocks of two machines may run apart. */
+/** Fraction of the lease time by which the clocks of two machines may drift apart. */
 export const clockRateShare = 0.02;
 
-/** The work is told to stop so long before the lease may be somebody else's. */
+/** Work is stopped this long before the lease may expire: the smaller of the two applies. */
 const stopMsMax = 500;
 const stopShare = 0.05;
 
-/** Renewed at half its time, or earlier, so that this much is left for more tries. */
+/** A renewal starts at half the lease time, or earlier to leave this much for retries. */
 const retryRoomMs = 700;
 
-/** Longest try of one renewal. */
+/** Timeout of one renewal. */
 const tryMsMax = 5_000;
 
-/** Longest try after a pause of the whole process: others may have the lease already. */
+/** Timeout of a renewal after the process was paused, when the lease may already be lost. */
 const lateTryMsMax = 1_000;
 
-/** After a pause of the process an answer may be there and not be read yet. */
+/** After the process was paused, time to read an answer that may have arrived meanwhile. */
 const unreadMs = 50;
 
-/** A timer is late because of this thread's own work when that took this part of the delay. */
+/** A late timer is blamed on this thread if it was busy for this fraction of the delay. */
 const busyShare = 0.5;
 
-/** A lease as we may rely on it. */
+/** How long a lease can be relied on. */
 export interface Hold {
-  /** From before the last successful request for it was sent. */
+  /** Time just before the last successful grant or renewal was sent. */
   readonly sentAt: number;
   /** The lease time that was asked for. */
   readonly ttlMs: number;
@@ -45,7 +45,7 @@ export interface Hold {
   readonly sureUntil: number;
 }
 
-/** `endsAt`: when the answer itself says that the lease ends earlier than its time. */
+/** `endsAt` caps the hold when the server is known to end the lease earlier. */
 export function heldSince(sentAt: number, ttlMs: number, endsAt = Number.POSITIVE_INFINITY): Hold {
   const leastMs = Math.max(ttlMs - roundedMs, Math.min(ttlMs, roundedMs));
   const sureUntil = Math.min(sentAt + leastMs - ttlMs * clockRateShare, endsAt);
@@ -54,34 +54,34 @@ export function heldSince(sentAt: number, ttlMs: number, endsAt = Number.POSITIV
 
 const lostCodes = new Set(["lease_required", "lease_expired", "fencing_mismatch", "txn_mismatch"]);
 
-/** True when a renewal says that the lease is gone, not only that it failed. */
+/** True when the error means that the lease is gone, not just that a request failed. */
 export function saysLost(error: unknown): boolean {
   return error instanceof LockdError && lostCodes.has(error.code);
 }
 
 export interface KeeperOptions {
-  /** Part of the sure time after which it is renewed; otherwise at half its time, or earlier. */
+  /** Renew after this fraction of the usable time. Default: at half the ttl, or earlier. */
   readonly renewShare?: number;
-  /** Renewed until a verdict says that it is gone: its owner watches the time. */
+  /** Keep trying until a renewal reports the lease gone; the caller watches the deadline. */
   readonly isEndless?: boolean;
   readonly clock: ClientClock;
   readonly hold: Hold;
   /** Names the lease in errors: `the lease of "orders/1"`. */
   readonly what: string;
-  /** One try within the limit; resolves with what may be relied on from then. */
+  /** Makes one attempt within `limitMs` and returns the new hold. */
   readonly renew: (limitMs: number) => Promise<Hold>;
   /** Called once, when the lease is gone or may soon be somebody else's. */
   readonly lost: (error: unknown) => void;
-  /** Called after each renewal, and after each that failed and is tried again. */
+  /** Called after each successful renewal, and after each failed one that will be retried. */
   readonly renewed?: (hold: Hold) => void;
   readonly failed?: (error: unknown) => void;
-  /** Whether a failure says that the lease is gone for good; {@link saysLost} unless given. */
+  /** Whether an error means that the lease is gone for good. Default: {@link saysLost}. */
   readonly isLost?: (error: unknown) => boolean;
 }
 
 /**
  * Renews one lease. Modes: resting (at first, and after `stop`); keeping (after `start`); ending
- * (after `letEnd`: nothing is renewed any more, but its end is still told); lost, for good.
+ * (after `letEnd`: no more renewals, but the expiry is still reported); lost (final).
  */
 export class LeaseKeeper {
   readonly #options: KeeperOptions;
@@ -91,7 +91,7 @@ export class LeaseKeeper {
   #stopAt = 0;
   #renewAt = 0;
   #isRenewing = false;
-  /** Renewals that failed since the last one that did not. */
+  /** Consecutive failed renewals. */
   #failures = 0;
   #timer: { cancel(): void } | undefined;
   #running: Promise<void> = Promise.resolve();
@@ -119,20 +119,20 @@ export class LeaseKeeper {
     await this.#running;
   }
 
-  /** Its release was asked for and failed: nothing renews it any more, it ends by itself. */
+  /** After a failed release: stops renewing, and calls `lost` when the lease expires. */
   letEnd(): void {
     if (this.#mode === "lost") return;
     this.#mode = "ending";
     this.#look();
   }
 
-  /** Somebody else has renewed it, or made it shorter. */
+  /** Adopts a renewal that was made elsewhere, even one that shortened the lease. */
   renewed(hold: Hold): void {
     this.#holdOn(hold);
     if (this.#isWatching) this.#look();
   }
 
-  /** The machine slept, or its clock was set: ask at once whether the lease is still ours. */
+  /** Renews at once: the machine slept or its clock was set, so the lease may be gone. */
   doubt(): void {
     this.#renewAt = this.#options.clock.monotonicMs();
     if (this.#isWatching) this.#look();
@@ -148,7 +148,6 @@ export class LeaseKeeper {
     return this.#mode === "keeping" || this.#mode === "ending";
   }
 
-  /** It was granted or renewed. */
   #holdOn(hold: Hold): void {
     const { renewShare, isEndless } = this.#options;
     const { sentAt, ttlMs, sureUntil } = hold;
@@ -172,7 +171,7 @@ export class LeaseKeeper {
     const mayRenew = this.#mode === "keeping" && !this.#isRenewing;
     this.#cancel();
     if (now >= this.#stopAt) {
-      // The process stood still, or its machine slept. The lease may last a little longer: ask.
+      // The process was paused or the machine slept. The lease may still be valid: try once.
       const isUntried = mayRenew && this.#failures === 0 && now < sentAt + ttlMs + roundedMs;
       if (isUntried) this.#running = this.#renew(lateTryMsMax);
       else this.#lose(this.#overdue());
@@ -239,7 +238,7 @@ export class LeaseKeeper {
     return failure("lease_expired", `${what} ${why}`, { cause: this.#lastError });
   }
 
-  /** Late timers while the thread was at work all the time: its own work kept it from renewing. */
+  /** Sets `starved` if the timer missed the deadline because this thread was busy. */
   #noteStarved(): void {
     const { clock } = this.#options;
     const now = clock.monotonicMs();

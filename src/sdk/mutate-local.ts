@@ -56,22 +56,22 @@ async function openDocument(
   if (!exists) return { source: Buffer.from("{}"), dispose };
   if (body instanceof Uint8Array) return { source: body, dispose };
   if (!readsTwice(mutations)) return { source: body, dispose: () => body.close() };
-  // What has to be looked at twice must not cross the network twice: it may have changed by then.
+  // Spool rather than fetch twice: the state may change between two reads.
   const kept = await keepBody(body).finally(() => body.close());
   const { body: source } = kept;
   return { ...kept, source: source instanceof Uint8Array ? source : () => source };
 }
 
-/** Mutations as a caller wrote them, checked here before anything is sent. */
+/** Parsed mutations, so that syntax errors are found before anything is sent. */
 export interface MutationInput {
-  /** One expression each, as the wire wants them. */
+  /** One expression per element, as the wire format requires. */
   readonly expressions: readonly string[];
   readonly mutations: readonly Mutation[];
 }
 
 /**
- * One text with several expressions, or an array of one expression each.
- * @throws LqlSyntaxError, LockdConfigError when none is left
+ * Parses one text with several expressions, or an array with one in each element.
+ * @throws LqlSyntaxError, LockdConfigError when there is no expression
  */
 export function mutationInput(
   given: string | readonly string[],
@@ -123,7 +123,7 @@ export const openLocalFile: OpenFile = async function* (file) {
       isEmpty &&= chunk.length === 0;
       yield chunk;
     }
-    // What was to write into the pipe has failed; an empty file is somebody's will.
+    // An empty pipe means that its writer failed; an empty regular file is valid.
     if (isEmpty && (await stat(file)).isFIFO()) throw new Error("nothing came out of the pipe");
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : String(cause);

@@ -1,7 +1,7 @@
-/** An old Node.js is refused in one clear sentence, before it fails in its own way. */
+/** Refuses an old Node.js with a clear message, before it fails in an obscure way. */
 import { LockdError } from "../api/errors.ts";
 
-/** Version of Node's interface for native code that the embedded database is built for. */
+/** The Node-API version that the embedded database is built for. */
 const nativeVersionMin = 10;
 
 /** Talking to a server works on later releases of Node.js 20, too. @throws node_too_old */
@@ -9,7 +9,7 @@ export function needClientNode(): void {
   if (typeof process.getBuiltinModule !== "function") throw tooOld();
 }
 
-/** An older one would end with a segmentation fault, without a word. @throws node_too_old */
+/** On an older Node.js the database would crash with a segfault. @throws node_too_old */
 export function needNativeNode(): void {
   if (Number(process.versions.napi) < nativeVersionMin) throw tooOld();
 }

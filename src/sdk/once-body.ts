@@ -4,7 +4,7 @@ import type { BodyOut, BodyOutStream, StateResult } from "../api/lockd.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { OnceBody, StateSnapshot } from "./types.ts";
 
-/** A body of an answer in the form callers like; every way of reading takes it for good. */
+/** A response body that can be read in any of several forms, but only once. */
 export class ReadOnceBody implements OnceBody {
   readonly size?: number;
   readonly #body: BodyOut;

@@ -1,11 +1,11 @@
-/** Giving a lease back, so that its holder knows whether what was staged is committed. */
+/** Releases a lease so that its holder knows whether the staged changes were committed. */
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LeaseLostError, LockdApiError, LockdTransportError } from "../api/errors.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 
-/** Times a release is sent again whose answer got lost; and milliseconds before the first time. */
+/** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
 export const lostReleaseRetries = 3;
 const lostReleasePauseMs = 50;
 
@@ -17,8 +17,7 @@ interface ReleaseTry {
 }
 
 /**
- * Resolves only when what was staged is committed, or was to be discarded, or when nothing was
- * staged.
+ * Resolves only if the staged changes are committed, or were to be discarded, or none exist.
  * @throws LeaseLostError with `staged` when staged work was lost
  */
 export async function releaseLease(
@@ -37,7 +36,7 @@ export async function releaseLease(
       const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
       const pauseMs = lostReleasePauseMs * 2 ** retry;
       if (!isLost || retry === lostReleaseRetries || !limit.outlasts(pauseMs)) throw error;
-      // Nobody waits for the lease to run out because an answer got lost: releasing twice is once.
+      // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
       await pause(clock, pauseMs, call.signal);
       isRepeated = true;
     }
@@ -54,7 +53,7 @@ async function releaseOnce(
     isLost = (await lease.lockd.release(request, limit.left)).lost;
   } catch (error) {
     if (!(error instanceof LockdApiError) || error.code !== "lease_required") throw error;
-    // It is gone. That is harmless when nothing staged can have been lost with it.
+    // The lease is gone. That is harmless unless staged changes were lost with it.
     const isRepeated = triedBefore || error.outcomeUnknown;
     const isHarmless =
       rollback || !lease.dirty || (isRepeated && (await wasCommitted(lease, limit)) === true);
@@ -68,8 +67,8 @@ async function releaseOnce(
 }
 
 /**
- * Older servers answer the release of an expired lease with success and do not say that what was
- * staged is gone. So when the lease may have run out before, look at what was committed.
+ * Older servers report success for the release of an expired lease, although its staged changes are
+ * gone. So if the lease may have expired, check what was committed.
  */
 async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
   const { hold, staged, dirty, facts, options } = lease;
@@ -78,9 +77,7 @@ async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
   return (await wasCommitted(lease, limit)) === false;
 }
 
-/**
- * Whether the last staged change is in the committed state now: undefined when it cannot be told.
- */
+/** Whether the last staged change is in the committed state; undefined if none is known. */
 export async function wasCommitted(
   { lockd, facts, staged, knowsState, attached }: HeldLease,
   limit: CallLimit,

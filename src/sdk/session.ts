@@ -8,16 +8,16 @@ import { releaseLease } from "./release.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
-/** Milliseconds by which a lease may look shorter than it is: it ends on a whole second. */
+/** Milliseconds by which a lease may look shorter than it is, as expiries are whole seconds. */
 const shortMs = 2_000;
 
 /**
- * What ends the lease: the session, when it is closed or its server drains; a handler that runs
- * under it, which then only hears of a drain; or whoever obtained it elsewhere.
+ * Who releases the lease: the session, when it is closed or its server drains; the code that runs a
+ * handler (a drain then only aborts the signal); or whoever obtained the lease elsewhere.
  */
 export type LeaseEnd = "session" | "handler" | "elsewhere";
 
-/** A held lease: reads, changes, renewals and the way back. */
+/** A held lease, with the calls that read and change its state, renew it and release it. */
 export class Session extends StateCalls implements LeaseSession {
   readonly namespace: string;
   readonly key: string;
@@ -81,7 +81,7 @@ export class Session extends StateCalls implements LeaseSession {
     return this.expiresAt;
   }
 
-  /** Undefined when nobody here knows the lease time. */
+  /** Returns undefined when the lease time is not known to this process. */
   #renew(o: Call<{ ttlMs?: number | undefined }> | undefined): Promise<Hold | undefined> {
     const { lease } = this;
     return lease.guarded("keep it alive", async () => {
@@ -97,7 +97,7 @@ export class Session extends StateCalls implements LeaseSession {
     });
   }
 
-  /** Renews by itself from now on; `onLost` is called when that fails for good. */
+  /** Starts renewing automatically; `onLost` is called when that fails for good. */
   startKeepAlive(onLost?: (error: unknown) => void): void {
     const { lease } = this;
     const { clock, keepAliveTimeoutMs } = lease.options;
@@ -122,13 +122,13 @@ export class Session extends StateCalls implements LeaseSession {
     lease.keeper = keeper;
     lease.atEnd(() => void keeper.stop());
     keeper.start();
-    // Without an answer it is renewed as if all was granted.
+    // If the check fails, assume that the full lease time was granted.
     this.#learnGranted().catch(() => {});
   }
 
   /**
-   * A server cuts lease times to its longest without saying so, and its clock need not be ours:
-   * where the lease looks short it is asked for the time that is left.
+   * A server silently caps lease times, and its clock may differ from ours. So if the lease looks
+   * shorter than requested, ask the server how much time is left.
    */
   async #learnGranted(): Promise<void> {
     const { lease, namespace, key } = this;
@@ -138,7 +138,7 @@ export class Session extends StateCalls implements LeaseSession {
       return lease.hold === undefined || leftMs > lease.hold.ttlMs - shortMs;
     };
     if (looksLong()) return;
-    // Its grant may have been read late; a renewal counts from when it was sent, or tells its end.
+    // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
     await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
       lease.keeper?.doubt();
       throw error;
@@ -148,7 +148,7 @@ export class Session extends StateCalls implements LeaseSession {
     const askedAt = clock.monotonicMs();
     const status = await lease.lockd.status({ namespace, key }, lease.carrierCall({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
-    // Made of a description, as of old servers, it goes by the very clocks that are in doubt.
+    // For old servers the status is derived from `describe` and our clock, which proves nothing.
     if (status.fencingToken === 0) return;
     const grantedMs = askedAt + (status.remainingMs ?? 0) - hold.sentAt;
     if (grantedMs > hold.ttlMs - shortMs) return;
@@ -156,7 +156,7 @@ export class Session extends StateCalls implements LeaseSession {
     lease.keeper?.renewed(lease.heldFor(hold.sentAt, hold.ttlMs));
   }
 
-  /** The work under the lease is to stop when `signal` aborts; the lease is kept until it has. */
+  /** Forwards an abort of `signal` to the session's signal; the lease is still renewed. */
   stopWorkWith(signal: AbortSignal): void {
     const stop = (): void => this.lease.abort.abort(signal.reason);
     if (signal.aborted) stop();
@@ -184,7 +184,7 @@ export class Session extends StateCalls implements LeaseSession {
     await this.#close(this.rollbackOnDispose);
   }
 
-  /** The server announced its shutdown: give the lease back once, or tell the handler. */
+  /** The server is shutting down: aborts the signal, and releases a lease that no handler owns. */
   async drain(): Promise<void> {
     if (this.#drained || this.lease.over) return;
     this.#drained = true;
@@ -237,7 +237,7 @@ export class SessionWithState extends Session implements UpdateSession {
   }
 
   override async release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {
-    // Whatever is left to read of the state does not hold up the release.
+    // An unread state body must not hold up the release.
     await this.state.close().catch(() => {});
     await super.release(o);
   }

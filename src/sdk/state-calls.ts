@@ -24,7 +24,7 @@ import type {
   UpdateResult,
 } from "./types.ts";
 
-/** Reads and changes of a state under a lease that is compared and swapped. */
+/** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
 export class StateCalls implements StateAccess {
   readonly lease: HeldLease;
 
@@ -197,7 +197,7 @@ async function withKept<T>(body: BodyInput, send: (kept: BodyIn) => Promise<T>):
   }
 }
 
-/** The conditions to send: those given, and else what is known; null stands for none. */
+/** Explicit conditions win over the known version and etag; null means no condition. */
 function conditions(
   { ifVersion, ifEtag }: CasOptions,
   { version, etag }: { readonly version?: number; readonly etag?: string },

@@ -8,11 +8,11 @@ import type { TransactionMethods } from "./txn/txn-types.ts";
 
 /** Common to every call. A plain AbortSignal may be passed instead. */
 export interface CallOptions {
-  /** Abort: rejects with signal.reason and closes the request. */
+  /** Aborting cancels the request; the call rejects with `signal.reason`. */
   signal?: AbortSignal | undefined;
   /** Limit for the whole call including retries, ms. Replaces built-in limits. */
   timeoutMs?: number | undefined;
-  /** 1..128 printable ASCII chars. @throws LockdConfigError when invalid */
+  /** 1 to 128 printable ASCII characters; anything else is a LockdConfigError. */
   correlationId?: string | undefined;
 }
 export type Call<T = unknown> = (T & CallOptions) | AbortSignal;
@@ -26,12 +26,12 @@ export type BodySource =
   | ReadableStream<Uint8Array>
   | NodeJS.ReadableStream
   | AsyncIterable<Uint8Array>;
-/** A function is called once per attempt: a replayable body. */
+/** A function is called once per attempt, so its body can be resent without buffering. */
 export type BodyInput = BodySource | (() => BodySource | Promise<BodySource>);
 
 /** Body that can be consumed once. Dispose to free the connection. */
 export interface OnceBody extends AsyncDisposable {
-  /** Bytes, when the server says so. */
+  /** Length in bytes, if the server reported it. */
   readonly size?: number;
   stream(): ReadableStream<Uint8Array>;
   nodeStream(): NodeJS.ReadableStream;
@@ -46,7 +46,7 @@ export interface OnceBody extends AsyncDisposable {
 export type { AcquireBackoff };
 
 export interface AcquireRequest {
-  /** Empty: the server generates one. */
+  /** If absent or empty, the server generates a key. */
   key?: string | undefined;
   namespace?: string | undefined;
   /** Identity shown to others; not empty. */
@@ -58,18 +58,18 @@ export interface AcquireRequest {
   ifNotExists?: boolean | undefined;
   txnId?: string | undefined;
   /**
-   * 16 to 128 visible ASCII characters that nobody can guess: the same request again within 30 s
-   * gets the same lease, also from another process. Made up for each call unless given, so that
-   * the call's own repetitions find a grant whose answer was lost.
+   * 16 to 128 unguessable, visible ASCII characters. Repeating the request within 30 s returns the
+   * same lease, even in another process. Default: generated per call, so that the call's own
+   * retries find a grant whose answer was lost.
    */
   idempotencyKey?: string | undefined;
-  /** Keep the lease until the release is asked for: renewed at half its time. Default false. */
+  /** Renew the lease at half its time until `release` is called. Default: false. */
   autoKeepAlive?: boolean | undefined;
   backoff?: Partial<AcquireBackoff> | undefined;
 }
 
 export interface CasOptions {
-  /** undefined: session cache; null: send none. */
+  /** Expected etag (below: version). Default: the last one seen; null: no condition. */
   ifEtag?: string | null | undefined;
   ifVersion?: number | null | undefined;
 }
@@ -85,11 +85,11 @@ export interface MutateOptions extends CasOptions {
 }
 
 export interface MutateLocalOptions extends MutateOptions {
-  /** Where relative paths of file values start; without it they are an error. */
+  /** Base directory for relative paths in file values; without it they are an error. */
   baseDir?: string | undefined;
   /** Opens the file of a file value; called up to twice for each. */
   openFile?: ((file: string) => AsyncIterable<Uint8Array>) | undefined;
-  /** Conditions are the etag and version just read, unless given; true. */
+  /** Unless conditions are given, expect the etag and version just read. Default: true. */
   useFetchedCas?: boolean | undefined;
 }
 
@@ -119,19 +119,19 @@ export interface AttachmentInfo {
   updatedAt?: Date;
 }
 
-/** Both given: both must match. */
+/** If both id and name are given, both must match. */
 export type AttachmentSelector =
   | { id: string; name?: string | undefined }
   | { id?: string | undefined; name: string };
 
 export interface AttachOptions {
-  /** Unique in its key; any text of at most 1024 bytes of UTF-8. */
+  /** Unique within the key; any text of at most 1024 bytes of UTF-8. */
   name: string;
-  /** Streamed, never kept; sent to another endpoint only when it can be read again. */
+  /** Streamed without buffering; retried on another endpoint only if it can be read again. */
   body: BodyInput;
   /** `application/octet-stream` by default. */
   contentType?: string | undefined;
-  /** Bytes at most; 0: no limit; default 1 TiB. */
+  /** Size limit in bytes; 0 for none. Default: 1 TiB. */
   maxBytes?: number | undefined;
   /** Keep an attachment that exists under this name; the result says `noop`. */
   preventOverwrite?: boolean | undefined;
@@ -144,15 +144,15 @@ export interface AttachResult {
   version: number;
 }
 
-/** An attachment opened for reading; broken bytes reject with `truncated`, never end early. */
+/** An attachment opened for reading. Reading rejects with `truncated` if it is short or corrupt. */
 export type AttachmentBody = OnceBody & { readonly info: AttachmentInfo };
 
-/** Attachments as anybody sees them. */
+/** Read access to the attachments of a key. */
 export interface AttachmentReader {
   list(o?: Call): Promise<AttachmentInfo[]>;
   /** @throws LockdApiError with code attachment_not_found */
   retrieve(s: AttachmentSelector, o?: Call): Promise<AttachmentBody>;
-  /** Opens one at a time; what was not read is closed before the next. */
+  /** Opens one attachment at a time, closing each before the next. */
   retrieveAll(o?: Call): AsyncIterable<AttachmentBody>;
 }
 
@@ -166,7 +166,7 @@ export interface AttachmentStore extends AttachmentReader {
 
 /** Methods shared by lease sessions and update contexts. */
 export interface StateAccess {
-  /** Private read. @throws LeaseLostError, LockdApiError */
+  /** Reads the state, including staged changes. @throws LeaseLostError, LockdApiError */
   get(o?: Call): Promise<StateSnapshot>;
   /** null when there is no state. */
   getBytes(o?: Call): Promise<Uint8Array | null>;
@@ -176,16 +176,16 @@ export interface StateAccess {
   /** Stage a full JSON document. @throws ConflictError, LeaseLostError */
   update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
   updateBytes(body: Uint8Array, o?: Call<UpdateOptions>): Promise<UpdateResult>;
-  /** One attempt, no buffering. */
+  /** As `update`, but without buffering, and so without retries. */
   updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;
   save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult>;
   /**
-   * Change the state in place, at the server: LQL expressions, one an element, or one text with
-   * several. A step without conditions is never sent twice.
+   * Changes the state on the server. Takes an array of LQL expressions, or one text with several.
+   * An increment without conditions is never sent twice.
    * @throws LqlSyntaxError, ConflictError, LeaseLostError
    */
   mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult>;
-  /** As mutate, on the way through this process; values may come from files. One attempt. */
+  /** As `mutate`, but applied in this process, so values may come from files. No retries. */
   mutateLocal(lql: string | readonly string[], o?: Call<MutateLocalOptions>): Promise<UpdateResult>;
   updateMetadata(
     m: { queryHidden: boolean },
@@ -217,23 +217,23 @@ export interface LeaseSession extends StateAccess, AsyncDisposable {
   readonly released: boolean;
   /** Numbers as on the wire. */
   readonly raw: { readonly expiresAtUnix: number };
-  /** Aborts when the lease is lost or may be so soon, on a drain, and on client.close(). */
+  /** Aborts when the lease is lost or about to be, its server drains, or the client closes. */
   readonly signal: AbortSignal;
   rollbackOnDispose: boolean;
   readonly attachments: AttachmentStore;
-  /** ttl defaults to the acquire ttl. @throws LeaseLostError */
+  /** Renews the lease, by default for its original `ttlMs`. @throws LeaseLostError */
   keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date>;
   /**
-   * Commit (default) or roll back. Nothing renews the lease from then on: when this fails, call it
-   * again, or the lease ends by itself.
+   * Commits (default) or rolls back. Renewals stop with this call: if it fails, call it again or
+   * let the lease expire.
    * @throws LeaseLostError when staged work was lost
    */
   release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void>;
-  /** release within closeTimeoutMs. */
+  /** As `release`, limited to `closeTimeoutMs`. */
   close(): Promise<void>;
 }
 
-/** What acquireForUpdate hands out: a session and the state seen at acquire. */
+/** What the handler of `acquireForUpdate` receives: the session and the state at acquire. */
 export interface UpdateContext extends StateAccess {
   readonly session: LeaseSession;
   readonly state: StateSnapshot;
@@ -322,13 +322,13 @@ export interface ClientLogger {
   warn(event: string, fields?: Readonly<Record<string, unknown>>): void;
 }
 
-/** What every client may be told, whatever carries its calls. */
+/** Options of every client, whether it uses a server or a local store. */
 export interface SessionOptions extends CommonOptions {
-  /** Default namespace; `default`. */
+  /** Namespace of calls that name none. Default: `default`. */
   namespace?: string | undefined;
-  /** Limit of acquire and first read inside acquireForUpdate, ms; 900 000. */
+  /** Limit for the acquire and first read of `acquireForUpdate`, ms. Default: 900 000. */
   forUpdateTimeoutMs?: number | undefined;
-  /** React to a server that announces its shutdown; true. */
+  /** When a server drains, abort its sessions' signals and release them. Default: true. */
   drainAware?: boolean | undefined;
   logger?: ClientLogger | undefined;
 }

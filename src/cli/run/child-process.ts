@@ -17,20 +17,20 @@ import {
 } from "./process-tree.ts";
 import { commandUnder } from "./signals.ts";
 
-/** Milliseconds after which something is said of what was killed and is not gone. */
+/** Milliseconds after which processes that survive SIGKILL are reported. */
 const goneMsMax = 1_000;
 
-/** Milliseconds that what an ended command left behind gets to end by itself. */
+/** Milliseconds that the processes a command left behind get to exit on their own. */
 const leftoverMs = 50;
 
-/** Milliseconds between two looks for it, before that and afterwards. */
+/** Milliseconds between checks for such processes, before and after they are reported. */
 const goneLookMs = 5;
 const survivorLookMs = 500;
 
-/** From a terminal these go to every process of its foreground group. */
+/** Forwarded to all of the command's processes, as a terminal would send them. */
 const groupSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGINT", "SIGQUIT", "SIGTERM"]);
 
-/** These the terminal has sent to the child already when the child shares our group. */
+/** Not forwarded to a child in our process group: the terminal has sent them to it already. */
 const terminalSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGINT", "SIGQUIT", "SIGWINCH"]);
 
 export interface StartedCommand {
@@ -38,15 +38,15 @@ export interface StartedCommand {
   readonly env: NodeJS.ProcessEnv;
   readonly leaseId: string;
   readonly scope: ChildScope;
-  /** What it reads: an open file; absent: what we read ourselves. */
+  /** File descriptor for its standard input. Default: our own. */
   readonly stdin?: number | undefined;
-  /** Called before anything else can happen once the process exists. */
+  /** Called synchronously as soon as the process exists. */
   readonly onPid: (pid: number) => void;
 }
 
 /**
- * With a terminal the child stays in our group, so that it can be used as if the shell had started
- * it, and can open it; else it leads a session and group of its own.
+ * With a terminal, the child stays in our process group, so that it can use the terminal as if the
+ * shell had started it. Otherwise it leads its own session and group.
  */
 export function childScope(): ChildScope {
   try {
@@ -57,13 +57,13 @@ export function childScope(): ChildScope {
   }
 }
 
-/** How an ended command is cleared away. */
+/** How to clean up after a command has exited. */
 export interface Clearing {
-  /** Whether daemons go as well; asked again and again. */
+  /** Whether to kill daemons too; checked in every round. */
   readonly all: () => boolean;
-  /** Whether to wait for what cannot be killed. */
+  /** Whether to wait for processes that cannot be killed. */
   readonly waits: () => boolean;
-  /** Told once of processes that a command which ended by itself had left running. */
+  /** Called once with the processes left running by a command that exited on its own. */
   readonly onLeftovers: (leftovers: readonly ProcessEntry[]) => void;
   readonly onSurvivors: (survivors: readonly ProcessEntry[]) => void;
 }
@@ -95,7 +95,7 @@ export class RunningChild {
     const { pid } = child;
     if (pid === undefined) throw notStarted(file, (await once(child, "error"))[0]);
     onPid(pid);
-    // A signal that cannot be delivered; how the child fares is seen by its exit.
+    // Emitted when a signal cannot be delivered; only the exit matters here.
     child.on("error", () => {});
     return new RunningChild(child, { leaseId, scope, pid, seen: new Map() });
   }
@@ -109,7 +109,7 @@ export class RunningChild {
     killTree(this.#tree);
   }
 
-  /** What cannot be killed is not waited for any longer. */
+  /** Stops waiting for processes that cannot be killed. */
   abandon(): void {
     this.#isAbandoned = true;
   }
@@ -120,8 +120,8 @@ export class RunningChild {
   }
 
   /**
-   * A signal sent to us that the child has not got from the terminal anyway. False when we may not
-   * signal the child. Once the command has ended, it ends the wait for what is left of it.
+   * Forwards a signal, unless the terminal has sent it to the child too. False if we lack
+   * permission. After the command has exited, a signal to stop ends the wait for its leftovers.
    */
   forward(name: NodeJS.Signals): boolean {
     if (this.#over && groupSignals.has(name)) this.abandon();
@@ -131,8 +131,8 @@ export class RunningChild {
   }
 
   /**
-   * After the command has ended: ends what it left behind, and resolves when that is gone, so that
-   * it meets no later holder.
+   * After the command has exited: kills what it left behind and waits until that is gone, so that
+   * nothing overlaps with the next holder.
    */
   async clear({ all, waits, onLeftovers, onSurvivors }: Clearing): Promise<void> {
     const leftovers = all() ? [] : await this.#leftovers();
@@ -153,7 +153,7 @@ export class RunningChild {
     }
   }
 
-  /** What still runs after a moment: the rest of a pipeline needs one to end by itself. */
+  /** Processes still running after a short delay, which lets the rest of a pipeline finish. */
   async #leftovers(): Promise<readonly ProcessEntry[]> {
     const until = performance.now() + leftoverMs;
     for (;;) {
@@ -164,10 +164,10 @@ export class RunningChild {
   }
 }
 
-/** Set by the start script: what the caller has opened, behind the first three. */
+/** Set by the start script: the file descriptors above 2 that our caller has opened. */
 export const descriptorsVariable = "LOCKD_DESCRIPTORS";
 
-/** The same from the third on, each in its place. */
+/** `stdio` entries from 3 on that pass those descriptors to the child under the same numbers. */
 function openedDescriptors(): (number | "ignore")[] {
   const opened = (process.env[descriptorsVariable] ?? "").split(" ").map(Number);
   return Array.from({ length: Math.max(2, ...opened) - 2 }, (_, at) =>

@@ -19,20 +19,20 @@ const commitMsMax = 15_000;
 /** Milliseconds for a rollback: what is not decided rolls back by itself, only later. */
 const rollbackMsMax = 5_000;
 
-/** Milliseconds for a look that only makes a report better. */
+/** Milliseconds for looking up the transaction's state without deciding it. */
 const explainMsMax = 5_000;
 
-/** Who may have decided it when it was not we. */
+/** The possible causes of a rollback that we did not ask for. */
 export const rolledBackBy = "by its command, or because a lease ran out";
 
 export interface TransactionParts {
   readonly lockd: Pick<Lockd, "transactions" | "keepAlive" | "release">;
   readonly clock: RunClock;
-  /** Where its commands tell of the keys they acquire. */
+  /** Holds the file in which nested commands note the keys they acquire. */
   readonly directory: string;
 }
 
-/** What the command works under, and how it is decided. */
+/** The leases and messages that the command works under, and the limits of the decision. */
 export interface DecisionTerms {
   readonly leases?: readonly LeaseAddress[];
   readonly messages?: readonly KeyAddress[];
@@ -43,13 +43,13 @@ export interface DecisionTerms {
 
 export class CommandTransaction {
   readonly txnId: string;
-  /** The file in which commands tell of the keys they acquire. */
+  /** The file in which nested commands note the keys they acquire. */
   readonly keysFile: string;
-  /** What the command acquires in it. */
+  /** The keys that nested commands acquired in this transaction. */
   readonly keys: KeptKeys;
   readonly #parts: TransactionParts;
 
-  /** A new one; nobody but us knows of it until something is taken in its name. */
+  /** Only makes an id: the store learns of the transaction with its first acquire or dequeue. */
   constructor(parts: TransactionParts) {
     this.#parts = parts;
     this.txnId = mintTxnId(parts.clock.wallMs());
@@ -58,8 +58,8 @@ export class CommandTransaction {
   }
 
   /**
-   * Makes everything visible at once, acknowledges the messages and ends the leases; rolls back
-   * when a key is not surely held any more. What counts is what is recorded, whoever decided it.
+   * Publishes all changes, acks the messages and releases the leases; rolls back instead if a key
+   * may have been lost. An earlier decision stands, whoever made it.
    * @throws txn_conflict when it was rolled back, lease_expired when a key is lost, errors with
    * `outcomeUnknown`
    */
@@ -67,11 +67,11 @@ export class CommandTransaction {
     try {
       await this.keys.assertHeld();
     } catch (error) {
-      // A rollback, or a commit, takes the keys with it: then they are not what went wrong.
+      // An earlier decision releases the keys too; then report that, not the lost key.
       const wasRolledBack = (await this.recorded()) === "rollback";
       if ((await this.rollBack({ leases: terms.leases ?? [] })) === "commit") return;
       if (wasRolledBack) throw this.#rolledBackBefore(error);
-      // Whether the renewal came through may be unknown; that nothing is committed is not.
+      // The renewal's outcome is unknown, but the transaction's is not: nothing is committed.
       if (!(error instanceof LockdError) || !error.outcomeUnknown) throw error;
       const detail = `a key could not be renewed (${error.message})`;
       const text = `transaction ${this.txnId} was rolled back: ${detail}`;
@@ -85,7 +85,7 @@ export class CommandTransaction {
     return failure("txn_conflict", text, { cause });
   }
 
-  /** What is known without deciding anything. */
+  /** The recorded state, without deciding anything; undefined if the lookup fails. */
   async recorded(): Promise<TxnState | undefined> {
     const { transactions } = this.#parts.lockd;
     const signal = AbortSignal.timeout(explainMsMax);
@@ -98,13 +98,13 @@ export class CommandTransaction {
   }
 
   /**
-   * Discards everything and lets go of all keys; best effort. Answers what is recorded, which is
-   * `commit` when the command has decided it so; undefined when nobody could tell.
+   * Discards all changes and releases all keys, best effort. Returns the recorded state, which is
+   * `commit` if the command itself committed earlier, or undefined if it is unknown.
    */
   async rollBack(terms: DecisionTerms = {}): Promise<TxnState | undefined> {
     try {
       const state = await this.#decide("rollback", terms);
-      // A commit of its command's took only the keys along that were changed till then.
+      // The command's own commit released only the keys that were changed by then.
       if (state === "commit") await this.#release(terms.leases ?? [], false).catch(() => {});
       return state;
     } catch (error) {
@@ -113,7 +113,7 @@ export class CommandTransaction {
     }
   }
 
-  /** Each key by itself. @throws what release throws */
+  /** Releases the keys one by one, without a decision. @throws what release throws */
   async #release(leases: readonly LeaseAddress[], rollback: boolean): Promise<void> {
     const signal = AbortSignal.timeout(rollbackMsMax);
     const { lockd } = this.#parts;
@@ -127,7 +127,7 @@ export class CommandTransaction {
     if (isLost && !rollback) throw this.#rolledBackBefore();
   }
 
-  /** After a nack, which rolled back what was changed: keys that were not are let go of. */
+  /** After a nack, which rolled back the changed keys: releases the unchanged ones too. */
   async letGo(): Promise<void> {
     if (this.keys.keys.length > 0) await this.rollBack();
   }
@@ -151,32 +151,32 @@ export class CommandTransaction {
     } catch (error) {
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
       if (!isForbidden || leases.length === 0) throw error;
-      // Who may only read, or only write, may hold a key all the same, and release it.
+      // A read-only or write-only client may not decide, but may still release its keys.
       await this.#release(leases, state === "rollback");
       return state;
     }
   }
 }
 
-/** Milliseconds between two looks for keys that were acquired or released. */
+/** Milliseconds between reads of the notes on acquired and released keys. */
 const lookMs = 500;
 
-/** Milliseconds. Longest renewal before a commit. */
+/** Timeout of the last renewal before a commit. */
 const lastRenewalMsMax = 5_000;
 
 interface KeptKeysParts {
   readonly lockd: Pick<Lockd, "keepAlive">;
   readonly clock: RunClock;
   readonly txnId: string;
-  /** Where the commands tell what they acquired and released. */
+  /** Where nested commands note the keys they acquire and release. */
   readonly file: string;
 }
 
 /**
- * Keeps the keys that commands acquired in their transaction, and tells before a commit whether
- * all are still held: the store guards what was changed under a lease that lapsed, but not what
- * was only read and decided upon. Modes: idle, keeping from `start` to `stop`; `keys` and
- * `assertHeld` are for afterwards.
+ * Renews the keys that nested commands acquired in the transaction, and checks before a commit that
+ * all are still held: the store rejects changes made under an expired lease, but cannot protect a
+ * key that was only read. Modes: idle, and keeping from `start` to `stop`; use `keys` and
+ * `assertHeld` after that.
  */
 export class KeptKeys {
   readonly #parts: KeptKeysParts;
@@ -191,12 +191,12 @@ export class KeptKeys {
     this.#parts = parts;
   }
 
-  /** All keys that were told of so far. */
+  /** The keys noted so far and not released. */
   get keys(): readonly KeptKey[] {
     return [...this.#held.values()].map(({ key }) => key);
   }
 
-  /** A command has rolled the transaction back, and told so. */
+  /** True when a nested command has noted that it rolled the transaction back. */
   get rolledBack(): boolean {
     return this.#rolledBack;
   }
@@ -216,19 +216,19 @@ export class KeptKeys {
     await rm(this.#parts.file, { force: true });
   }
 
-  /** Renews every key, whenever it was renewed last. @throws why one cannot be relied on */
+  /** Renews every key now. @throws when one is lost or cannot be renewed */
   async assertHeld(): Promise<void> {
     if (this.#lost !== undefined) throw this.#lost;
     await Promise.all(this.keys.map((key) => this.#renew(key, lastRenewalMsMax)));
   }
 
-  /** One after the other. Never rejects. */
+  /** Reads the notes; calls run one at a time. Never rejects. */
   #read(): Promise<void> {
     this.#reading = this.#reading.then(async () => {
       const { file, txnId } = this.#parts;
       const { keys, released, rolledBack } = notesOf(await readNotes(file), txnId);
       this.#rolledBack ||= rolledBack;
-      // Notes that are gone, or cannot be read now, release nothing.
+      // Only an explicit note releases a key; a missing or unreadable file does not.
       for (const leaseId of released) {
         void this.#held.get(leaseId)?.keeper.stop();
         this.#held.delete(leaseId);
@@ -242,7 +242,7 @@ export class KeptKeys {
     const { clock } = this.#parts;
     const keeper = new LeaseKeeper({
       clock,
-      // It was acquired since the last look.
+      // The key was acquired at some time since the previous read.
       hold: heldSince(clock.nowMs() - lookMs, key.ttlSeconds * 1000),
       what: `the lease of ${key.key}`,
       isEndless: true,
@@ -254,7 +254,7 @@ export class KeptKeys {
   }
 
   async #gone(key: KeptKey, error: LockdError): Promise<void> {
-    // A command that releases a key tells so before it does.
+    // The key may have been released on purpose; a command notes that beforehand.
     await this.#read();
     if (!this.#held.has(key.leaseId) || this.#lost !== undefined) return;
     this.#lost = error;

@@ -24,16 +24,16 @@ const killMarginMs = 250;
 const termGraceMsMax = 5_000;
 const termGraceShare = 0.25;
 
-/** Renewed after this part of its time, early enough for several failures. */
+/** Renew after this fraction of the lease, which leaves room for several failures. */
 export const renewShare = 1 / 3;
 
-/** Part of the lease time that a wait may take before the lease is renewed to count from later. */
+/** A hold older than this fraction of the lease time is renewed before the command starts. */
 const staleShare = 0.1;
 
 /** Seconds. Below this there is no room left for a renewal that fails once. */
 export const runTtlSecondsMin = 3;
 
-/** The lease clock for whoever waits by it: its timers keep the process alive. */
+/** The lease clock as a `ClientClock`; its timers keep the process alive. */
 export class RunClock extends LeaseClock implements ClientClock {
   wallMs(): number {
     return this.read().wallMs;
@@ -71,7 +71,7 @@ export function termAt(hold: Hold, timing: LeaseTiming): number {
   return killAt(hold) - timing.termGraceMs;
 }
 
-/** True when a lease should be renewed before it is relied on: it counts from too long ago. */
+/** True when a lease was requested so long ago that it should be renewed before use. */
 export function isStale(sentAt: number, ttlSeconds: number, clock: LeaseClock): boolean {
   return clock.nowMs() - sentAt > ttlSeconds * 1000 * staleShare;
 }
@@ -80,13 +80,13 @@ export function isStale(sentAt: number, ttlSeconds: number, clock: LeaseClock): 
 export interface HeldLease {
   readonly timing: LeaseTiming;
   readonly hold: Hold;
-  /** Resolves with what may be relied on from then. */
+  /** Returns the new hold. */
   renew(signal: AbortSignal): Promise<Hold>;
   /** True when the failure of a renewal says that the lease is gone for good. */
   isLost(error: unknown): boolean;
 }
 
-/** Milliseconds that asking for the time left may take: it is asked while a lease runs down. */
+/** Timeout for asking how much time is left; short, as the lease runs down meanwhile. */
 const askMsMax = 1_000;
 
 interface LeaseParts {
@@ -101,19 +101,19 @@ export interface GrantedLease {
 }
 
 /**
- * One lease, and how long it can be relied on. A server cuts the lease time to its `max-ttl`
- * without saying so, and its clock need not be ours: so it is asked how much time is left, first
- * and where an answer looks short. One that cannot tell is judged by our wall clock.
+ * One lease, and how long it can be relied on. A server silently caps the lease time at its
+ * `max-ttl`, and its clock may differ from ours. So it is asked how much time is left: at first,
+ * and whenever a renewal looks short. If it cannot answer, our wall clock is used instead.
  */
 class JudgedLease {
   readonly lease: AcquireResult;
   readonly address: LeaseAddress;
   readonly #parts: LeaseParts;
-  /** From before the last request that was answered, and from behind its answer. */
+  /** When the last successful request was sent, and when its answer arrived. */
   #sentAt: number;
   #answeredAt: number;
   #endsMs: number;
-  /** Our clock when the server's shows 0, or a little earlier: no lease is relied on too long. */
+  /** Our clock's reading when the server's shows 0; errs early, so no hold is too long. */
   #serverZeroAt = Number.POSITIVE_INFINITY;
 
   constructor(parts: LeaseParts, { lease, sentAt }: GrantedLease) {
@@ -126,13 +126,13 @@ class JudgedLease {
     this.#endsMs = expiresAtUnix * 1000;
   }
 
-  /** Seconds that were really granted; what the requests took is not missing in the lease. */
+  /** The lease time that was really granted; time spent on requests does not reduce it. */
   async grantedSeconds(asked: number, signal: AbortSignal): Promise<number> {
     const { clock } = this.#parts;
     if (isStale(this.#sentAt, asked, clock)) await this.renew(asked, signal);
     const leftMs = await this.#measure();
     const longestMs = clock.nowMs() + leftMs - this.#sentAt;
-    // Over a slow line the question itself has taken a part of the lease.
+    // On a slow connection, the status request itself has used up part of the lease.
     if (isStale(this.#sentAt, asked, clock)) await this.renew(asked, signal);
     return longestMs > asked * 1000 - roundedMs ? asked : Math.max(0, Math.floor(longestMs / 1000));
   }
@@ -146,7 +146,7 @@ class JudgedLease {
     this.#sentAt = sentAt;
     this.#answeredAt = clock.nowMs();
     this.#endsMs = expiresAtUnix * 1000;
-    // Its end moved by less than the time that has passed: it was cut, or the clock was set.
+    // The expiry moved less than the elapsed time: the lease was capped, or a clock was set.
     if (movedMs < passedMs * (1 - clockRateShare) - roundedMs) await this.#measure();
   }
 
@@ -154,7 +154,7 @@ class JudgedLease {
     return heldSince(this.#sentAt, ttlSeconds * 1000, this.#serverZeroAt + this.#endsMs);
   }
 
-  /** Milliseconds that are left, as the side that judges it says. */
+  /** Milliseconds left of the lease according to the server, or else to our wall clock. */
   async #measure(): Promise<number> {
     const { lockd, clock } = this.#parts;
     const { namespace, key, leaseId } = this.lease;
@@ -193,7 +193,6 @@ export class LeaseSet implements HeldLease {
     return this.#members.map(({ lease }) => lease);
   }
 
-  /** As a renewal or a decision names them. */
   get addresses(): readonly LeaseAddress[] {
     return this.#members.map(({ address }) => address);
   }
@@ -213,8 +212,8 @@ export class LeaseSet implements HeldLease {
   }
 
   /**
-   * Finds out what was really granted. A wait can be long: a lease granted long ago is renewed
-   * first, so that the moment before that counts. @throws what keepAlive throws
+   * Finds out the lease time that was really granted. Leases requested long ago, as after a long
+   * wait, are renewed first. @throws what keepAlive throws
    */
   async judge(signal: AbortSignal): Promise<void> {
     const asked = this.timing;
@@ -224,7 +223,7 @@ export class LeaseSet implements HeldLease {
     }
   }
 
-  /** Renews all; one that fails fails all. @throws a failure that is final before a passing one */
+  /** Renews all leases. @throws if any fails, preferring a lost lease to a transient error */
   async renew(signal: AbortSignal): Promise<Hold> {
     const { ttlSeconds } = this.timing;
     const results = await Promise.allSettled(
@@ -244,10 +243,10 @@ export class LeaseSet implements HeldLease {
 
 interface TakingParts extends LeaseParts {
   readonly lockd: Lockd;
-  /** In the order in which everybody takes them; all are of one transaction. */
+  /** Sorted, to avoid deadlocks; all belong to one transaction. */
   readonly acquires: readonly AcquireRequest[];
   readonly timing: LeaseTiming;
-  /** Ends leases that were never used. */
+  /** Releases the leases granted so far when the command will not start. */
   readonly giveUp: (leases: LeaseSet) => Promise<unknown>;
   /** Ends the wait. */
   readonly signal: AbortSignal;
@@ -267,15 +266,15 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
     const startedAt = clock.nowMs();
     for (const acquire of parts.acquires) {
       const sentAt = clock.nowMs();
-      // The wait asked for is that for all keys together.
+      // The wait limit applies to all keys together.
       const blockSeconds = leftOf(acquire.blockSeconds ?? 0, sentAt - startedAt);
       const lease = await lockd.acquire({ ...acquire, blockSeconds }, { signal: calledOff });
       leases.add({ lease, sentAt });
       signal.throwIfAborted();
-      // Keeps those that are granted while the next one is waited for.
+      // Renew the granted leases while waiting for the next one.
       keeper ??= new LeaseKeeper({
         ...{ clock, hold: leases.hold, what: "the lease", renewShare },
-        // Whether they can be relied on is judged before the command starts.
+        // The deadline is checked before the command starts.
         isEndless: true,
         renew: (limitMs) => leases.renew(AbortSignal.timeout(limitMs)),
         lost: (error) => lost.abort(error),

@@ -1,7 +1,7 @@
 /**
- * What the commands that run inside `lockd run` and `lockd work --transaction` know of the
- * transaction around them. The worker's has variables of its own: LOCKD_QUEUE_TXN_ID and
- * LOCKD_CLIENT_TXN_ID are also set where nobody would ever commit what was sent under them.
+ * How lockd commands nested in `lockd run` or `lockd work --transaction` cooperate with the
+ * enclosing transaction. The worker has its own variables, because LOCKD_QUEUE_TXN_ID and
+ * LOCKD_CLIENT_TXN_ID are also set where nobody would commit what is sent under them.
  */
 import { appendFile, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
@@ -26,13 +26,13 @@ type Env = NodeJS.ProcessEnv;
 export const ownTxnVariable = "LOCKD_WORK_TXN_ID";
 
 /**
- * Files in which commands tell the worker, or the `lockd run` around them, which keys they took and
- * let go of in its transaction; each is named after that. See {@link notesName}.
+ * Paths of the files in which nested commands note, for the worker or for `lockd run`, which keys
+ * they acquired and released in its transaction. See {@link notesName}.
  */
 export const ownKeysVariable = "LOCKD_WORK_KEYS";
 export const runKeysVariable = "LOCKD_RUN_KEYS";
 
-/** How the file for the notes of a transaction's commands is called. */
+/** The name of a transaction's file of notes. */
 export function notesName(txnId: string): string {
   return `${txnId}.keys`;
 }
@@ -42,8 +42,8 @@ export function ownTxnId(env: Env): string | undefined {
 }
 
 /**
- * A command that decides its message's transaction itself would commit half of what it is about to
- * do, or have the rest of it done in no transaction. @throws UsageError
+ * Refuses to let a command decide its message's transaction: that would commit half of its work and
+ * leave the rest outside any transaction. @throws UsageError
  */
 export function refuseToDecide(txnId: string | undefined, env: Env): void {
   if (txnId === undefined || txnId !== ownTxnId(env)) return;
@@ -53,11 +53,10 @@ export function refuseToDecide(txnId: string | undefined, env: Env): void {
   );
 }
 
-/** A key that a command acquired in the transaction around it. */
+/** A key that a nested command acquired in the enclosing transaction. */
 export type KeptKey = LeaseAddress &
   Pick<AcquireResult, "namespace" | "key" | "leaseId"> & { readonly ttlSeconds: number };
 
-/** A key that a transaction around this process holds, as far as it was acquired by commands. */
 interface OwnKey extends KeptKey {
   readonly holder: "lockd run" | "lockd work";
 }
@@ -75,12 +74,12 @@ async function ownKeys(env: Env): Promise<readonly OwnKey[]> {
   return (await Promise.all(found)).flat();
 }
 
-/** No file, no notes: it is there from the first one on. */
+/** The file is created with the first note, so a missing file means no notes. */
 export function readNotes(file: string): Promise<string> {
   return readFile(file, "utf8").catch(() => "");
 }
 
-/** A line of notes, with some of these members. Workers outlive an update of their commands. */
+/** One line of notes. Keep the format stable: a running worker may be older than its commands. */
 interface Note {
   readonly namespace?: string;
   readonly key?: string;
@@ -92,7 +91,7 @@ interface Note {
   readonly rolled_back?: true;
 }
 
-/** Has the lease kept for as long as the command runs, if it is of the transaction around it. */
+/** Notes a lease of the enclosing transaction, so that it is renewed while the command runs. */
 export async function noteOwnKey(
   lease: AcquireResult,
   ttlSeconds: number,
@@ -114,12 +113,12 @@ function noteLine(note: Note): string {
   return `${JSON.stringify(note)}\n`;
 }
 
-/** Has a lease kept no longer that the command has released. */
+/** Notes a release, so that the lease is no longer renewed. */
 export async function noteReleased({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
   await tell(txnId, noteLine({ released: leaseId }), env).catch(() => {});
 }
 
-/** Tells that the command itself wanted the rollback, so that it is no failure of its commit. */
+/** Notes that the command rolled back on purpose, so that this is not reported as a failure. */
 export async function noteRollback(txnId: string | undefined, env: Env): Promise<void> {
   await tell(txnId, noteLine({ rolled_back: true }), env).catch(() => {});
 }
@@ -133,7 +132,7 @@ async function tell(txnId: string | undefined, line: string, env: Env): Promise<
   await appendFile(file, line, { mode: 0o600 });
 }
 
-/** What commands told of their transaction: the keys they hold, and the leases they released. */
+/** Parses notes into the keys still held, the leases released, and whether it was rolled back. */
 export function notesOf(text: string, txnId: string) {
   const keys = new Map<string, KeptKey>();
   const released = new Set<string>();
@@ -154,7 +153,7 @@ export function notesOf(text: string, txnId: string) {
   return { keys: [...keys.values()], released, rolledBack };
 }
 
-/** A line that is still being written says nothing yet. */
+/** Ignores a line that is still being written. */
 function parsedNote(line: string): Note {
   try {
     return JSON.parse(line) as Note;
@@ -164,8 +163,8 @@ function parsedNote(line: string): Note {
 }
 
 /**
- * Refuses to wait for a key that is held by a `lockd run` around this process, or by the
- * transaction that it works in: both keep it until this process has ended.
+ * Refuses to wait for a key held by an enclosing `lockd run` or transaction. That would be a
+ * deadlock, as both keep the key until this process exits.
  * @throws already_held
  */
 export async function refuseOwnKeys(
@@ -182,10 +181,10 @@ export async function refuseOwnKeys(
   ]);
   if (around.size === 0) return;
   for (const { namespace, key, blockSeconds = 0 } of requests) {
-    // Who does not wait is told by the acquire who holds it.
+    // An acquire that does not wait fails at once and names the holder.
     if (key === undefined || blockSeconds < 0) continue;
     const found = await lockd.describe({ namespace, key }, call).catch((error: unknown) => {
-      // The acquire itself tells what is wrong, if anything is.
+      // Leave it to the acquire to report the problem.
       if (!(error instanceof LockdError)) throw error;
     });
     const by = around.get(found?.leaseId ?? "");
@@ -196,9 +195,9 @@ export async function refuseOwnKeys(
 }
 
 /**
- * The lease that the transaction around this process holds of this key already, renewed. Keys
- * belong to the transaction, not to one of its commands: another acquire in it would wait for
- * itself. Undefined when it holds none, and when the lease turns out to be gone.
+ * Renews and returns the lease that the enclosing transaction already holds on this key; a second
+ * acquire in the same transaction would wait for itself. Undefined if the transaction holds no
+ * lease on the key, or has lost it.
  */
 export async function ownLease(
   lockd: Pick<Lockd, "keepAlive" | "describe">,
@@ -206,7 +205,7 @@ export async function ownLease(
   env: NodeJS.ProcessEnv,
   call: LockdCall,
 ): Promise<AcquireResult | undefined> {
-  // Only a key that never was is asked for: the store says that this one is.
+  // A create-only acquire must fail for a held key: let the store refuse it.
   if (request.ifNotExists === true) return undefined;
   const keys = await ownKeys(env);
   const kept = keys.findLast((one) => one.txnId === request.txnId && sameKey(one, request));

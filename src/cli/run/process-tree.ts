@@ -1,7 +1,7 @@
 /**
- * A command and everything it started. What belongs to it is found in three ways, as each of them
- * misses something: by its process group, by who started whom, and by a variable that all of them
- * inherit (only where there is a /proc).
+ * A command and everything it started. Its processes are found in three ways, as each one misses
+ * some: by process group, by ancestry, and by an inherited environment variable, the "mark" (only
+ * where there is a /proc).
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -20,34 +20,34 @@ export interface ProcessTree {
   readonly scope: ChildScope;
   /** undefined: not known (yet). */
   readonly pid: number | undefined;
-  /** {@link ProcessEntry.born} of that process; told by whoever may outlive it. */
+  /** {@link ProcessEntry.born} of that process; set by the watchdog, to detect a reused id. */
   readonly born?: string | undefined;
   /**
-   * Start times of the members that were found so far, by process id: one that shows no mark, as it
-   * is another user's, could not be found any more when its parent is dead.
+   * Start times of the members found so far, by process id. Another user's process shows no mark,
+   * so it could not be found again once its parent is dead.
    */
   readonly seen?: Map<number, string>;
 }
 
-/** The command's process id, or undefined when somebody else has it by now. */
+/** The command's process id, or undefined if the id has been reused. */
 function ownPid({ pid, born }: ProcessTree): number | undefined {
   if (pid === undefined || born === undefined) return pid;
   const now = procEntry(pid)?.born;
   return now === undefined || now === born ? pid : undefined;
 }
 
-/** Looks at the table again and again until nothing new appears, at most so often. */
+/** Most passes over the process table; they repeat until no new process appears. */
 const roundsMax = 5;
 
-/** Asks the command to stop, as a terminal would. A stopped one is woken, else it would not see. */
+/** Asks the command to exit. SIGCONT wakes a stopped process, so that it sees the SIGTERM. */
 export function terminateTree(tree: ProcessTree): void {
   signalTree(tree, "SIGTERM");
   signalTree(tree, "SIGCONT");
 }
 
 /**
- * Sends a signal to the command and what it started; what has left its group is not looked for.
- * False when none of them may be signalled by us.
+ * Signals the command and what it started, except for processes that have left its group. False
+ * when we lack permission for all of them.
  */
 export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   const pid = ownPid(tree);
@@ -58,7 +58,7 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   return sent.includes(true);
 }
 
-/** Ends everything that works under the lease, wherever it has gone. */
+/** Kills every process under the lease, including daemons. */
 export function killTree(tree: ProcessTree): void {
   const sent = new Set<number>();
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
@@ -73,10 +73,7 @@ export function killTree(tree: ProcessTree): void {
   }
 }
 
-/**
- * Ends what an ended command left behind, except what has made itself a daemon (a session of its
- * own). Answers what there was.
- */
+/** Kills and returns what a command left behind, except daemons (in a session of their own). */
 export function sweepTree(tree: ProcessTree): readonly ProcessEntry[] {
   const left = leftovers(tree);
   if (tree.scope === "group" && tree.pid !== undefined) sendTo(-tree.pid, "SIGKILL");
@@ -100,17 +97,17 @@ export function members(tree: ProcessTree): readonly ProcessEntry[] {
   return found;
 }
 
-/** True when we may not end it. */
+/** True when we lack permission to signal the process. */
 export function isForeign({ pid }: ProcessEntry): boolean {
   return !sendTo(pid, 0);
 }
 
-/** What another user runs shows no mark, and when its parent is gone no descent either. */
+/** The group is the only way to find another user's process whose parent is gone. */
 function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolean {
   return scope === "group" && pid !== undefined && group === pid;
 }
 
-/** Those in the session that the command was started in. */
+/** The command's processes that still run in the session in which it was started. */
 export function leftovers(tree: ProcessTree): readonly ProcessEntry[] {
   const { leaseId, scope, pid } = tree;
   const table = processTable();
@@ -127,7 +124,7 @@ function isOther(entry: ProcessEntry): boolean {
   return entry.pid !== process.pid && !entry.zombie;
 }
 
-/** True when it was started under the lease; where there is no /proc, nobody can tell. */
+/** True when the process was started under the lease; always false without /proc. */
 function isMarked({ pid }: ProcessEntry, leaseId: string): boolean {
   return startVariable(pid, runLeasesVariable)?.split(":").includes(leaseId) === true;
 }
@@ -152,7 +149,7 @@ function familyOf(table: readonly ProcessEntry[], root: number): ReadonlySet<num
   return found;
 }
 
-/** False when we may not. Processes that are gone already are no error. */
+/** False when we lack permission. A process that is already gone is not an error. */
 export function sendTo(target: number, signal: NodeJS.Signals | 0): boolean {
   try {
     process.kill(target, signal);
@@ -172,7 +169,7 @@ export function leftoverText(left: readonly ProcessEntry[]): string {
   return `killed what the command left running: ${processNames(left)}; setsid lets a service live`;
 }
 
-/** Says of processes that outlive SIGKILL why they do, and what helps. */
+/** Explains why processes survive SIGKILL, and what to do about it. */
 export function survivorText(survivors: readonly ProcessEntry[]): string {
   const others = survivors.filter(isForeign);
   const who = processNames(others.length > 0 ? others : survivors);
@@ -189,13 +186,13 @@ export interface ProcessEntry {
   readonly parent: number;
   readonly group: number;
   readonly session: number;
-  /** Of its program, cut short by the system. */
+  /** The program's name, truncated by the system. */
   readonly name: string;
-  /** Tells apart two processes that had the same id one after the other; empty when unknown. */
+  /** Start time, to distinguish processes with the same id; empty when unknown. */
   readonly born: string;
   /** Ended, and only waiting for its parent to notice. */
   readonly zombie: boolean;
-  /** In a call of the system that no signal ends. */
+  /** In an uninterruptible system call. */
   readonly blocked: boolean;
 }
 
@@ -213,7 +210,7 @@ export function processTable(): ProcessEntry[] {
   return names.flatMap((name) => procEntry(Number(name)) ?? []);
 }
 
-/** Place of the start time behind the name. */
+/** Index of the start time among the fields after the name in /proc/PID/stat. */
 const bornField = 19;
 
 /** One process; undefined when it is gone, or when there is no /proc. */

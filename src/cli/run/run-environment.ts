@@ -15,13 +15,13 @@ import { nohupVariable } from "./signals.ts";
 
 type Env = NodeJS.ProcessEnv;
 
-/** What a command's environment is made from: where the keys are, and our own. */
+/** The store or server that we use, and our own environment. */
 interface Outer {
   readonly mode: Mode;
   readonly env: Env;
 }
 
-/** `lockd get` and `lockd update` in it need no flags for the main key, nor to find the store. */
+/** Lets `lockd get` and `lockd update` find the store and the main key without flags. */
 export function runEnvironment(
   main: AcquireResult,
   leases: readonly AcquireResult[],
@@ -53,7 +53,7 @@ export function runEnvironment(
   };
 }
 
-/** Of a lease, or a message, that we were started under ourselves: it is not this message's. */
+/** Variables of an enclosing lease or message, which must not leak into this message's command. */
 const outerNames = [
   "LOCKD_CLIENT_KEY",
   "LOCKD_CLIENT_LEASE",
@@ -66,8 +66,8 @@ const outerNames = [
 ];
 
 /**
- * What `lockd dequeue` exports, and a few facts more. With a state, `lockd get` and `lockd update`
- * in it work on that without flags; `lockd acquire` and `lockd enqueue` join its transaction.
+ * The variables that `lockd dequeue` exports, and a few more. They let `lockd get` and `lockd
+ * update` use the message's state, and `lockd acquire` and `lockd enqueue` join its transaction.
  */
 export function workEnvironment(
   delivery: Delivery,
@@ -107,8 +107,8 @@ export function workEnvironment(
 }
 
 /**
- * Ours, in which `lockd` reaches the same store or server without flags. What is started in it is
- * found by the leases it works under.
+ * Our environment, set up so that `lockd` reaches the same store or server without flags, and
+ * marked with the lease ids by which the command's processes are found.
  */
 function commandEnvironment({ mode, env }: Outer, leaseIds: readonly string[]): Env {
   const outer = env[runLeasesVariable]?.split(":") ?? [];
@@ -124,11 +124,11 @@ function commandEnvironment({ mode, env }: Outer, leaseIds: readonly string[]): 
   return { ...marked, LOCKD_STORE: mode.storeUrl, LOCKD_CLIENT_STORE: mode.storeUrl };
 }
 
-/** What was said with flags about reaching a server, so that the child needs to say it no more. */
+/** Turns our connection flags into variables, so that the child need not repeat them. */
 export function clientEnvironment(flags: ConnectFlags, env: Env): Env {
   const given = { ...env };
   if (flags.config !== undefined) given.LOCKD_CONFIG = path.resolve(flags.config);
-  // Where to go and the namespace are said anyway; limits and mTLS are the context's.
+  // The target and namespace are passed separately; the context supplies limits and mTLS.
   if (flags.context !== undefined) given.LOCKD_CONTEXT = flags.context;
   if (flags["disable-mtls"] === true) given.LOCKD_CLIENT_DISABLE_MTLS = "1";
   return given;

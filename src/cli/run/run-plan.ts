@@ -34,7 +34,7 @@ export function runPlan(flags: RunFlags) {
   };
 }
 
-/** `--wait 0` means not at all, unlike `--block 0`, which existing scripts know as for ever. */
+/** `--wait 0` means "do not wait", unlike `--block 0`, which existing scripts use for "forever". */
 function blockSeconds(flags: RunFlags): number {
   if (flags.noWait) return -1;
   if (flags.wait === undefined) return 0;
@@ -69,7 +69,7 @@ export function splitCommand(
   );
 }
 
-/** Which exit codes of the child commit what it staged; `any` and `never` say it for all. */
+/** Parses which exit codes commit the staged changes: a list, `any` or `never`. */
 export function parseCommitOn(text: string): (exitCode: number) => boolean {
   const word = text.trim().toLowerCase();
   if (word === "any") return () => true;
@@ -87,10 +87,7 @@ interface RunKeys {
   readonly also: readonly string[];
 }
 
-/**
- * What to acquire, in the one order in which everybody takes keys, so that no two runs wait for
- * each other. @throws UsageError for a key named twice
- */
+/** The acquires, sorted so that two runs cannot deadlock. @throws UsageError for a repeated key */
 export function runAcquires(
   { main, also }: RunKeys,
   terms: Omit<AcquireRequest, "key" | "namespace">,

@@ -1,4 +1,4 @@
-/** `lockd run`: acquire, run the command, keep the lease, commit or roll back, answer its code. */
+/** `lockd run`: acquire, run the command while renewing, commit or roll back, return its code. */
 import assert from "node:assert";
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
@@ -30,29 +30,25 @@ export interface RunParts {
   readonly main: KeyAddress;
   readonly timing: LeaseTiming;
   readonly command: readonly string[];
-  /** The environment that the command's is made from. */
+  /** The base of the command's environment. */
   readonly env: NodeJS.ProcessEnv;
   readonly commits: (exitCode: number) => boolean;
   readonly closeTimeoutMs: number;
   readonly say: (text: string) => void;
 }
 
-/** What one run uses besides what it was told. */
 interface Run extends RunParts {
   readonly clock: RunClock;
   readonly relay: SignalRelay;
-  /** Of all the leases, and of what the command does in their name. */
+  /** Covers all the leases, and what the command does under them. */
   readonly transaction: CommandTransaction;
 }
 
-/**
- * @returns the exit code
- * @throws what acquire refuses with, and what hinders the start of the command
- */
+/** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export async function runUnderLease(parts: RunParts): Promise<number> {
   refuseMemoryStore(parts.mode);
   const relay = new SignalRelay();
-  // Made by the first command that has something to tell; nobody can guess its name before.
+  // Created by the first nested command that writes a note; the name cannot be guessed before.
   const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
   const clock = new RunClock();
   const transaction = new CommandTransaction({ lockd: parts.lockd, clock, directory });
@@ -80,7 +76,7 @@ export function refuseMemoryStore(mode: Mode): void {
   throw new UsageError("nobody but this process sees a memory store; name another with --store");
 }
 
-/** From the granted leases to their end. */
+/** Runs the command under the granted leases, then commits or rolls back. */
 async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   const { clock, relay, transaction, command, say } = run;
   const halt = new AbortController();
@@ -96,7 +92,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
       halt.abort("unguarded" satisfies HaltReason),
     );
     relay.waiting.throwIfAborted();
-    // Anything may have stopped us since the lease was granted.
+    // This process may have been paused since the lease was granted.
     if (clock.nowMs() >= termAt(hold, timing)) {
       const text = `the lease of ${leases.names} was all but over before the start`;
       throw failure("self_fenced", text);
@@ -121,7 +117,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     say(`${name} cannot be passed on: ${survivorText(child.survivors())}`);
   });
   transaction.keys.start(async ({ message }) => {
-    // A command that has decided its transaction itself has let go of its keys, and may go on.
+    // A command that decided the transaction itself has released its keys and may continue.
     const state = await transaction.recorded();
     if (state === "commit" || state === "rollback") return;
     say(`${message}; stopping the command`);
@@ -145,14 +141,14 @@ function mainOf({ acquires, main }: Run, { leases }: LeaseSet): AcquireResult {
   return lease;
 }
 
-/** A commit is tried for so many times the limit of a release, but only while the lease lasts. */
+/** A commit is retried for this many times the close timeout, but only while the lease lasts. */
 const commitShare = 3;
 
 type EndedRun = Pick<Run, "transaction" | "clock" | "commits" | "closeTimeoutMs" | "say"> & {
   readonly leases: LeaseSet;
 };
 
-/** Commits or rolls back; the answer is the exit code of the run. */
+/** Commits or rolls back, and returns the exit code of the run. */
 export async function concludeRun(run: EndedRun, supervised: Supervised): Promise<number> {
   const { exitCode, stopped } = supervised;
   if (stopped !== undefined) {
@@ -165,7 +161,7 @@ export async function concludeRun(run: EndedRun, supervised: Supervised): Promis
   return exitCode;
 }
 
-/** Says what became of the changes unless it is what everybody expects. */
+/** Rolls back. Prints the outcome, except for a plain rollback after an ordinary failure. */
 async function rollBack(run: EndedRun, ended: string, isLost: boolean): Promise<void> {
   const { transaction, leases, closeTimeoutMs } = run;
   const terms = { leases: leases.addresses, msMax: closeTimeoutMs };
@@ -182,19 +178,19 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
   const { transaction, leases, clock, closeTimeoutMs } = run;
   const { addresses } = leases;
   const { exitCode, sureUntil } = supervised;
-  // Behind the end of the lease nothing is committed that is not yet.
+  // Retrying is pointless once the lease has expired.
   const leftMs = Math.max(1, sureUntil - clock.nowMs());
   try {
     const msMax = Math.min(closeTimeoutMs * commitShare, leftMs);
     await transaction.commit({ leases: addresses, msMax });
   } catch (error) {
     if (!(error instanceof LockdError)) throw error;
-    // When nobody answered in time, asking for the opposite tells what became of it.
+    // If the commit's outcome is unknown, a rollback settles it and returns the result.
     const state = error.outcomeUnknown
       ? await transaction.rollBack({ leases: addresses, msMax: closeTimeoutMs })
       : await transaction.recorded();
     if (state === "rollback" && transaction.keys.rolledBack) return exitCode;
-    // Otherwise its answer was lost, and nothing else.
+    // A recorded commit whose answer was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {
       run.say(`${ended}, but ${outcomeText(transaction.txnId, state)}: ${error.message}`);
       const code = exitCodeOf(error);
@@ -208,7 +204,7 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
 
 function outcomeText(txnId: string, state: TxnState | undefined): string {
   if (state === "rollback") return "nothing that it changed in lockd is committed";
-  // A message of its that somebody else has by now, for example.
+  // For example, one of its messages has gone to another consumer.
   if (state === "commit") return "not everything that it did in lockd could be committed";
   return `nobody could tell whether its changes are committed (lockd txn replay ${txnId})`;
 }

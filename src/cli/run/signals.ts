@@ -1,33 +1,33 @@
-/** Signals that ask for something, each request once, and where they go. */
+/** Signal handling: drops duplicates, honours nohup, and relays signals to the command. */
 import { Interrupted } from "../usage-error.ts";
 
 /**
- * Milliseconds within which the same signal is the same request: timeout(1) sends it to its child
- * and to the group of that, a service manager to every process, and no person is that fast.
+ * Milliseconds within which a repeated signal is a duplicate. timeout(1) signals both its child and
+ * the child's group, and a service manager every process; no person is that fast.
  */
 const echoMs = 100;
 
 /** Set by the start script when SIGHUP was ignored, as by nohup: Node.js forgets that. */
 export const nohupVariable = "LOCKD_NOHUP";
 
-/** What starts a command so that it ignores SIGHUP as well. */
+/** A prefix that makes a command ignore SIGHUP. */
 const withoutHangup = ["/bin/sh", "-c", 'trap "" HUP; exec "$@"', "sh"] as const;
 
 export function isHangupIgnored(env: NodeJS.ProcessEnv = process.env): boolean {
   return env[nohupVariable] === "1";
 }
 
-/** The command line that passes on what nohup has asked for. */
+/** The command line to spawn: under nohup, the command ignores SIGHUP too. */
 export function commandUnder(command: readonly string[]): readonly string[] {
   return isHangupIgnored() ? [...withoutHangup, ...command] : command;
 }
 
-/** Tells whether a signal is a request of its own. */
+/** Detects duplicates of a signal. */
 export class SignalEchoes {
   readonly #seenAt = new Map<NodeJS.Signals, number>();
 
   isEcho(name: NodeJS.Signals, nowMs: number): boolean {
-    // Service managers send it along with another one.
+    // Service managers send SIGHUP together with another signal.
     const seen = name === "SIGHUP" ? Math.max(...this.#seenAt.values()) : this.#seenAt.get(name);
     if (seen !== undefined && nowMs - seen < echoMs) return true;
     this.#seenAt.set(name, nowMs);
@@ -35,11 +35,11 @@ export class SignalEchoes {
   }
 }
 
-/** Signals that mean something to a command. Those that ask to end end the wait for a key. */
+/** The signals relayed to a command. The ending ones also abort the wait for a key. */
 const endingSignals: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
 const otherSignals: readonly NodeJS.Signals[] = ["SIGUSR1", "SIGUSR2", "SIGWINCH"];
 
-/** Passes signals on, from now until it is stopped; then they do what they do by default. */
+/** Calls `onSignal` for the given signals, without duplicates, until it is stopped. */
 export class SignalWatch {
   readonly #handlers: readonly (readonly [NodeJS.Signals, () => void])[];
 
@@ -62,8 +62,8 @@ export class SignalWatch {
 }
 
 /**
- * Where the signals sent to us go: while there is no child, to the wait, which they end; then to
- * the child. None is lost in between: a child is not started after one that ends the wait.
+ * Until there is a child, an ending signal aborts the wait; afterwards signals go to the child.
+ * None is lost in between, as no child is started once the wait was aborted.
  */
 export class SignalRelay {
   readonly #waiting = new AbortController();
@@ -79,17 +79,16 @@ export class SignalRelay {
     });
   }
 
-  /** Aborts with an `Interrupted` while no child takes the signals. */
+  /** Aborts with an `Interrupted` on an ending signal before `relayTo`. */
   get waiting(): AbortSignal {
     return this.#waiting.signal;
   }
 
-  /** From now on signals go there. */
   relayTo(target: (name: NodeJS.Signals) => void): void {
     this.#target = target;
   }
 
-  /** Signals do what they do by default again. */
+  /** Restores the default handling of the signals. */
   stop(): void {
     this.#watch.stop();
   }

@@ -24,20 +24,20 @@ import type { Guard } from "./watchdog.ts";
 /** Milliseconds between SIGTERM and SIGKILL when the lease is gone already: others may hold it. */
 const lossGraceMsMax = 1_000;
 
-/** Milliseconds between two SIGKILLs: something may have been started while the first was sent. */
+/** Milliseconds between SIGKILLs: a process may have been started while the last was sent. */
 const killAgainMs = 250;
 
-/** After so many the command counts as one that cannot be killed; then they come more slowly. */
+/** After this many kills the command counts as unkillable, and further kills are slower. */
 const killsMax = 5;
 const killSurvivorMs = 5_000;
 
 export interface SupervisorState {
   readonly timing: LeaseTiming;
-  /** What the last request that is known to have succeeded gave us. */
+  /** From the last renewal that is known to have succeeded. */
   readonly hold: Hold;
   /** Why the child is being stopped. */
   readonly stopping?: StopReason;
-  /** When it will be killed although its lease would last longer. */
+  /** An earlier time to kill the child than its lease requires. */
   readonly killNotAfter?: number;
   /** When it was killed last. */
   readonly killedAt?: number;
@@ -47,11 +47,11 @@ export interface SupervisorState {
 
 export type StopReason = "lease_lost" | "renewal_overdue" | HaltReason;
 
-/** What else stops the command, whatever its lease says. */
+/** Reasons to stop the command that have nothing to do with its own lease. */
 export type HaltReason =
-  /** The watchdog cannot be kept running, so that nobody would stop the child in our place. */
+  /** The watchdog keeps exiting, so nothing would stop the child if we died. */
   | "unguarded"
-  /** A key is gone that the command acquired in its transaction; said by who found out. */
+  /** A key that the command acquired in its transaction is lost; the caller reports that. */
   | "key_lost";
 
 export type SupervisorEvent =
@@ -64,7 +64,7 @@ export type SupervisorEffect =
   | { readonly kind: "say"; readonly text: string }
   | { readonly kind: "terminate" }
   | { readonly kind: "kill" }
-  /** Say why it is not dead; the lease is renewed for it as long as that is possible. */
+  /** Report why the child survives; its lease is renewed for as long as possible. */
   | { readonly kind: "tell_survivors" }
   /** The watchdog must kill the child at this time if it hears nothing else. */
   | { readonly kind: "arm_watchdog"; readonly killAt: number };
@@ -89,7 +89,7 @@ export function superviseStep(
   const effects = [...noted.effects];
   let state = noted.state;
   if (state.stopping === undefined && now >= termAt(state.hold, state.timing)) {
-    // A child that has ended is judged too: at `killAt` the watchdog may have ended it, not itself.
+    // Applies to an ended child too: from `killAt` on, the watchdog may have killed it.
     const late = !state.ended || now >= killAt(state.hold);
     if (late) state = { ...state, stopping: "renewal_overdue" };
     if (late && !state.ended) effects.push(say(stopTexts.renewal_overdue), { kind: "terminate" });
@@ -106,7 +106,7 @@ export function superviseStep(
   return { state, effects, wakeAt: nextKillAt(state) };
 }
 
-/** A child that is being stopped is given no more time; one that survives that keeps its key. */
+/** No renewals while the child is being stopped, unless it survives SIGKILL. */
 export function mayRenew({ stopping, kills, ended }: SupervisorState): boolean {
   return !ended && (stopping === undefined || (kills > 1 && stopping !== "lease_lost"));
 }
@@ -130,7 +130,7 @@ function note(state: SupervisorState, event: SupervisorEvent, now: number): Note
       return { state, effects: [] };
     case "renewed": {
       if (!mayRenew(state)) return { state, effects: [] };
-      // The newest answer counts, also when it says that the lease ends earlier than was thought.
+      // The latest answer counts, even if it shortens the lease.
       const { hold } = event;
       const arms = state.stopping === undefined;
       const effects = arms ? [{ kind: "arm_watchdog" as const, killAt: killAt(hold) }] : [];
@@ -150,7 +150,7 @@ function note(state: SupervisorState, event: SupervisorEvent, now: number): Note
   }
 }
 
-/** The child has to stop although its time is not over. */
+/** Stops the child before its deadline. */
 function stopped(state: SupervisorState, reason: StopReason, now: number): Noted {
   const { timing, stopping, hold } = state;
   if (stopping !== undefined && reason === "lease_lost" && mayRenew(state)) {
@@ -180,7 +180,7 @@ function nextKillAt({ killedAt, kills, hold, killNotAfter = Infinity }: Supervis
 /** Milliseconds the wall clock may gain on the lease clock before we renew at once. */
 const wallJumpMs = 1_000;
 
-/** Milliseconds between two looks at the clocks: after a sleep timers come too late. */
+/** Milliseconds between checks of the clocks: timers fire late after the machine has slept. */
 const lookMs = 250;
 
 /** The command as the supervisor sees it. */
@@ -189,7 +189,7 @@ export interface SupervisedChild {
   terminate(): void;
   kill(): void;
   survivors(): readonly ProcessEntry[];
-  /** Resolves when nothing is left of it that could meet a later holder. */
+  /** Resolves when none of its processes is left to overlap with the next holder. */
   clear(clearing: Clearing): Promise<void>;
 }
 
@@ -236,7 +236,7 @@ class Supervisor {
     this.#state = startSupervising(held.timing, hold);
     this.#keeper = new LeaseKeeper({
       ...{ clock, hold, what: "the lease", renewShare },
-      // Behind the end of what we may rely on there may still be something to save.
+      // Keep trying past the deadline: a child that cannot be killed still needs its lease.
       isEndless: true,
       renew: (limitMs) => held.renew(AbortSignal.timeout(limitMs)),
       isLost: (error) => held.isLost(error),
@@ -277,7 +277,7 @@ class Supervisor {
     this.#timer = setTimeout(() => this.#look(), waitMs);
   }
 
-  /** A wall clock that gained on ours was set, or the machine slept: others may see it expired. */
+  /** If the wall clock jumped ahead (it was set, or the machine slept), renew at once. */
   #look(): void {
     const { upMs, wallMs } = this.#parts.clock.read();
     if (wallMs - upMs - this.#wallAheadMs > wallJumpMs) this.#keeper.doubt();
@@ -294,7 +294,7 @@ class Supervisor {
     else guard.tell({ killAt: effect.killAt });
   }
 
-  /** Once, however they are found. */
+  /** Reports survivors, at most once. */
   #tell(survivors: readonly ProcessEntry[]): void {
     if (this.#isTold || survivors.length === 0) return;
     this.#isTold = true;
@@ -311,7 +311,7 @@ class Supervisor {
     this.#isFailing = false;
   }
 
-  /** One line for all failures in a row; what follows from them is said when it happens. */
+  /** Reports only the first of consecutive failures. */
   #failed(error: unknown): void {
     if (error instanceof AssertionError) throw error;
     if (!this.#isFailing && this.#state.stopping === undefined) {

@@ -1,12 +1,12 @@
 /**
- * The watchdog of `lockd run` and `lockd work`: a process of its own, in a session of its own, so
- * that it goes on when they are stopped, blocked or killed. It reads what `watchdog.ts` tells it of
- * their leases, and kills what works under one that is not renewed in time.
+ * The watchdog of `lockd run` and `lockd work`. It is a separate process in its own session, so it
+ * keeps running when they are stopped, blocked or killed. It reads lease deadlines from standard
+ * input (see `watchdog.ts`) and kills the processes under a lease that is not renewed in time.
  *
- * When the input ends while leases are left, who fed it has died: nobody renews them any more, so
- * their commands are asked to stop at once and killed after their grace, at the latest at their
- * deadline. For one that survives that, the lease is renewed for as long as it lives. The watchdog
- * ends when its input has ended and nothing is left to do.
+ * If the input ends while leases remain, the parent has died and nobody renews them. Their commands
+ * get SIGTERM at once and SIGKILL after their grace period, or at their deadline if that is
+ * earlier. If a command survives that, its lease is renewed for as long as it lives. The watchdog
+ * exits when its input has ended and no lease remains.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { exitCodes } from "../../api/error-registry.ts";
@@ -22,13 +22,13 @@ import {
 } from "./process-tree.ts";
 import type { GuardedLease, GuardNews, KeepingPlan } from "./watchdog.ts";
 
-/** Milliseconds between two looks whether a command that cannot be killed still lives. */
+/** Milliseconds between checks whether an unkillable command is still alive. */
 const survivorLookMs = 1_000;
 
-/** Milliseconds between two looks at the clock (the machine may have slept) and two kills. */
+/** Milliseconds between checks of the clock (the machine may have slept), and between kills. */
 const lookMs = 250;
 
-/** Kills sent before we only wait: what ten seconds of SIGKILL do not end, nothing ends. */
+/** Kills before giving up: a process that survives ten seconds of SIGKILL will survive more. */
 const killsMax = 40;
 
 /** Milliseconds before a renewal is tried again by a new process. */
@@ -85,7 +85,7 @@ class WatchedLease {
     this.#lease = { ...this.#lease, ...news };
     const { pid } = news;
     if (pid !== undefined) this.#tree = { ...this.#tree, pid, born: procEntry(pid)?.born };
-    // What was given up may be worth another try.
+    // Start over, even if killing was given up.
     this.#kills = 0;
     this.#look();
   }
@@ -95,12 +95,12 @@ class WatchedLease {
     leases.delete(this.#lease.leaseId);
   }
 
-  /** Whoever renewed it has died. */
+  /** Called when the parent has died. */
   orphan(): void {
     this.#isOrphan = true;
     if (members(this.#tree).some(isForeign)) this.#keep();
     terminateTree(this.#tree);
-    // Killed before it could tell us the child: the mark that the child inherited finds it.
+    // The parent died before it sent the child's id: find the child by its inherited mark.
     if (this.#tree.pid === undefined) {
       for (const { pid } of members(this.#tree)) sendTo(pid, "SIGTERM");
     }
@@ -128,7 +128,7 @@ class WatchedLease {
   #kill(): void {
     this.#kills += 1;
     killTree(this.#tree);
-    // While our feeder lives (stopped, perhaps just before it starts the child) we stay.
+    // Keep watching while the parent lives: it may be paused just before starting the child.
     if (!this.#isOrphan) return;
     if (members(this.#tree).length > 0) {
       if (this.#kills > 1) this.#keep();
@@ -145,14 +145,14 @@ class WatchedLease {
 function hear({ sleptMs, isOver, ...news }: GuardNews): void {
   clock.follow(sleptMs);
   const { leaseId } = news;
-  // The first line about a lease says all that must be known.
+  // The first line about a lease carries all required members.
   const lease = leases.get(leaseId) ?? new WatchedLease(news as GuardedLease);
   leases.set(leaseId, lease);
   if (isOver === true) lease.forget();
   else lease.hear(news);
 }
 
-/** Only asked once the input has ended: before, another lease may come. */
+/** Call only after the input has ended; until then another lease may arrive. */
 function endWhenIdle(): void {
   if (leases.size === 0) process.exit(0);
 }

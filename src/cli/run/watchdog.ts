@@ -9,7 +9,7 @@ import { type ChildScope, runLeasesVariable } from "./process-tree.ts";
 /** Times a watchdog that ended by itself is replaced before the command is stopped instead. */
 const replacementsMax = 3;
 
-/** What the watchdog knows of a lease; what it is told later goes before what it was told first. */
+/** What the watchdog knows of a lease; later lines override earlier ones. */
 export interface GuardedLease {
   readonly leaseId: string;
   readonly scope: ChildScope;
@@ -26,9 +26,9 @@ export interface GuardedLease {
 /** One line to the watchdog, as JSON. */
 export interface GuardNews extends Partial<GuardedLease> {
   readonly leaseId: string;
-  /** What a lease clock has to know to read the same as ours. */
+  /** Lets the watchdog's lease clock read the same as ours. */
   readonly sleptMs: number;
-  /** The command has ended; the lease is nobody's concern any more. */
+  /** The command has ended: stop watching the lease. */
   readonly isOver?: boolean;
 }
 
@@ -61,7 +61,7 @@ export class Watchdog {
   #closed = false;
   #lost = false;
 
-  /** @throws LockdError when there is no process to be had */
+  /** @throws LockdError when the process cannot be started */
   constructor(clock: LeaseClock) {
     this.#clock = clock;
     this.#process = this.#start();
@@ -71,9 +71,9 @@ export class Watchdog {
   }
 
   /**
-   * From now on everything under this lease is watched. `onLost` is called when nobody watches it
-   * any more: the watchdog ended again and again.
-   * @throws LockdError when it did so before
+   * Starts watching the processes under this lease. `onLost` is called if the watchdog keeps
+   * exiting and is not replaced any more.
+   * @throws LockdError if that has happened already
    */
   guard(lease: GuardedLease, onLost: () => void): Guard {
     if (this.#lost) throw notStarted("it ended again and again");
@@ -93,7 +93,7 @@ export class Watchdog {
     };
   }
 
-  /** It ends when all its guards are done. */
+  /** The watchdog exits once all its guards are done. */
   close(): void {
     this.#closed = true;
     this.#process.stdin?.end();
@@ -118,7 +118,7 @@ export class Watchdog {
     return watchdog;
   }
 
-  /** It ended although nobody told it to. */
+  /** Replaces a watchdog that exited unexpectedly. */
   #replace(): void {
     if (this.#closed || this.#lost) return;
     this.#replacements += 1;
@@ -137,14 +137,14 @@ export class Watchdog {
 export interface KeepingPlan {
   /** A command line for each lease. */
   readonly commands: readonly (readonly string[])[];
-  /** Milliseconds between two renewals; each is a command, so none goes on without the watchdog. */
+  /** Milliseconds between renewals. Each is a new process, so they end with the watchdog. */
   readonly everyMs: number;
   readonly env: NodeJS.ProcessEnv;
 }
 
 /**
- * Variables by which `lockd` finds its configuration, store and server. Only these are told: a
- * whole environment may be more than the pipe to the watchdog takes while that is starting.
+ * Variables by which `lockd` finds its configuration, store and server. Only these are sent: a
+ * whole environment may overflow the pipe while the watchdog is still starting.
  */
 const reachingNames = /^(LOCKD_.*|XDG_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS|SSL_CERT_.*)$/;
 
@@ -155,7 +155,7 @@ export function keepingPlan(
   env: NodeJS.ProcessEnv,
 ): KeepingPlan {
   const keepAlive = [process.execPath, process.argv[1] ?? "", "keepalive", `--ttl=${ttlSeconds}s`];
-  // Without the mark of the command: it is no part of it, and not to be killed with it.
+  // Drop the command's mark, or the renewals would be killed along with the command.
   const reaching = Object.entries(env).filter(
     ([name]) => reachingNames.test(name) && name !== runLeasesVariable,
   );

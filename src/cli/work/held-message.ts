@@ -18,7 +18,7 @@ import {
 /** Milliseconds that the first extension may take. */
 const firstExtendMsMax = 5_000;
 
-/** Milliseconds. Limit of one try to settle a message. */
+/** Timeout of one attempt to settle a message. */
 const settleMsMax = 15_000;
 
 export interface MessageParts {
@@ -31,12 +31,12 @@ export class HeldMessage implements HeldLease {
   readonly delivery: Delivery;
   readonly message: Message;
   readonly timing: LeaseTiming;
-  /** The one that it was taken in, if any. */
+  /** The transaction in which the message was dequeued, if any. */
   readonly transaction: CommandTransaction | undefined;
 
   /**
-   * `sentAt` is from before the message was asked for. When that is too long ago to count from, or
-   * the message is ours for too short a time, its lease is extended first.
+   * `sentAt` is the time just before the dequeue was sent. If that is too long ago, or the lease is
+   * too short to stop a command in time, the lease is extended first.
    * @throws what extend throws
    */
   static async taken(
@@ -50,7 +50,7 @@ export class HeldMessage implements HeldLease {
     const host = {
       lockd: { queues },
       options: { clock, random: systemClientRandom, closeTimeoutMs: settleMsMax },
-      // Nobody else ends a call to a server, or a disk, that does not answer.
+      // Without a timeout, a call to a hung server or disk would never end.
       carrierCall: (given: Parameters<typeof callOptions>[0]) => ({
         timeoutMs: settleMsMax,
         ...callOptions(given),
@@ -85,7 +85,7 @@ export class HeldMessage implements HeldLease {
     return isNotOurs(error);
   }
 
-  /** To the queue, and the keys of its transaction with it. */
+  /** Returns the message to the queue and releases the keys of its transaction. */
   async giveBack(why: { readonly failed: boolean }): Promise<void> {
     await this.message.giveBack(why);
     await this.transaction?.letGo();

@@ -19,12 +19,12 @@ export interface MessageCommandParts {
   readonly env: NodeJS.ProcessEnv;
 }
 
-/** What `ended` answers for a command that was never started. */
+/** The value of `ended` for a command that was never started. */
 const notStarted = -1;
 
 /**
- * The supervisor keeps the message's lease also while its payload still comes, which may take long;
- * so this is a child from the start. A payload that breaks off is never shown to the command.
+ * Counts as a child from the start, so that the supervisor also renews the lease during the
+ * download of the payload, which may take long. The command never sees an incomplete payload.
  */
 export class MessageCommand implements SupervisedChild {
   readonly ended: Promise<number>;
@@ -45,7 +45,7 @@ export class MessageCommand implements SupervisedChild {
     return this.ended.then((code) => (code === notStarted ? undefined : code));
   }
 
-  /** Why it was not started, when that was no decision of ours. */
+  /** The error that kept the command from starting, unless we cancelled it. */
   get failure(): { readonly error: unknown } | undefined {
     return this.#failure;
   }
@@ -64,12 +64,12 @@ export class MessageCommand implements SupervisedChild {
     return this.#child?.survivors() ?? [];
   }
 
-  /** The worker ends: it is not waited for any longer than it takes to kill it. */
+  /** For a worker that is exiting: do not wait for processes that cannot be killed. */
   abandon(): void {
     this.#child?.abandon();
   }
 
-  /** A command that was called off leaves nothing. */
+  /** After a cancelled command, its daemons are killed too. */
   async clear(clearing: Clearing): Promise<void> {
     await this.#child?.clear({ ...clearing, all: () => this.#calledOff || clearing.all() });
     await rm(this.#file, { force: true });
@@ -89,14 +89,14 @@ export class MessageCommand implements SupervisedChild {
       await writePayload(delivery.payload, this.#file);
       const input = await open(this.#file, "r");
       try {
-        // Anything may have stopped us since the message came.
+        // This process may have been paused since the message arrived.
         const isLate = parts.clock.nowMs() >= termAt(held.hold, held.timing);
         if (this.#calledOff || isLate) return notStarted;
         this.#child = await RunningChild.start({
           command: parts.command,
           env: workEnvironment(delivery, this.#file, { ...parts, transaction }),
           leaseId: delivery.leaseId,
-          // A signal to us is to let it finish, also when it comes from the terminal.
+          // Its own group, so that Ctrl-C reaches only the worker and the command can finish.
           scope: "group",
           stdin: input.fd,
           onPid,

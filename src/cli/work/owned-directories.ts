@@ -1,9 +1,9 @@
 /**
- * Directories for payloads, which say in their name whose they are, so that those of a worker that
- * was killed can be found and removed: `lockd-work-<place>-<pid>-<born>-XXXXXX`. The name is there
- * at once and for good, unlike a file in it. A process id means nothing on another machine, in
- * another container, or after a restart: `place` stands for these. `born` tells a process from a
- * later one with the same id: in a container every worker may be process 1.
+ * Payload directories are named after their worker, so that those of a killed worker can be found
+ * and removed: `lockd-work-<place>-<pid>-<born>-XXXXXX`. Unlike a marker file, the name exists
+ * atomically with the directory. `place` identifies the machine, boot and container, outside which
+ * a process id means nothing. `born` distinguishes processes with the same id: in a container,
+ * every worker may be process 1.
  */
 import { createHash } from "node:crypto";
 import { lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
@@ -12,15 +12,14 @@ import { hostname } from "node:os";
 import path from "node:path";
 import { procEntry, processTable, startVariable } from "../run/process-tree.ts";
 
-/** Makes a directory that is known as this process's. */
 export async function makeOwnedDirectory(parent: string): Promise<string> {
   const born = procEntry(process.pid)?.born ?? "";
   return await mkdtemp(path.join(parent, `lockd-work-${placeTag()}-${process.pid}-${born}-`));
 }
 
 /**
- * Directories of workers that are dead, as far as they are this user's. A command that outlives its
- * worker for a moment, and has its payload there, keeps the directory.
+ * This user's directories of dead workers, except those with a payload that is still in use by a
+ * command that has outlived its worker.
  */
 export function abandonedDirectories(parent: string): string[] {
   const form = new RegExp(`^lockd-work-${placeTag()}-(\\d+)-(\\d*)-`);
@@ -48,7 +47,7 @@ function placeTag(): string {
   return createHash("sha256").update(parts.join("\n")).digest("hex").slice(0, 8);
 }
 
-/** Whether the very process that is meant still runs. In doubt it does. */
+/** Whether the process with this id and start time still runs; true when in doubt. */
 function isAlive(pid: number, born: string): boolean {
   try {
     process.kill(pid, 0);
@@ -59,7 +58,7 @@ function isAlive(pid: number, born: string): boolean {
   return entry === undefined || (!entry.zombie && (born === "" || entry.born === born));
 }
 
-/** Undefined for what is not there, or not ours to read. */
+/** Returns undefined when the read fails, as for a missing or forbidden file. */
 function attempt<T>(read: () => T): T | undefined {
   try {
     return read();

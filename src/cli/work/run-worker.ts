@@ -20,7 +20,7 @@ export interface RunWorkerParts extends ReturnType<typeof workTerms> {
   readonly say: (text: string) => void;
 }
 
-/** @returns the exit code @throws what the queue refuses, and what hinders every command */
+/** @returns the exit code @throws errors that would hit every message */
 export async function runWorker(parts: RunWorkerParts): Promise<number> {
   const { lockd, mode } = parts.connection;
   refuseMemoryStore(mode);
@@ -45,7 +45,7 @@ export async function runWorker(parts: RunWorkerParts): Promise<number> {
   }
 }
 
-/** Payloads of workers that were killed are not left to fill the disk. Never hinders this one. */
+/** Removes the payloads of killed workers. A failure is only reported. */
 async function removeAbandoned(parent: string, say: (text: string) => void): Promise<void> {
   for (const directory of abandonedDirectories(parent)) {
     try {
@@ -57,7 +57,7 @@ async function removeAbandoned(parent: string, say: (text: string) => void): Pro
   }
 }
 
-/** A worker that was told to end, and could let its commands finish, has done well. */
+/** A worker that is asked to stop succeeds if its commands finish in time. */
 function exitCodeOfWorker(
   { forced }: { readonly forced: boolean },
   last: NodeJS.Signals | undefined,

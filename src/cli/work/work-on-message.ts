@@ -13,12 +13,12 @@ import { MessageCommand, type MessageCommandParts } from "./message-command.ts";
 /** The command cannot be run for any message. */
 const fatalCodes = new Set(["command_not_started", "command_not_executable"]);
 
-/** Milliseconds before a message is tried again that did not fail through a fault of its own. */
+/** Milliseconds before redelivery when the message was deferred, or the fault was not its own. */
 const laterMs = 10_000;
 
 export interface MessageWorkParts extends MessageCommandParts {
   readonly watchdog: Watchdog;
-  /** Before a message that failed, or that its command put off, is delivered again. */
+  /** Delay before a failed or deferred message is redelivered. */
   readonly nackDelayMs: number | undefined;
   /** Deliveries after which the command is not tried any more. */
   readonly maxDeliveries: number;
@@ -27,7 +27,7 @@ export interface MessageWorkParts extends MessageCommandParts {
 
 /** A message being worked on. */
 export class MessageWork {
-  /** Resolves when nothing of it is left; with the failure that no message will be spared. */
+  /** Resolves when the work is over; with an error if that would hit every message. */
   readonly done: Promise<unknown | undefined>;
   readonly #parts: MessageWorkParts;
   readonly #held: HeldMessage;
@@ -41,7 +41,7 @@ export class MessageWork {
     this.done = this.#run();
   }
 
-  /** It failed, and waits until it is tried again. */
+  /** True when the message failed and will be redelivered after a delay. */
   get comesLater(): boolean {
     return this.#comesLater;
   }
@@ -68,7 +68,7 @@ export class MessageWork {
     try {
       return await this.#runCommand();
     } catch (error) {
-      // No watchdog, no disk for the payload: no message will fare better.
+      // For example, the watchdog cannot be started: that would hit every message.
       await this.#settle({ kind: "give_back" });
       return error;
     }
@@ -113,7 +113,7 @@ export class MessageWork {
     return isFatal ? error : undefined;
   }
 
-  /** What cannot be settled is delivered again when its lease ends. */
+  /** A message that cannot be settled is redelivered when its lease expires. */
   async #settle(end: MessageEnd): Promise<void> {
     const { message, delivery, transaction } = this.#held;
     await message.idle();
@@ -132,10 +132,10 @@ export class MessageWork {
       await this.#tell(end);
       await transaction?.letGo();
     } catch (error) {
-      // A commit that may have been recorded is left alone; so is a nack that may come to pass.
+      // Do not roll back while the commit or nack may still take effect.
       const isOver = end.kind === "ack" ? !isUnknown(error) : isNotOurs(error);
       const recorded = isOver ? await transaction?.rollBack() : undefined;
-      // A message that cannot be nacked went with a transaction that its command has decided.
+      // The command may have decided the transaction itself, which settled the message.
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
       if (isDecided) this.#say(decidedBefore(recorded, transaction?.txnId));
       else this.#say(`${unsettled(end, error, transaction?.txnId)}: ${reasonOf(error)}`);
@@ -191,26 +191,26 @@ export interface CommandEnd {
   readonly exitCode: number | undefined;
   /** Why the supervisor stopped it; undefined: it did not. */
   readonly stopped: StopReason | undefined;
-  /** We were told to end, and could not wait for it. */
+  /** The worker is shutting down and has cancelled the command. */
   readonly calledOff: boolean;
 }
 
 type MessageEnd =
   | { readonly kind: "ack" }
-  /** Its command says later: back into the queue, counts as nothing. */
+  /** The command asked for a later delivery; not counted as a failure. */
   | { readonly kind: "defer" }
-  /** For no reason of its own: back into the queue, at once unless that would go on for ever. */
+  /** Not the message's fault: requeue it, with a delay where it would otherwise loop. */
   | { readonly kind: "give_back"; readonly delayMs?: number }
   /** Back into the queue; counts against its attempts. */
   | { readonly kind: "fail"; readonly reason: string }
-  /** Nobody's business any more: others may have it. */
+  /** The lease is lost, and another consumer may have the message. */
   | { readonly kind: "leave" };
 
 /** Exit code 0 is done, 75 is later, any other is a failure. */
 export function messageEnd({ exitCode, stopped, calledOff }: CommandEnd): MessageEnd {
   if (stopped === "lease_lost") return { kind: "leave" };
   if (stopped === "key_lost") return { kind: "give_back", delayMs: laterMs };
-  // It may still be ours, and then it should not have to wait for its lease to end.
+  // The message may still be ours: give it back rather than wait for its lease to expire.
   if (stopped !== undefined || calledOff || exitCode === undefined) return { kind: "give_back" };
   if (exitCode === 0) return { kind: "ack" };
   if (exitCode === deferCode) return { kind: "defer" };

@@ -1,4 +1,4 @@
-/** Takes messages and runs a command for each, on the consumer of the library. */
+/** Takes messages and runs a command for each, using the library's consumer loop. */
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
 import type { DequeueRequest, Queues } from "../../api/queues.ts";
@@ -12,25 +12,25 @@ import { CommandTransaction, type TransactionParts } from "../run/command-transa
 import { HeldMessage, type MessageParts } from "./held-message.ts";
 import { MessageWork, type MessageWorkParts } from "./work-on-message.ts";
 
-/** Seconds one request waits for a message at most; then it is asked again. */
+/** Longest wait of one dequeue, in seconds; then a new one is sent. */
 const waitSecondsMax = 30;
 
-/** Milliseconds between two requests that come back at once. */
+/** Milliseconds to pause after a dequeue that returned at once without a message. */
 const lookMs = 250;
 
-/** Milliseconds between two looks for lost payloads, and that one look may take. */
+/** Milliseconds between checks for lost payloads, and the timeout of one check. */
 const lostLookMs = 60_000;
 const lostLookMsMax = 5_000;
 
 export interface WorkPlan {
   readonly concurrency: number;
-  /** Messages to be taken; Infinity: no end. */
+  /** Messages to take before exiting; may be Infinity. */
   readonly max: number;
-  /** Ends when there was nothing to do for so long; Infinity: never. */
+  /** Exit after being idle for this long; may be Infinity. */
   readonly idleExitMs: number;
-  /** How long commands may go on once it is told to end. */
+  /** How long running commands may continue once the worker is asked to stop. */
   readonly closeTimeoutMs: number;
-  /** Between SIGTERM and SIGKILL of what did not end by then. */
+  /** Time between SIGTERM and SIGKILL for commands that are still running then. */
   readonly termGraceMs: number;
 }
 
@@ -43,22 +43,22 @@ export interface WorkerParts extends MessageWorkParts, MessageParts, Transaction
 }
 
 /**
- * Modes: taking messages; ending, when it was told to end, has done enough, or met what no message
- * would be spared; over, when its last command has ended. Told to end, it lets commands go on for a
- * while, then stops them; told once more, it kills them at once.
+ * Modes: taking messages; ending, after a request to stop, a limit, or an error that would hit
+ * every message; over, when the last command has ended. Asked to stop, the worker lets commands run
+ * for `closeTimeoutMs` and then stops them; asked again, it kills them at once.
  */
 export class Worker {
   readonly #parts: WorkerParts;
   readonly #ending = new AbortController();
   readonly #works = new Set<MessageWork>();
-  /** Failed messages that come again. */
+  /** Ids of failed messages that will be redelivered after a delay. */
   readonly #later = new Set<string>();
   #taken = 0;
   #idleSince: number;
   #lookedForLostAt = Number.NEGATIVE_INFINITY;
-  /** Until commands are stopped, then until they are killed. */
+  /** First the timer that stops the commands, then the one that kills them. */
   #timer: NodeJS.Timeout | undefined;
-  /** By its user, not by what went wrong. */
+  /** True once the user has asked to stop, as opposed to an error ending the worker. */
   #isTold = false;
   #isForced = false;
   #failure: { readonly error: unknown } | undefined;
@@ -68,7 +68,7 @@ export class Worker {
     this.#idleSince = parts.clock.nowMs();
   }
 
-  /** @returns whether commands had to be stopped @throws what no message would be spared */
+  /** @returns whether commands had to be stopped @throws errors that would hit every message */
   async run(): Promise<{ readonly forced: boolean }> {
     const { clock, plan } = this.#parts;
     const consumer = new Consumer<HeldMessage>({
@@ -85,7 +85,7 @@ export class Worker {
     return { forced: this.#isForced };
   }
 
-  /** Takes nothing more, and gives what runs a while to end; a second time: kills it. */
+  /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
     if (this.#isTold && this.#works.size > 0) {
       this.#parts.say("told to end once more; killing the commands");
@@ -117,13 +117,13 @@ export class Worker {
     for (const work of this.#works) work.kill();
   }
 
-  /** What went wrong would go wrong for every message. */
+  /** Ends the worker after an error that would hit every message. */
   #fail(error: unknown): void {
     this.#failure ??= { error };
     if (!this.#ending.signal.aborted) this.#letEnd();
   }
 
-  /** One after the other, each when there is room for one more command. */
+  /** Dequeues one message each time there is room for another command. */
   async *#messages(waiting: AbortSignal): AsyncGenerator<HeldMessage> {
     const { clock, plan } = this.#parts;
     while (this.#taken < plan.max) {
@@ -153,7 +153,7 @@ export class Worker {
   /** One message, if there is any. */
   async #take(waiting: AbortSignal): Promise<HeldMessage | undefined> {
     const { queues, take, clock, inTransaction } = this.#parts;
-    // Payloads of earlier messages may still be on the way: only this request is called off.
+    // Abort only this request: payloads of earlier messages may still be streaming.
     const calledOff = new AbortController();
     const callOff = (): void => calledOff.abort(waiting.reason);
     waiting.addEventListener("abort", callOff);
@@ -177,7 +177,7 @@ export class Worker {
       return undefined;
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      // A message that nobody has seen goes back at once, instead of with its lease.
+      // If a message was taken unseen, a rollback requeues it before its lease expires.
       const mayBeTaken = !(error instanceof LockdError) || error.outcomeUnknown;
       if (waiting.aborted || mayBeTaken) await transaction?.rollBack();
       if (isEmptyQueue(error)) await this.#tellLost();
@@ -214,7 +214,7 @@ export class Worker {
     return reconnectPauseMs(failures - 1, error);
   }
 
-  /** Who waits for the queue to be empty must hear that it is not. */
+  /** Warns a user of --idle-exit that the queue is not really empty. */
   #tellLater(): void {
     const count = this.#later.size;
     if (count === 0) return;
@@ -222,14 +222,14 @@ export class Worker {
     this.#parts.say(`${what} again later; --nack-delay 0 tries them at once`);
   }
 
-  /** A message whose payload is lost is given to nobody: that it is there is told here. */
+  /** Reports messages whose payload is lost, as they are never delivered. */
   async #tellLost(): Promise<void> {
     const { queues, take, clock, say } = this.#parts;
     if (clock.nowMs() - this.#lookedForLostAt < lostLookMs) return;
     this.#lookedForLostAt = clock.nowMs();
     const { namespace, queue } = take;
     const call = { signal: AbortSignal.timeout(lostLookMsMax) };
-    // Only for the note: what is wrong with the queue is told by taking from it.
+    // Ignore errors: the next dequeue reports any real problem with the queue.
     const found = await checkedQueues(queues, { namespace, queue }, call).catch(() => []);
     for (const line of lostPayloadLines(found)) say(line);
   }

@@ -12,7 +12,7 @@ import type { ObservationApi } from "./observation-types.ts";
 const followPauseMsMin = 100;
 const followPauseMsMax = 5_000;
 
-/** Keys whose told version a follower remembers; of more it may tell a version twice. */
+/** Keys whose last reported version is remembered; beyond that, duplicates are possible. */
 const followedVersionsMax = 100_000;
 
 interface FollowOptions {
@@ -20,14 +20,14 @@ interface FollowOptions {
   /** Ends the stream; aborting is no error. */
   readonly signal: AbortSignal;
   readonly correlationId?: string | undefined;
-  /** Told when the stream broke, ended, or could not be opened again; `undefined` for an end. */
+  /** Called before each reconnect, with the error, or `undefined` if the stream just ended. */
   readonly onInterruption?: ((error: unknown) => void) | undefined;
 }
 
 /**
- * Changes from whoever answers, for as long as the caller likes: opens the stream again where it
- * broke, and tells no version of a key twice. With a key or a prefix no commit is lost over any
- * number of breaks. Rejects when the first stream cannot be opened, or none ever could again.
+ * Follows changes until the signal aborts: resumes a broken stream where it broke, and reports no
+ * version of a key twice. With a key or a prefix, no commit is lost however often it breaks.
+ * Rejects when the first stream cannot be opened, or on an error that is not transient.
  */
 export async function* followChanges(
   observation: Observation,
@@ -65,7 +65,7 @@ export async function* followChanges(
   }
 }
 
-/** What a look tells again after a break is no news. */
+/** Filters out versions that were already reported before a reconnect. */
 function newsFilter(): (event: ChangeEvent) => boolean {
   const versions = new Map<string, number>();
   return ({ kind, namespace, key, version }) => {
@@ -79,7 +79,6 @@ function newsFilter(): (event: ChangeEvent) => boolean {
   };
 }
 
-/** Overview and events as a client has them. */
 export function observationOf(client: ClientBase): ObservationApi {
   return {
     overview: async (r = {}, o) =>

@@ -1,4 +1,4 @@
-/** What a program sees of a lockd from outside; nothing here ever writes. */
+/** Read-only views of a store: an overview and a stream of events. */
 import type {
   ChangeEvent,
   ChangesRequest,
@@ -18,18 +18,18 @@ export type {
 } from "../../api/observation.ts";
 
 export interface EventOptions {
-  /** Told when the stream broke or ended and is opened again; `undefined` for an end. */
+  /** Called before each reconnect, with the error, or `undefined` if the stream just ended. */
   onInterruption?: ((error: unknown) => void) | undefined;
 }
 
 export interface ObservationApi {
-  /** One bounded look at everything; all namespaces unless some are named. */
+  /** A snapshot of bounded size; covers all namespaces unless some are named. */
   overview(r?: OverviewRequest, o?: Call): Promise<Overview>;
   /**
-   * What happens from now on, or behind `after`, or from `fromVersion` on. A stream that breaks is
-   * opened again where it broke, at whoever answers, and no version of a key is told twice; with
-   * `key` or `prefix` no commit is lost however often that happens. Ends with the signal (without
-   * an error), with `break`, and when the client closes.
+   * Events from now on, or after the event `after`, or from `fromVersion` on. A broken stream is
+   * resumed on any server that answers, and no version of a key is reported twice; with `key` or
+   * `prefix`, no commit is lost however often that happens. Ends without an error when the signal
+   * aborts, on `break`, and when the client closes.
    *
    * @example for await (const { kind, key } of client.observation.events({ prefix: "jobs/" })) ...
    * @throws LockdApiError when the first stream is refused, LockdTransportError likewise

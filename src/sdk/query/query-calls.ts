@@ -20,7 +20,7 @@ import type {
   QueryRow,
 } from "./query-types.ts";
 
-/** Keys of a page that `queryAll` asks for, and at most. */
+/** Default page size of `queryAll`, which is also the largest that a server allows. */
 const queryAllPageDefault = 1_000;
 
 type AskedQuery = QueryRequest & { return?: "keys" | "documents" | undefined };
@@ -118,7 +118,7 @@ class Rows implements DocumentRows {
       for await (const { namespace, key, version, doc } of this.#documents) {
         const body = new ReadOnceBody(doc, doc instanceof Uint8Array ? doc.length : -1);
         yield { namespace, key, ...(version === 0 ? {} : { version }), doc: body };
-        // Whoever kept the document reads an error from now on, not the bytes of another row.
+        // A caller that kept the document now gets an error instead of the next row's bytes.
         await body.close();
       }
     } finally {

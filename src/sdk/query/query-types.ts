@@ -8,12 +8,12 @@ export interface QueryRequest {
   /** A selector as JSON; with neither, everything matches. */
   selector?: Selector | undefined;
   namespace?: string | undefined;
-  /** Rows of the page, at most 1000; 100. */
+  /** Rows per page, at most 1000. Default: 100. */
   limit?: number | undefined;
-  /** Of the page before. */
+  /** The cursor of the previous page. */
   cursor?: string | undefined;
   engine?: "auto" | QueryEngine | undefined;
-  /** First make findable what was committed before. */
+  /** Wait until the index includes everything that was committed before this call. */
   refresh?: "wait_for" | undefined;
   /** Reserved. */
   fields?: Record<string, unknown> | undefined;
@@ -46,7 +46,7 @@ export interface QueryRow {
  * iteration has ended; leaving it early cancels the request.
  */
 export interface DocumentRows extends QueryInfo, AsyncIterable<QueryRow>, AsyncDisposable {
-  /** Takes all rows and keeps their keys. */
+  /** Reads all rows and returns their keys. */
   keys(): Promise<string[]>;
   /** Calls `visit` for one row after the other. */
   forEach(visit: (row: QueryRow) => void | Promise<void>): Promise<void>;
@@ -59,7 +59,7 @@ export interface IndexFlushResult {
   readonly flushed: boolean;
   readonly pending: boolean;
   readonly indexSeq?: number;
-  /** Of a flush in the background. */
+  /** Identifies a flush that runs in the background. */
   readonly flushId?: string;
 }
 
@@ -68,7 +68,7 @@ export interface NamespaceConfig {
   fallbackEngine: FallbackEngine;
 }
 
-/** A configuration as it stands; without an etag the defaults apply. */
+/** The current configuration; without an etag, none is stored and the defaults apply. */
 export interface NamespaceConfigState {
   readonly config: NamespaceConfig;
   readonly etag?: string;
@@ -86,7 +86,7 @@ export interface QueryMethods {
     o?: Call<{ mode?: "async" | "wait" | undefined }>,
   ): Promise<IndexFlushResult>;
   getNamespaceConfig(ns?: string, o?: Call): Promise<NamespaceConfigState>;
-  /** @throws ConflictError when the etag is another one */
+  /** @throws ConflictError when `ifMatch` is not the current etag */
   updateNamespaceConfig(
     c: Partial<NamespaceConfig>,
     o?: Call<{ namespace?: string | undefined; ifMatch?: string | undefined }>,

@@ -42,7 +42,7 @@ export function startConsumers(
   const halt = (): void => abort.abort(signal?.reason ?? new Error("consumers stopped"));
   if (signal?.aborted === true) halt();
   signal?.addEventListener("abort", halt, { once: true });
-  // The first that gives up stops the others, and its failure is the group's.
+  // The first consumer that gives up stops the others, and `done` rejects with its error.
   let first: { readonly error: unknown } | undefined;
   const running = consumers.map((consumer) =>
     consumer.run().catch((error: unknown) => {
@@ -55,7 +55,7 @@ export function startConsumers(
     signal?.removeEventListener("abort", halt);
     if (first !== undefined) throw first.error;
   });
-  // Whoever only stops the group need not look at `done`.
+  // No unhandled rejection for callers that never await `done`.
   done.catch(() => {});
   const stop = async (): Promise<void> => {
     halt();
@@ -90,14 +90,14 @@ function checked(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] 
   return configs;
 }
 
-/** An `onError` hook threw, or answered an error: the consumer gives up with that. */
+/** An `onError` hook threw or returned an error: the consumer gives up with that as the cause. */
 class StoppedByHook extends Error {
   override readonly name = "StoppedByHook";
 }
 
 /** One worker of a consumer: a subscription whose messages the handler gets one at a time. */
 class ConfiguredConsumer {
-  /** Those of this process so far: each has an owner of its own. */
+  /** Workers created in this process; makes each owner name unique. */
   static #count = 0;
   readonly #client: InsideClient;
   readonly #config: ConsumerConfig;
@@ -119,7 +119,7 @@ class ConfiguredConsumer {
     this.#terms = subscriptionTerms(client, config.queue, options);
   }
 
-  /** Resolves when it was stopped. @throws the failure that made it give up */
+  /** Resolves once stopped. @throws the error that made the worker give up */
   run(): Promise<void> {
     const consumer = new Consumer({
       clock: this.#client.options.clock,
@@ -196,7 +196,7 @@ class ConfiguredConsumer {
     }
   }
 
-  /** @throws when there is to be no further try */
+  /** Returns the pause before the next subscription. @throws to give up */
   async #recover(error: unknown, failures: number): Promise<number> {
     if (error instanceof StoppedByHook) throw error.cause;
     const { maxFailures } = this.#policy;
@@ -239,5 +239,5 @@ class ConfiguredConsumer {
   }
 }
 
-/** Characters of a consumer's name in the name of its owner, which servers limit. */
+/** Characters of a consumer's name that go into its owner name, whose length servers limit. */
 const nameLengthMax = 200;

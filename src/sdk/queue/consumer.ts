@@ -1,10 +1,10 @@
 import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
 
-/** Milliseconds before a consumer asks again that does not wait and got nothing. */
+/** Milliseconds before a consumer that does not wait polls an empty queue again. */
 export const idlePauseMs = 50;
 
-/** What a consumer takes: a message, with whatever belongs to it. */
+/** A message, with whatever has to be given back along with it. */
 interface Taken {
   giveBack(why: { readonly failed: boolean }): Promise<void>;
 }
@@ -12,25 +12,25 @@ interface Taken {
 /** Where a consumer's messages come from, and what is done with them. */
 export interface Consuming<M extends Taken> {
   readonly clock: ClientClock;
-  /** Once it aborts nothing more is taken; messages in hand are awaited. */
+  /** Once it aborts, no more messages are taken; those in progress are awaited. */
   readonly signal: AbortSignal;
-  /** Messages in hand at once; 1. */
+  /** Messages in progress at once. Default: 1. */
   readonly parallel?: number;
-  /** One stream of messages. Its signal aborts only while the next one is waited for. */
+  /** Opens a stream of messages. `waiting` aborts only while the next message is awaited. */
   readonly messages: (waiting: AbortSignal) => AsyncIterable<M>;
   /** Resolves when the message is settled; a rejection ends the stream. */
   readonly work: (message: M) => Promise<void>;
   /**
-   * Told why a stream ended, and how many have failed in a row. Answers the milliseconds before the
-   * next one; rejects to give up.
+   * Called with the error that ended a stream and the number of consecutive failures. Returns the
+   * milliseconds to wait before the next stream, or rejects to give up.
    */
   readonly failed: (error: unknown, failures: number) => Promise<number>;
 }
 
 /**
- * Takes messages and has them worked on, until it is stopped: behind `startConsumers` and
- * `lockd work`. A stream is never cut under a message that is being worked on: its payload may
- * still be on the way, and its handler may end well.
+ * The loop behind `startConsumers` and `lockd work`: takes messages and works on them until it is
+ * stopped. Stopping never aborts the stream while it waits for work to finish: a payload may still
+ * be arriving, and its handler may yet succeed.
  */
 export class Consumer<M extends Taken> {
   readonly #given: Consuming<M>;
@@ -43,7 +43,7 @@ export class Consumer<M extends Taken> {
     this.#given = given;
   }
 
-  /** Resolves when it was stopped and has nothing in hand. @throws what `failed` rejects with */
+  /** Resolves once stopped and all work has ended. @throws what `failed` rejects with */
   async run(): Promise<void> {
     const { signal, clock } = this.#given;
     try {
@@ -56,12 +56,12 @@ export class Consumer<M extends Taken> {
     }
   }
 
-  /** Runs one stream to its end. */
+  /** Runs one stream to its end and returns the pause before the next. */
   async #pauseAfterStream(): Promise<number> {
     try {
       const brought = await this.#stream();
       this.#failures = 0;
-      // One that ends at once must not be asked for in a loop without air.
+      // Pause after an empty stream, to avoid a busy loop.
       return brought ? 0 : idlePauseMs;
     } catch (error) {
       if (this.#given.signal.aborted) return 0;
@@ -70,7 +70,7 @@ export class Consumer<M extends Taken> {
     }
   }
 
-  /** @returns whether it brought any message */
+  /** @returns whether the stream delivered any message */
   async #stream(): Promise<boolean> {
     const { signal, parallel = 1 } = this.#given;
     const waiting = new AbortController();

@@ -14,12 +14,12 @@ export type ExtendingCarrier =
   | ({ readonly kind: "http" } & Pick<ClientOptions, "endpoints" | "shuffle" | "disableMtls">)
   | { readonly kind: "local"; readonly store: string };
 
-/** Of one run; a message that rested and goes on has a new one. */
+/** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */
 interface OfRun {
   readonly id: number;
 }
 
-/** What the event loop says to the thread. */
+/** Sent from the main thread to the extending thread. */
 export type ExtendingOrder =
   | (OfRun & {
       readonly kind: "start";
@@ -30,7 +30,7 @@ export type ExtendingOrder =
     })
   | (OfRun & { readonly kind: "stop" });
 
-/** What the thread answers. */
+/** Sent from the extending thread to the main thread. */
 export type ExtendingNews =
   | (OfRun & { readonly kind: "extended"; readonly sentAt: number; readonly result: ExtendResult })
   | (OfRun & {
@@ -44,7 +44,7 @@ export type ExtendingNews =
 /** Heap of the thread in MiB: an HTTP client, or an engine over a store. */
 const heapMegabytes = 64;
 
-/** Extends a message's lease from this event loop. `lost` is told once, unless it was settled. */
+/** Extends a message's lease from this event loop. Calls `lost` once, unless it is settled. */
 export function loopExtender(
   message: Message,
   clock: ClientClock,
@@ -73,8 +73,8 @@ export function loopExtender(
 }
 
 /**
- * The thread's file: in the sources, or at the top of the built bundle. Undefined when somebody put
- * lockd into a bundle of his own; of a CommonJS one not even the module's URL is known.
+ * The thread's entry file, in the sources or at the top of our bundle. Undefined when lockd is part
+ * of an application's bundle; in a CommonJS bundle even `moduleUrl` is unknown.
  */
 function threadFile(moduleUrl: string | undefined): URL | undefined {
   if (moduleUrl === undefined) return undefined;
@@ -87,14 +87,14 @@ function threadFile(moduleUrl: string | undefined): URL | undefined {
 interface Run {
   readonly message: Message;
   readonly lost: (error: unknown) => void;
-  /** The thread extends it no more; `isGone`: nor any other, as it has ended. */
+  /** Called when the thread no longer extends the message; `isGone`: because it has exited. */
   readonly stopped: (isGone: boolean) => void;
 }
 
 /**
- * Extends leases in a thread of its own, so that a handler which keeps this event loop busy does
- * not lose its message. Started with the first message, ended with the client. Where no thread can
- * be had, or it ends, leases are extended from the event loop.
+ * Extends leases in a worker thread, so that a handler that blocks the event loop does not lose its
+ * message. The thread starts with the first message and ends with the client. If it cannot start,
+ * or exits, leases are extended from the event loop.
  */
 export class ExtendingThread {
   /** True once the thread was needed and its file was not there. */
@@ -155,7 +155,7 @@ export class ExtendingThread {
     this.#count += 1;
     const id = this.#count;
     this.#runs.set(id, run);
-    // A message in hand keeps the process alive until it is settled.
+    // Keep the process alive until the message is settled.
     this.#worker?.ref();
     const { message } = run;
     const order: ExtendingOrder = {
@@ -177,7 +177,7 @@ export class ExtendingThread {
     if (file === undefined) return false;
     const worker = new Worker(file, {
       workerData: this.#carrier,
-      // Flags of the program, such as --input-type, may be none for a file.
+      // The program's own flags, such as --input-type, may be invalid for a file.
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: heapMegabytes },
     });

@@ -27,17 +27,17 @@ import { redeliveryPauseMs } from "./retry-pauses.ts";
 
 type Settling = "ack" | "nack" | "defer";
 
-/** Something that extends a message's lease by itself and must rest while others change it. */
+/** Extends a message's lease in the background; stopped while other calls change the message. */
 export interface Extender {
   start(): void;
   /** Resolves when no extension is under way any more. */
   stop(): Promise<void>;
 }
 
-/** Milliseconds that a message is taken to be ours for when its server does not say. */
+/** Assumed visibility timeout when the server reports none. */
 const visibilityMsUnknown = 30_000;
 
-/** What a message needs of whoever takes it. */
+/** The parts of a client that a message uses; `lockd work` provides its own. */
 interface MessageHost {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
   readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs">;
@@ -52,7 +52,7 @@ interface MessageParts {
   readonly sentAt?: number;
 }
 
-/** A message for users of the library, with the state that was asked for. */
+/** Wraps a delivery for library users, with its state if that was requested. */
 export function receivedMessage(client: ClientBase, parts: MessageParts): Message {
   const { delivery, endpoint } = parts;
   const { state } = delivery;
@@ -124,7 +124,7 @@ export class Message implements QueueMessage {
     return this.#settled !== undefined;
   }
 
-  /** A repeated ack that finds nothing was successful the first time. */
+  /** `not_found` after an ack of unknown outcome means that the earlier ack succeeded. */
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
       const { queues } = this.#host.lockd;
@@ -133,7 +133,7 @@ export class Message implements QueueMessage {
       try {
         await queues.ack(request, call).catch(async (error: unknown) => {
           if (!isOldTag(error)) throw error;
-          // The lease alone proves that it is ours; the tag may be older than a lost answer.
+          // The lease is proof enough; our etag is stale if an extension's answer was lost.
           await queues.ack({ ...request, metaEtag: undefined }, call);
         });
       } catch (error) {
@@ -144,8 +144,8 @@ export class Message implements QueueMessage {
   }
 
   /**
-   * As `ack`, tried again for as long as the message is surely ours: its work is done, and would be
-   * done twice. @throws what the last try was refused with
+   * As `ack`, but retried while the lease surely lasts, since a redelivery would repeat finished
+   * work. @throws the error of the last attempt
    */
   async ackSurely(withinMs = Number.POSITIVE_INFINITY): Promise<void> {
     const { clock, closeTimeoutMs } = this.#host.options;
@@ -192,7 +192,7 @@ export class Message implements QueueMessage {
     return await this.#withoutExtender(() => this.extendNow(o));
   }
 
-  /** As extend, for the extender itself. */
+  /** As `extend`, without stopping the extender: for the extender's own use. */
   extendNow(o?: Call<{ byMs?: number | undefined }>): Promise<Date> {
     const { byMs, signal } = callOptions(o);
     return this.#calls.run(async () => {
@@ -206,12 +206,12 @@ export class Message implements QueueMessage {
     }, signal);
   }
 
-  /** Resolves when no call on it is under way: an extension may still be, though it was aborted. */
+  /** Resolves when no call is in flight; an aborted extension may still have been running. */
   idle(): Promise<void> {
     return this.#calls.run(async () => {}, undefined);
   }
 
-  /** Takes over what an extension answered; members that are missing say nothing. */
+  /** Adopts the result of an extension, ignoring members that the server left empty. */
   adopt(result: ExtendResult, sentAt: number): void {
     if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
     const { visibilityTimeoutSeconds, leaseExpiresAtUnix } = result;
@@ -221,8 +221,8 @@ export class Message implements QueueMessage {
   }
 
   /**
-   * It may have waited on the way for a while. Only clocks that agree can tell for how long, so at
-   * most half its time counts as over: then it is extended at once.
+   * The delivery may have been buffered for a while. Its age can only be estimated from wall
+   * clocks, which may disagree, so it is capped at half the lease time: enough to extend at once.
    */
   #holdOnArrival(): Hold {
     const { clock } = this.#host.options;
@@ -240,8 +240,8 @@ export class Message implements QueueMessage {
   }
 
   /**
-   * Discards the rest of the payload and puts an unsettled message back into the queue: as a failed
-   * delivery, or at once and without blame. One that is not ours any more is left alone.
+   * Discards the rest of the payload and returns an unsettled message to the queue: by a nack if it
+   * `failed`, otherwise at once and uncounted. Does nothing if the lease is already lost.
    */
   async giveBack(why: { readonly failed: boolean; readonly error?: unknown }): Promise<void> {
     await this.payload.close();
@@ -262,7 +262,7 @@ export class Message implements QueueMessage {
     return this.close();
   }
 
-  /** Who may settle it. */
+  /** The ids that prove the right to settle or extend this delivery. */
   address(): MessageAddress {
     const { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag } = this;
     const { state } = this.#parts.delivery;
@@ -294,7 +294,7 @@ export class Message implements QueueMessage {
     );
   }
 
-  /** No extension crosses the call; it goes on when the message is still in hand afterwards. */
+  /** Stops the extender during `work`, and restarts it if the message is still unsettled. */
   async #withoutExtender<T>(work: () => Promise<T>): Promise<T> {
     await this.extender?.stop();
     try {

@@ -82,7 +82,7 @@ function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined
   return { namespace, queue };
 }
 
-/** Named one by one: `ids` may be a message, whose members are not all its own. */
+/** Copies member by member: `ids` may be a message, with other and inherited members. */
 function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
   const { namespace = client.namespace, queue, messageId, leaseId, fencingToken } = ids;
   const { txnId, metaEtag, stateLeaseId, stateFencingToken } = ids;
@@ -103,14 +103,14 @@ async function changeAll(
     changed += step.changed;
     damaged.push(...step.damaged);
     cursor = step.cursor;
-    // A server of before gives no cursor; without any change it would keep us here for ever.
+    // Older servers send no cursor; stop when a step changes nothing, or this would never end.
     if (!step.more || (cursor === undefined && step.changed === 0)) break;
   }
   throwIfAny(queue, damaged);
   return changed;
 }
 
-/** All that could be read was dealt with. @throws store_corrupt */
+/** Reports damaged letters after all others were handled. @throws store_corrupt */
 function throwIfAny(queue: string, damaged: readonly DamagedLetter[]): void {
   const error = damagedLetters(queue, damaged);
   if (error !== undefined) throw error;

@@ -36,7 +36,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const options = callOptions(o);
     const { namespace = this.namespace, dedupeKey } = options;
     const request = enqueueRequest(queue, { ...options, namespace });
-    // One-shot streams stay streams: payloads have no limit, so nothing is kept to send it again.
+    // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
     const body = payload === null ? new Uint8Array(0) : streamedBody(payload);
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
     const repeatKey = isRepeatable ? generateCorrelationId() : undefined;

@@ -7,7 +7,7 @@ import { StateCalls } from "../state-calls.ts";
 import type { UpdateResult } from "../types.ts";
 import type { QueueStateHandle } from "./queue-types.ts";
 
-/** The document of one delivery. Its lease is extended and given back with the message's. */
+/** The state of one delivery. Its lease is extended and released with the message's. */
 export class QueueState extends StateCalls implements QueueStateHandle {
   constructor(client: ClientBase, delivery: Delivery, state: DeliveredState, endpoint: string) {
     const { leaseId, txnId, fencingToken, leaseExpiresAtUnix: expiresAtUnix } = state;

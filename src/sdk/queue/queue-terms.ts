@@ -1,10 +1,10 @@
-/** What deliveries are asked for with, and what refusals mean for whoever has a message in hand. */
+/** Request members and error checks shared by everything that takes or settles messages. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
-/** Deliveries after which our own producers let a message become a dead letter. */
+/** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */
 export const maxDeliveriesDefault = 100;
 
 /** The members that dequeue and subscribe have in common, as the carriers want them. */
@@ -36,8 +36,8 @@ export function isNotOurs(error: unknown): boolean {
 }
 
 /**
- * Makes a call about a message in hand. An extension whose answer was lost has given the message
- * another tag: whoever holds its lease learns that from the refusal, and calls again with it.
+ * Makes a call on a held message. If an extension's answer was lost, our etag is stale: the refusal
+ * then carries the current one, and the call is repeated with it.
  */
 export async function withNewestTag<Request extends MessageAddress, Answer>(
   request: Request,
@@ -52,15 +52,15 @@ export async function withNewestTag<Request extends MessageAddress, Answer>(
   }
 }
 
-/** True when the message is ours, but has another tag, or another state, than we know of. */
+/** True when we hold the message, but our etag of it or of its state is stale. */
 export function isOldTag(error: unknown): boolean {
   return error instanceof LockdApiError && error.code === "cas_mismatch";
 }
 
-/** Letters that are named one by one; of more the number only. */
+/** Damaged letters listed by id; the rest are only counted. */
 const namedMax = 20;
 
-/** The error of a call that has done what it was asked to with all letters but these. */
+/** The error that lists the damaged letters a call had to skip; undefined if there are none. */
 export function damagedLetters(
   queue: string,
   damaged: readonly DamagedLetter[],

@@ -13,35 +13,35 @@ import type {
 
 export interface EnqueueOptions {
   namespace?: string | undefined;
-  /** Not delivered before. */
+  /** Delay before the first delivery. */
   delayMs?: number | undefined;
-  /** Lease time of deliveries whose consumer names none. */
+  /** Lease time of a delivery, unless the consumer sets its own. */
   visibilityMs?: number | undefined;
-  /** Deleted when not consumed within; default: kept for ever. */
+  /** The message is deleted if not consumed within this time. Default: never. */
   ttlMs?: number | undefined;
-  /** Failed deliveries until it becomes a dead letter; 5. */
+  /** Failed deliveries after which the message becomes a dead letter. Default: 5. */
   maxAttempts?: number | undefined;
   attributes?: Record<string, unknown> | undefined;
   contentType?: string | undefined;
-  /** Deliveries at most, however they end, crashes included; 100; 0 for no limit. */
+  /** Limit on all deliveries, including deferred and crashed ones; 0 for none. Default: 100. */
   maxDeliveries?: number | undefined;
-  /** -100 to 100; higher first among what is due. */
+  /** -100 to 100; among the messages that are due, higher ones are delivered first. */
   priority?: number | undefined;
   /** Messages of a group are delivered one at a time, in order. */
   group?: string | undefined;
   /**
-   * A second enqueue with the same key within the window answers the first message. Without one the
-   * SDK makes a key of its own for payloads it can send again, so that an enqueue whose answer got
-   * lost is repeated safely; `false`: no key, no repetition.
+   * A second enqueue with the same key within the window returns the first message. By default the
+   * library generates a key for payloads that it can resend, so that it can safely retry an enqueue
+   * whose answer was lost. `false`: no key and no such retry.
    */
   dedupeKey?: string | false | undefined;
-  /** How long the key is remembered; 300 000 for keys of callers. */
+  /** How long the key is remembered. Default for a key that you set: 300 000. */
   dedupeWindowMs?: number | undefined;
   /** The message appears when this transaction commits, and never when it is rolled back. */
   txnId?: string | undefined;
 }
 
-/** What is told of every message as it is on the wire. */
+/** Members that are the same as on the wire. */
 type Counted = "namespace" | "queue" | "messageId" | "attempts" | "maxAttempts" | "payloadBytes";
 
 export interface EnqueueResult extends Pick<wire.EnqueueResult, Counted> {
@@ -56,22 +56,22 @@ export interface EnqueueResult extends Pick<wire.EnqueueResult, Counted> {
 
 export interface DequeueOptions {
   namespace?: string | undefined;
-  /** Who consumes: shown to others, not checked. */
+  /** Identifies the consumer to others; not verified. */
   owner: string;
   /** Lease time of the delivery. */
   visibilityMs?: number | undefined;
   /** How long to wait for a message; "forever" by default, 0 means "none". */
   waitMs?: number | "forever" | "none" | undefined;
-  /** Messages at most, 1 to 64; `dequeueBatch` only. */
+  /** Most messages to return, 1 to 64; `dequeueBatch` only. */
   pageSize?: number | undefined;
-  /** Accepted by the contract, without effect. */
+  /** Accepted for compatibility; has no effect. */
   startAfter?: string | undefined;
   /** Transaction the delivery is to take part in. */
   txnId?: string | undefined;
   /**
-   * With `txnId`: the transaction is rolled back before anybody else gets the message. Without, a
-   * commit that comes too late stands for everything but the message. An extension: other servers
-   * refuse it (`invalid_body`).
+   * With `txnId`: roll the transaction back before anybody else can get the message. Otherwise a
+   * late commit applies to everything except the message. Servers without this extension refuse it
+   * with `invalid_body`.
    */
   txnBound?: boolean | undefined;
   /**
@@ -101,7 +101,7 @@ export interface MessageIds {
   readonly stateFencingToken?: number | undefined;
 }
 
-/** A message in hand. Dispose without settling: nack. */
+/** A delivered message. Disposing of it before it is settled nacks it. */
 export interface QueueMessage
   extends Pick<
       wire.Delivery,
@@ -116,27 +116,28 @@ export interface QueueMessage
   readonly txnId?: string;
   readonly correlationId?: string;
   readonly cursor?: string;
-  /** To be read before the next message of the same subscription is asked for. */
+  /** Read it before asking the same subscription for its next message. */
   readonly payload: OnceBody;
   readonly state?: QueueStateHandle;
   readonly settled: boolean;
-  /** Done with it. @throws MessageSettledError, LockdApiError when it is not ours any more */
+  /** Removes the message. @throws MessageSettledError, LockdApiError when its lease is lost */
   ack(o?: Call): Promise<void>;
   /**
-   * Failed: counts against `maxAttempts`. `error` is any JSON value. It is delivered again after
-   * `delayMs`, 0 included. Default: 10 s after its first failure, then four times longer each time,
-   * up to 15 minutes, with some jitter, so that an outage does not use up its attempts.
+   * Reports a failure, which counts against `maxAttempts`; `error` is any JSON value. The message
+   * is redelivered after `delayMs` (0: at once). Default: 10 s after the first failure, then four
+   * times longer each time up to 15 minutes, with jitter, so that an outage does not use up its
+   * attempts.
    */
   nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void>;
-  /** Later, at once by default, without counting. */
+  /** Puts the message back without counting a failure; redelivered at once by default. */
   defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void>;
-  /** @returns new lease end */
+  /** Extends the lease. @returns its new expiry */
   extend(o?: Call<{ byMs?: number | undefined }>): Promise<Date>;
   /** Discards the rest of the payload; an unsettled message is nacked. */
   close(): Promise<void>;
 }
 
-/** The document that travels with a message; what is staged follows the message's settling. */
+/** A message's own document. Staged changes are saved by a nack or defer; an ack deletes it. */
 export interface QueueStateHandle extends Omit<StateAccess, "updateAndRelease" | "saveAndRelease"> {
   readonly key: string;
   readonly leaseId: string;
@@ -160,7 +161,7 @@ export interface QueueStats {
   readonly queue: string;
   readonly waitingConsumers: number;
   readonly pendingCandidates: number;
-  /** True when they were too many to count to the end. */
+  /** True when counting stopped early, so that `pendingCandidates` is a lower bound. */
   readonly pendingAtLeast?: true;
   readonly totalConsumers: number;
   readonly hasActiveWatcher: boolean;
@@ -175,7 +176,7 @@ export interface QueueStats {
 export interface QueueSummary
   extends Omit<wire.QueueSummary, "oldestAgeSeconds" | "lostPayloads" | "atLeast"> {
   readonly oldestAgeMs?: number;
-  /** What was too much to count to its end: there are at least so many. */
+  /** Names the counts that are only lower bounds, because counting stopped early. */
   readonly atLeast?: NonNullable<wire.QueueSummary["atLeast"]>;
 }
 
@@ -201,13 +202,13 @@ export interface NackOptions {
   intent?: "failure" | "defer" | undefined;
 }
 
-/** What goes beyond single messages; extensions of lockd's own servers and of inline use. */
+/** Whole queues, dead letters, and deliveries by their ids. Not every server supports all of it. */
 export interface QueueAdmin {
   /** All queues with their counts, of one namespace or of all. */
   list(o?: InNamespace): AsyncIterable<QueueSummary>;
   /**
    * Oldest first.
-   * @throws LockdApiError with code store_corrupt, behind the last of them: names damaged ones
+   * @throws LockdApiError with code store_corrupt after the last one, if any were damaged
    */
   deadLetters(queue: string, o?: InNamespace): AsyncIterable<DeadLetter>;
   /** @throws LockdApiError with code message_not_found */
@@ -217,8 +218,8 @@ export interface QueueAdmin {
     o?: InNamespace,
   ): Promise<DeadLetter & { readonly payload: OnceBody }>;
   /**
-   * Back into the queue with fresh counters. @returns how many
-   * @throws LockdApiError with code store_corrupt, when all others are done: names damaged ones
+   * Moves dead letters back into the queue with fresh counters. @returns how many
+   * @throws LockdApiError with code store_corrupt at the end, if any were damaged
    */
   redrive(queue: string, choice: DeadLetterChoice, o?: InNamespace): Promise<number>;
   /** Deletes for good. @returns how many @throws as redrive */
@@ -246,13 +247,13 @@ export interface QueueClient {
   dequeueBatch(queue: string, o: DequeueOptions & CallOptions): Promise<QueueMessage[]>;
   /** Messages as they come; settle each one. Ends when the server ends the stream cleanly. */
   subscribe(queue: string, o: SubscribeOptions & CallOptions): AsyncIterable<QueueMessage>;
-  /** One message at a time, extended while the handler runs; what it leaves unsettled is nacked. */
+  /** Handles one message at a time, extending its lease; a message left unsettled is nacked. */
   subscribe(
     queue: string,
     o: SubscribeOptions & CallOptions,
     handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
   ): Promise<void>;
-  /** The present snapshot and every change; reconnects until it is left or aborted. */
+  /** The current state, then every change; reconnects until you leave the loop or abort. */
   watch(queue: string, o?: InNamespace): AsyncIterable<QueueWatchEvent>;
   queueStats(queue: string, o?: InNamespace): Promise<QueueStats>;
 }
@@ -280,28 +281,28 @@ export interface ConsumerEvent {
 
 export interface ConsumerFailure extends ConsumerEvent {
   readonly error: unknown;
-  /** Milliseconds until the next try; 0 when it is at once, or when there is none. */
+  /** Milliseconds until the next try; 0 if it is immediate or there is none. */
   readonly restartInMs: number;
 }
 
 export interface RestartPolicy {
-  /** Failures in a row that are followed by a new try at once; 3. */
+  /** Consecutive failures that are retried without a pause. Default: 3. */
   immediateRetries: number;
-  /** First pause after those; 250. */
+  /** First pause after those. Default: 250. */
   baseMs: number;
-  /** Growth of the pauses; 2. */
+  /** Factor by which each pause grows. Default: 2. */
   multiplier: number;
-  /** Longest pause; 300 000. */
+  /** Longest pause. Default: 300 000. */
   maxMs: number;
-  /** Added or taken away at random, at most so much; 0. */
+  /** Most that is randomly added to or taken from a pause. Default: 0. */
   jitterMs: number;
-  /** Failures in a row after which it stops for good; 0: never. */
+  /** Consecutive failures to tolerate before giving up; 0 (default) for no limit. */
   maxFailures: number;
 }
 
 export interface ConsumerConfig {
   queue: string;
-  /** Label in logs, events and owners; the queue's name. */
+  /** Label in logs, events and owner names. Default: the queue's name. */
   name?: string | undefined;
   namespace?: string | undefined;
   withState?: boolean | undefined;
@@ -312,13 +313,13 @@ export interface ConsumerConfig {
    * subscription. `subscribe.onCloseDelayMs` says when a message is tried again.
    */
   settle?: "auto" | "manual" | undefined;
-  /** Parallel subscriptions; 1. */
+  /** Parallel subscriptions. Default: 1. */
   workers?: number | undefined;
   subscribe?: Partial<Omit<SubscribeOptions, "namespace" | "withState" | "startAfter">> | undefined;
   restart?: Partial<RestartPolicy> | undefined;
   onStart?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
   onStop?: ((event: ConsumerEvent) => Promise<void> | void) | undefined;
-  /** Throwing, or answering an error, stops this consumer for good. */
+  /** Throwing or returning an Error stops the whole group, whose `done` rejects with it. */
   onError?: ((event: ConsumerFailure) => unknown) | undefined;
 }
 
@@ -327,8 +328,8 @@ export interface ConsumerGroup extends AsyncDisposable {
   /** Resolves when all have stopped; rejects with the failure of the first that gave up. */
   readonly done: Promise<void>;
   /**
-   * Takes nothing more and aborts the handlers' signals. Who resolves within closeTimeoutMs is
-   * acked; who throws, or takes longer, gives its message back at once, which counts as no failure.
+   * Stops taking messages and aborts the handlers' signals. A handler that resolves within
+   * `closeTimeoutMs` is acked; otherwise its message goes back at once, not counted as a failure.
    */
   stop(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** Pauses between two tries: of a message that failed, and of a consumer that cannot take any. */
+/** Backoff for the redelivery of a failed message, and for the restart of a failed consumer. */
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { retryHintMsMax } from "../../host/backoff.ts";
 import type { ClientRandom } from "../../host/client-ports.ts";
@@ -12,7 +12,7 @@ const redeliveryMsFirst = 10_000;
 const redeliveryGrowth = 4;
 const redeliveryMsMax = 900_000;
 
-/** Part of a pause that is added at random: what failed together does not come back together. */
+/** Fraction added at random, so that messages that failed together do not return together. */
 const redeliveryJitter = 0.2;
 
 /** Milliseconds before a message that has failed so many times is delivered again. */
@@ -21,7 +21,6 @@ export function redeliveryPauseMs(failures: number, random: ClientRandom): numbe
   return Math.min(redeliveryMsMax, grown * (1 + random.fraction() * redeliveryJitter));
 }
 
-/** Failures of a consumer that are followed by a restart at once, and the pauses after those. */
 const restartDefault = {
   immediateRetries: 3,
   baseMs: 250,
@@ -37,7 +36,7 @@ const restartLeast = {
   ...{ maxMs: 1, jitterMs: 0, maxFailures: 0 },
 } as const satisfies RestartPolicy;
 
-/** The policy with its gaps filled. @throws LockdConfigError for impossible values */
+/** Fills in the defaults. @throws LockdConfigError for values out of range */
 export function restartPolicy(given: Partial<RestartPolicy> = {}): RestartPolicy {
   const policy: RestartPolicy = { ...restartDefault };
   for (const name of Object.keys(restartLeast) as (keyof RestartPolicy)[]) {
@@ -57,7 +56,7 @@ export function restartPauseMs(
   random: ClientRandom,
   { failures, error }: { readonly failures: number; readonly error: unknown },
 ): number {
-  // Only a server that is full or away says when to come back.
+  // Retry-After counts only from a server that is overloaded or unavailable.
   const isAway = error instanceof LockdApiError && (error.status === 429 || error.status === 503);
   const hintMs = isAway ? Math.min(error.retryAfterMs ?? 0, retryHintMsMax) : 0;
   if (failures <= immediateRetries) return hintMs;
@@ -66,11 +65,11 @@ export function restartPauseMs(
   return Math.max(hintMs, Math.min(maxMs, Math.min(maxMs, grown) + jitter));
 }
 
-/** True when no later try can go better: the request itself is refused. */
+/** True when a retry cannot help, because the request itself is refused. */
 export function isFatal(error: unknown): boolean {
   if (error instanceof LockdConfigError) return true;
   if (!(error instanceof LockdApiError)) return false;
-  // A proxy's own pages say nothing about the request.
+  // An error page from a proxy (code `http_400`) does not prove that the request is wrong.
   if (error.status === 400) return !error.code.startsWith("http_");
   return error.status === 401 || error.status === 403;
 }

@@ -13,7 +13,7 @@ import { type Message, receivedMessage } from "./message.ts";
 import { consumerTerms } from "./queue-terms.ts";
 import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
-/** Milliseconds before a subscription asks again: at once, but not in a loop without air. */
+/** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
 const subscribePauseMs = 1;
 
 export interface SubscriptionTerms {
@@ -37,7 +37,7 @@ export function subscriptionTerms(
   }
   const { namespace = client.namespace } = o;
   checkedNamespace(namespace);
-  // Refused here, not when the first message fails.
+  // Validate now, not when the first message fails.
   secondsOf("onCloseDelayMs", onCloseDelayMs);
   if (prefetch !== undefined && !Number.isInteger(prefetch)) {
     throw new LockdConfigError("invalid_option", "prefetch must be a whole number");
@@ -47,8 +47,8 @@ export function subscriptionTerms(
 }
 
 /**
- * Messages as they come, asked for again for as long as the server says so; ends when it ends the
- * stream. Leaving gives back what was prefetched.
+ * Yields messages until the server ends the stream; resubscribes after `waiting` and
+ * `cas_mismatch`. Leaving the loop gives back prefetched messages.
  */
 export async function* messages(
   client: ClientBase,
@@ -104,7 +104,7 @@ export async function handleAll(
       const failure = handled.kind === "done" ? undefined : { error: handled.error };
       const failed = handled.kind !== "stopped" && !stopped.aborted;
       await message.giveBack({ failed, ...failure }).catch((error: unknown) => {
-        // What became of the message matters less than why its handler failed.
+        // The handler's error matters more than a failed nack.
         if (failure === undefined) throw error;
         logger.warn("client.queue.nack_failed", { error: String(error) });
       });

@@ -1,7 +1,7 @@
 /**
- * Transactions that are ours to decide: their ids, and a decision whose outcome is known. A lost
- * answer, a server that is away, and a decision that stands but is not yet applied everywhere all
- * have the same cure: the same decision again, as it never changes once it is recorded.
+ * Ids and decisions for transactions that this process coordinates. A recorded decision never
+ * changes, so it is safe to repeat: after a lost answer, while the server is unavailable, and while
+ * the decision is recorded but not yet applied everywhere.
  */
 import type { CarrierCall } from "../../api/carrier-call.ts";
 import { LockdApiError, LockdTransportError } from "../../api/errors.ts";
@@ -22,8 +22,8 @@ export interface SureDecision {
 }
 
 /**
- * The recorded state. No signal ends it early: only the answer tells what became of the keys.
- * @throws LockdTransportError with `outcomeUnknown` when nobody could be asked in time
+ * Decides and returns the recorded state. Ignores aborts: the caller must learn the outcome.
+ * @throws LockdTransportError with `outcomeUnknown` when no server answered in time
  */
 export async function decideSurely(decision: SureDecision): Promise<TxnState> {
   const { transactions, clock, request, call } = decision;
@@ -44,7 +44,7 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
   }
 }
 
-/** Codes that say nothing final although they are no 5xx. */
+/** Codes that leave the outcome open, although their status is not 5xx. */
 const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
 
 function notTold({ txnId, state }: SureDecision["request"], cause: unknown): LockdTransportError {

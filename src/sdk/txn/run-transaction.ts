@@ -63,16 +63,16 @@ async function runOnce<T>(
       starved = tx.starved;
       await tx.rollBack();
     }
-    // A commit that nobody could be asked about may have happened: a second run could double it.
+    // A commit of unknown outcome may have happened: a retry could apply it twice.
     const isOpen = isCommitting && isOutcomeUnknown(error);
     if (isOpen || !isPassing(error)) return { kind: "failed", error, again: false };
     if (starved === undefined) return { kind: "failed", error, again: true };
-    // A body that lost its keys by its own doing would lose them again.
+    // A body that blocked the event loop until its leases expired would do so again.
     return { kind: "failed", error: tooBusy(starved, error), again: false };
   }
 }
 
-/** Codes besides the retryable ones after which another run may go better. */
+/** Codes, besides the retryable ones, after which a new run may succeed. */
 const passingCodes: ReadonlySet<string> = new Set([
   "waiting",
   "txn_conflict",

@@ -14,7 +14,7 @@ import type { Transaction, TransactionAcquire, TransactionKey } from "./txn-type
 /** Milliseconds for finding out whether a commit was recorded; a restart of a server takes less. */
 const commitMsMax = 30_000;
 
-/** How one run of a transaction is to go; complete. */
+/** The options of one run of a transaction, with defaults filled in. */
 interface TransactionTerms {
   readonly txnId: string;
   readonly attempt: number;
@@ -32,8 +32,8 @@ type KeyRequest = TransactionAcquire & { readonly namespace: string };
 const sureMarginMs = 1_000;
 
 /**
- * One run of a transaction's body. Modes: open, until `commit` or `rollBack` is called; over from
- * then on, when whatever is still granted is given back at once.
+ * One run of a transaction's body. Modes: open, until `commit` or `rollBack` is called; then over,
+ * when a key that is still granted is released at once.
  */
 export class RunningTransaction implements Transaction {
   readonly txnId: string;
@@ -45,7 +45,7 @@ export class RunningTransaction implements Transaction {
   readonly #lost = new AbortController();
   readonly #taken = new Map<string, Promise<TransactionSession>>();
   readonly #granted = new Map<string, TransactionSession>();
-  /** Keys whose acquire may have been granted without our hearing of it. */
+  /** Keys whose acquire has an unknown outcome, so that they may be held. */
   readonly #unheard = new Map<string, KeyRequest>();
   readonly #messages: TransactionMessages;
   #over = false;
@@ -120,7 +120,7 @@ export class RunningTransaction implements Transaction {
     }
   }
 
-  /** Discards everything. That it fails is no news: what is undecided rolls back by itself. */
+  /** Discards everything. A failure is only logged: an undecided transaction expires anyway. */
   async rollBack(): Promise<void> {
     this.#over = true;
     const { closeTimeoutMs, logger } = this.#client.options;
@@ -151,7 +151,7 @@ export class RunningTransaction implements Transaction {
     this.#taken.set(name, taking);
     taking.catch((error) => {
       this.#taken.delete(name);
-      // Ended by us, it may have been granted all the same.
+      // An aborted acquire may have been granted too.
       if (isOutcomeUnknown(error) || this.signal.aborted || call.signal?.aborted === true) {
         this.#unheard.set(name, request);
       }
@@ -201,7 +201,7 @@ export class RunningTransaction implements Transaction {
     return [...this.#granted.values()].some(({ lease }) => lease.dirty);
   }
 
-  /** Gives back a key that was not changed; the transaction stays as it is. */
+  /** Releases an unchanged key without deciding the transaction. */
   async #letGo(name: string): Promise<void> {
     const granted = this.#granted.get(name);
     this.#granted.delete(name);
@@ -218,10 +218,10 @@ export class RunningTransaction implements Transaction {
     }
   }
 
-  /** Everything that was asked for is done, and every key is surely held. @throws LeaseLostError */
+  /** Waits for pending changes and checks that every key is still held. @throws LeaseLostError */
   async #assertHeld(): Promise<void> {
     const granted = [...this.#granted.values()];
-    // A change that nobody waited for belongs to the transaction all the same.
+    // Changes that the body did not await are part of the transaction too.
     await Promise.all(granted.map(({ lease }) => lease.changes.run(async () => {}, undefined)));
     for (const { signal } of granted) {
       if (signal.reason instanceof LeaseLostError) throw signal.reason;
@@ -263,7 +263,7 @@ function participantOf(request: { readonly namespace: string; readonly key: stri
   };
 }
 
-/** What orders keys everywhere alike: no character of a name sorts before the separator. */
+/** The sort key of the global lock order; the separator sorts before any character of a name. */
 function nameOf(request: KeyRequest): string {
   const { namespace, key } = participantOf(request);
   return `${namespace}\n${key}`;
@@ -278,7 +278,7 @@ function rolledBack(txnId: string): Error {
   );
 }
 
-/** A key of a transaction: it ends with the transaction and by nothing else. */
+/** A key of a transaction; only the transaction can release it. */
 class TransactionSession extends Session {
   constructor(lease: HeldLease) {
     super(lease, "handler");
@@ -322,7 +322,7 @@ class WaitBudget {
     this.#leftMs = msOf(total);
   }
 
-  /** Runs an acquire with what is left; its time counts once however many wait side by side. */
+  /** Runs an acquire with the remaining budget; concurrent waits are charged only once. */
   async spend<T>(own: WaitMs, acquire: (waitMs: WaitMs) => Promise<T>): Promise<T> {
     const mostMs = Math.min(this.#leftNow(), own === undefined ? Infinity : msOf(own));
     if (this.#waiting === 0) this.#sinceMs = this.#clock.monotonicMs();

@@ -9,49 +9,48 @@ import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/que
 import type { BodyInput, Call, CallOptions } from "../types.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
-/** Milliseconds. Lease time of a transaction's keys, and for how long it is opened. */
+/** Milliseconds. Default lease time of a transaction's keys, and its default deadline. */
 export const transactionTtlMsDefault = 30_000;
 
-/** Part of a delivery's time after which it is extended once more before a commit. */
+/** A delivery older than this fraction of its lease time is extended before a commit. */
 const staleShare = 0.5;
 
 interface MessageTerms {
   readonly txnId: string;
   readonly owner: string;
   readonly signal: AbortSignal;
-  /** How long the transaction is to stay open by each renewal. */
+  /** How far each renewal moves the transaction's deadline. */
   readonly ttlMs: number;
 }
 
-/** As the client's dequeue takes it, in the name of the transaction. */
 type DequeueTerms = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
 
-/** The messages a transaction took and sent: they share its fate. */
+/** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
 export class TransactionMessages {
   readonly #client: QueueCalls;
   readonly #terms: MessageTerms;
   readonly #lost: (error: unknown) => void;
   readonly #held: Message[] = [];
-  /** A dequeue that may have taken a message nobody here has seen. */
+  /** A failed dequeue that may have taken a message which the body never saw. */
   #unheard: { readonly queue: string; readonly cause: unknown } | undefined;
-  /** From the first message sent to the decision. */
+  /** Postpones the deadline from the first enqueue until the decision. */
   #keptOpen: LeaseKeeper | undefined;
   #isDeciding = false;
-  /** Enqueues, and the queues of dequeues, whose answers are not there yet. */
+  /** Enqueues and dequeues in flight. */
   readonly #sending = new Set<Promise<unknown>>();
   readonly #taking = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
   /** A server refused to bind the transaction to a delivery. */
   #isUnbound = false;
 
-  /** `lost` is told when a delivery cannot be kept. */
+  /** `lost` is called when a delivery, or the transaction itself, cannot be kept alive. */
   constructor(client: QueueCalls, terms: MessageTerms, lost: (error: unknown) => void) {
     this.#client = client;
     this.#terms = terms;
     this.#lost = lost;
   }
 
-  /** True when a decision has something to do here. */
+  /** True when messages take part, so that the transaction needs a decision. */
   get any(): boolean {
     return this.#held.length > 0 || this.#sent > 0 || this.#unheard !== undefined;
   }
@@ -70,7 +69,7 @@ export class TransactionMessages {
     o: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
     const { txnId, signal } = this.#terms;
-    // Counted first: after an unknown outcome the decision has to find it.
+    // Count it first: an enqueue of unknown outcome needs a decision too.
     this.#sent += 1;
     const options = { ...callOptions(o), txnId };
     const sending = this.#client.enqueue(queue, payload, {
@@ -88,10 +87,10 @@ export class TransactionMessages {
   }
 
   /**
-   * What nobody waited for belongs to the transaction all the same: an enqueue that comes behind
-   * the commit would begin another one, which nobody commits.
-   * @throws what extending a lost delivery or such an enqueue is refused with; txn_conflict when a
-   * message may take part that nobody has seen
+   * Prepares the commit. Waits for enqueues that the body did not await: arriving after the commit,
+   * they would open a new transaction that nobody commits.
+   * @throws the error of such an enqueue or of extending a lost delivery; txn_conflict when a
+   * dequeue may have taken a message that the body never saw
    */
   async assertHeld(): Promise<void> {
     await Promise.all(this.#sending);
@@ -100,7 +99,7 @@ export class TransactionMessages {
     const nowMs = this.#client.options.clock.monotonicMs();
     for (const message of this.#held) {
       await message.extender?.stop();
-      // Only a bound delivery is looked at again by the commit itself.
+      // The commit checks the lease itself only if the delivery is bound.
       const isFresh = nowMs - message.hold.sentAt < message.visibilityMs * staleShare;
       if (isFresh && !this.#isUnbound) continue;
       await message.extendNow({ byMs: message.visibilityMs });
@@ -117,13 +116,13 @@ export class TransactionMessages {
     });
   }
 
-  /** To be awaited before the decision: what came behind it would begin the transaction again. */
+  /** Await this before deciding: a renewal after the decision would reopen the transaction. */
   async beforeDecision(): Promise<void> {
     this.#isDeciding = true;
     await this.#keptOpen?.stop();
   }
 
-  /** The transaction is over, whatever became of it. */
+  /** Stops all extensions, however the transaction ended. */
   async end(): Promise<void> {
     for (const message of this.#held) {
       await message.extender?.stop();
@@ -133,8 +132,8 @@ export class TransactionMessages {
   }
 
   /**
-   * A message whose answer was lost takes part in the transaction all the same: a commit would
-   * acknowledge it unseen. So nothing is committed then, whatever the body makes of the error.
+   * If the answer is lost, a message may have joined the transaction, and a commit would ack it
+   * unseen. So the transaction can no longer commit, even if the body catches the error.
    */
   async #take<M extends QueueMessage>(
     queue: string,
@@ -167,9 +166,9 @@ export class TransactionMessages {
   }
 
   /**
-   * Bound, so that no commit stands without a message whose lease was lost
-   * (docs/decisions/0011-a-message-and-its-transaction.md). A server that knows the contract and
-   * nothing else refuses the member, and has certainly taken nothing: it is asked again without.
+   * Dequeues with `txnBound`, so that the commit fails if the message's lease was lost
+   * (docs/decisions/0011-a-message-and-its-transaction.md). A server without this extension refuses
+   * the request before it takes anything, so it is safe to ask again without.
    */
   async #bound<T>(
     options: DequeueTerms,
@@ -191,14 +190,14 @@ export class TransactionMessages {
   }
 
   /**
-   * Messages that were sent have no lease whose renewal would keep the transaction open: at its
-   * deadline it would be rolled back under a body that is still at work.
+   * Enqueued messages have no lease whose renewal would keep the transaction open, so its deadline
+   * is postponed here. Otherwise it would be rolled back while the body still runs.
    */
   #keepOpen(): void {
     if (this.#keptOpen !== undefined) return;
     const { clock } = this.#client.options;
     const { txnId, ttlMs } = this.#terms;
-    // A server opens the transaction of an enqueue for its own time, whatever is asked for here.
+    // An enqueue opens the transaction for the server's default time, whatever `ttlMs` is.
     const keptMs = Math.min(ttlMs, transactionTtlMsDefault);
     this.#keptOpen = new LeaseKeeper({
       clock,
@@ -227,7 +226,7 @@ export class TransactionMessages {
   }
 }
 
-/** True when the answer says so, or nothing was ever sent. */
+/** True when a failed dequeue surely took no message: it was refused, or never sent. */
 function tookNothing(error: unknown): boolean {
   if (error instanceof LockdApiError) return !error.outcomeUnknown;
   return error instanceof LockdConfigError;

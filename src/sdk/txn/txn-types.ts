@@ -17,18 +17,18 @@ import type { AcquireRequest, BodyInput, Call, LeaseSession } from "../types.ts"
 export type { DamagedTxn as TxnDamage, TxnResult as TxnOutcome } from "../../api/transactions.ts";
 export type { TxnState };
 
-/** A key or queue message that shares a transaction's fate. */
+/** A key or queue message that takes part in a transaction. */
 export interface TxnParticipant {
   namespace: string;
   key: string;
-  /** The island it is on; absent: the one that is asked. */
+  /** Identifies its store (island). Default: the store of the server that is asked. */
   backendHash?: string | undefined;
 }
 
 export interface TxnDecision {
   txnId: string;
   participants?: readonly TxnParticipant[] | undefined;
-  /** Moves the deadline of a pending transaction out, never in. */
+  /** Postpones the deadline of a pending transaction; never shortens it. */
   expiresAt?: Date | undefined;
   tcTerm?: number | undefined;
 }
@@ -54,7 +54,7 @@ export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt">
 
 export interface TxnPage {
   readonly transactions: readonly TxnInfo[];
-  /** Whatever was asked for: nobody can tell what they are. */
+  /** Records that cannot be read; listed regardless of the filter. */
   readonly damaged: readonly DamagedTxn[];
   /** Where the next page starts; absent at the end. */
   readonly cursor?: string;
@@ -62,7 +62,7 @@ export interface TxnPage {
 
 export interface TxnStory extends Pick<TxnExplanation, "txnId" | "state" | "record" | "story"> {
   readonly participants: readonly (TxnParticipantInfo & {
-    /** What stands in its record: staged, leased, clean, other transaction, gone. */
+    /** What its record shows now: staged, leased, clean, other transaction, or gone. */
     readonly now: string;
     readonly owner?: string;
     readonly leaseExpiresAt?: Date;
@@ -76,13 +76,13 @@ export interface TxnStory extends Pick<TxnExplanation, "txnId" | "state" | "reco
 export interface TxnApi {
   /** Records participants. @throws LockdConfigError without id, LockdApiError */
   prepare(r: TxnDecision, o?: Call): Promise<TxnResult>;
-  /** Decides and applies; look at the answer's state. */
+  /** Decides and applies. Check the `state` of the result: an earlier decision stands. */
   commit(r: TxnDecision, o?: Call): Promise<TxnResult>;
   rollback(r: TxnDecision, o?: Call): Promise<TxnResult>;
-  /** Applies a decision on the island that is asked, and on no other. */
+  /** Applies a decision only to the store of the server that is asked. */
   applyCommit(r: TxnApplied, o?: Call): Promise<TxnResult>;
   applyRollback(r: TxnApplied, o?: Call): Promise<TxnResult>;
-  /** Drives a transaction to its end as far as it is decided or expired; tells how it stands. */
+  /** Finishes a transaction that is decided or expired, and returns its state. */
   replay(txnId: string, o?: Call): Promise<TxnResult>;
   /** Recorded transactions in the order of their ids. */
   list(
@@ -94,34 +94,34 @@ export interface TxnApi {
     },
     o?: Call,
   ): Promise<TxnPage>;
-  /** The whole story of one transaction. */
+  /** The state, participants and history of one transaction. */
   explain(txnId: string, o?: Call): Promise<TxnStory>;
 }
 
 export interface TransactionOptions {
-  /** Who holds the keys, as others see it; `<host>-<pid>`. */
+  /** The holder of the keys, as others see it. Default: `<host>-<pid>`. */
   owner?: string | undefined;
-  /** Lease time of the keys, ms, renewed until the end; 30 000. */
+  /** Lease time of the keys, ms; they are renewed until the end. Default: 30 000. */
   ttlMs?: number | undefined;
   /**
-   * How long the transaction waits for keys, all acquires together, ms; 30 000. Two transactions
-   * that wait for each other's keys end by it.
+   * Total time that all acquires may wait for keys, ms. This also ends a deadlock between two
+   * transactions. Default: 30 000.
    */
   waitMs?: number | "forever" | "none" | undefined;
   /**
-   * How often the body may run again, under a new id, after a failure that surely left nothing
-   * behind: keys not got in time, a lost lease, a server that was away; 0. Leave it at 0 for a body
-   * with effects elsewhere. One that kept this process too busy to renew its keys never runs again.
+   * How often the body may run again, under a new id, after a failure that surely committed
+   * nothing: a wait that timed out, a lost lease, an unavailable server. Default: 0; keep that for
+   * a body with side effects. A body that blocked the event loop past its leases is never rerun.
    */
   retries?: number | undefined;
 }
 
-/** What may be asked for besides the key. */
+/** A key with options for its acquire. */
 export type TransactionAcquire = { key: string } & Partial<
   Pick<AcquireRequest, "namespace" | "owner" | "ttlMs" | "waitMs" | "ifNotExists" | "backoff">
 >;
 
-/** A key held by a transaction: everything but its end, which is the transaction's. */
+/** A key held by a transaction: a session that only the transaction can commit or release. */
 export type TransactionKey = Omit<
   LeaseSession,
   | "release"
@@ -149,16 +149,16 @@ export interface Transaction {
   readonly txnId: string;
   /** Counts from 1. */
   readonly attempt: number;
-  /** Aborts when a key is lost, time is over, or the caller's signal aborts. */
+  /** Aborts when a key or message is lost, `timeoutMs` is over, or the caller's signal aborts. */
   readonly signal: AbortSignal;
   /**
-   * Takes a key; asked for again, the one already held. Keys taken one by one should be taken in
-   * the same order everywhere, or use `acquireAll`.
+   * Acquires a key, or returns it if the transaction holds it already. To avoid deadlocks, acquire
+   * keys in the same order everywhere, or use `acquireAll`.
    */
   acquire(key: string | TransactionAcquire, o?: Call): Promise<TransactionKey>;
   /**
-   * Takes several keys in the one order in which everybody takes them, so that no two wait for
-   * each other; all or none. The answer is in the order asked.
+   * Acquires all of the keys or none, in sorted order so that transactions cannot deadlock. The
+   * result is in the order of `keys`.
    */
   acquireAll(
     keys: readonly (string | TransactionAcquire)[],
@@ -166,7 +166,7 @@ export interface Transaction {
   ): Promise<readonly TransactionKey[]>;
   /** Takes a message, extended until the end; null when none came in time. */
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<TransactionMessage | null>;
-  /** As dequeue, with the message's workflow state, whose changes share the transaction's fate. */
+  /** As `dequeue`, with the message's state, whose changes are part of the transaction. */
   dequeueWithState(
     queue: string,
     o?: Call<TransactionDequeue>,
@@ -194,7 +194,7 @@ export interface TransactionMethods {
    *   await to?.mutate("/balance=+5");
    * });
    * @throws what `work` throws; LeaseLostError, LockdTimeoutError; an error with `outcomeUnknown`
-   *   when nobody could be asked whether the commit was recorded (`txn.replay` tells later)
+   * when it is unknown whether the commit was recorded (ask `txn.replay` later)
    */
   transaction<T>(work: (tx: Transaction) => Promise<T>, o?: Call<TransactionOptions>): Promise<T>;
 }
