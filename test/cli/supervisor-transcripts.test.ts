@@ -1,4 +1,4 @@
-/** What `lockd run` does over time, told as stories (test/transcripts/run). */
+/** What `lockd run` does over time, as transcripts (test/transcripts/run). */
 import path from "node:path";
 import { type LeaseTiming, leaseTiming } from "../../src/cli/run/leases.ts";
 import {

@@ -1,4 +1,4 @@
-/** `lockd run` of an ordinary user whose command becomes another one, as with sudo. */
+/** `lockd run` by an ordinary user whose command switches to another user, as with sudo. */
 import { execFileSync } from "node:child_process";
 import { chmodSync, chownSync, copyFileSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import path from "node:path";
@@ -21,7 +21,7 @@ function userPlace() {
   const becomeRoot = path.join(directory, "become-root");
   const setpriv = execFileSync("sh", ["-c", "command -v setpriv"], { encoding: "utf8" }).trim();
   copyFileSync(setpriv, becomeRoot);
-  // For that user alone: nobody else on this machine is to become root by it.
+  // Only for that user: nobody else on this machine may become root through it.
   chownSync(becomeRoot, 0, 65_534);
   chmodSync(becomeRoot, 0o4750);
   chmodSync(directory, 0o777);

@@ -1,4 +1,4 @@
-/** `lockd run` with real processes: what its command does in its transaction has one fate. */
+/** `lockd run` with real processes: a command's changes commit or roll back together. */
 import { mkdtempSync, readdirSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -43,7 +43,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     echo '{"n":2}' | lockd update >/dev/null
     echo text | lockd attachments put --name note --file - >/dev/null`;
 
-  test("0 commits everything that was done in it", async () => {
+  test("exit code 0 commits everything in the transaction", async () => {
     await lockd("enqueue", "done-in", "-d", "taken");
     const { code, stderr } = await run("done", everything("done"));
     expect([code, stderr]).toEqual([0, ""]);
@@ -65,7 +65,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     expect(await Promise.all(keys.map(isHeld))).toEqual([false, false, false]);
   });
 
-  test("a message alone, sent when the key itself is not changed", async () => {
+  test("a sent message commits or rolls back even if the key is unchanged", async () => {
     const send = 'lockd enqueue alone -d sent --txn-id "$LOCKD_TXN_ID" >/dev/null';
     expect((await run("plain", send)).code).toBe(0);
     expect((await run("plain", `${send}; exit 1`)).code).toBe(1);
@@ -87,7 +87,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     expect([undone.code, undone.stderr, await stateOf("back")]).toEqual([0, "", null]);
   });
 
-  test("rolled back behind its back: that is no success", async () => {
+  test("a rollback that the run was not notified of makes it fail", async () => {
     const script = `echo '{"n":1}' | lockd update >/dev/null
       env -u LOCKD_RUN_KEYS lockd txn rollback >/dev/null`;
     const { code, stderr } = await run("behind", script);

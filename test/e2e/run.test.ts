@@ -16,11 +16,11 @@ beforeAll(() => {
 });
 afterAll(() => place.remove());
 
-/** Leases whose end is awaited: no longer than needed to be renewed in time on a busy machine. */
+/** For leases whose expiry is awaited: just long enough to be renewed on a busy machine. */
 const short = ["--ttl", "12s"];
 
 describe.concurrent("ordinary runs", () => {
-  test("the command's code is ours; 0 commits, anything else rolls back", async () => {
+  test("exits with the command's code; 0 commits, anything else rolls back", async () => {
     const script = (code: number) =>
       `echo "{\\"code\\":${code}}" | ${lockd()} update; exit ${code}`;
     const failed = await place.run(["run", "codes", "--", "sh", "-c", script(3)]);
@@ -41,7 +41,7 @@ describe.concurrent("ordinary runs", () => {
     expect(stderr).toBe("");
   });
 
-  test("a key that a run around it holds is refused at once, not waited for", async () => {
+  test("a key held by an enclosing run is refused at once, not waited for", async () => {
     const script = `
       for words in "run own -- true" "run other --also own -- true" "run own-too -- true" \
         "run between -- $LOCKD run own-too -- true" "acquire own" "acquire own-too"; do
@@ -115,7 +115,7 @@ describe.concurrent("ordinary runs", () => {
     expect(isAlive(Number(stdout))).toBe(false);
   });
 
-  test("what the caller has opened reaches the command, and nothing else does", async () => {
+  test("the command inherits the caller's file descriptors, and no others", async () => {
     const look = `sh -c 'cat <&9; ls /proc/$$/fd' 9<in`;
     const plain = await place.runScript(`echo data >in\n${look}`);
     expect(plain.stdout).toMatch(/^data\n/);

@@ -1,4 +1,4 @@
-/** `lockd work --transaction` with real processes: a message and its command have one fate. */
+/** `lockd work --transaction` with real processes: a message commits with its command's changes. */
 import { existsSync, mkdtempSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -32,7 +32,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
 
   function work(queue: string, script: string, flags: readonly string[] = []): Started {
     const words = ["work", queue, "--transaction", ...flags, ...place.reach];
-    // Of its own: a worker tells what it removes there of others that were killed.
+    // A directory of its own, as a worker reports the leftovers of killed workers it removes.
     const TMPDIR = mkdtempSync(path.join(place.directory, "tmp-"));
     const command = ["--", "sh", "-c", `set -e\n${count}\n${script}`];
     return place.start([...words, ...command], { env: { ...place.named(), TMPDIR } });
@@ -69,7 +69,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
   test.each([
     [1, 1],
     [75, 0],
-  ])("%i: nothing of it, the message comes again, and failures count: %i", async (code, failed) => {
+  ])("exit code %i rolls back and redelivers; failures counted: %i", async (code, failed) => {
     const queue = `undone-${code}`;
     await lockd("enqueue", queue, "-d", "tea");
     const script = `
@@ -103,7 +103,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     expect([await drained("own"), await numberOf("own-count")]).toEqual([[], 1]);
   });
 
-  test("a dry run in it tells, decides nothing, and is not refused", async () => {
+  test("a dry run in it reports, decides nothing, and is not refused", async () => {
     await lockd("enqueue", "dry", "-d", "tea");
     const script = `
       count dry-count
@@ -155,7 +155,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     expect([await drained("long"), await numberOf("long-count")]).toEqual([[], 1]);
   });
 
-  test("kill -9 of lockd work in the middle: nothing, and the message comes again", async () => {
+  test("kill -9 of lockd work commits nothing, and the message is redelivered", async () => {
     const mark = path.join(place.directory, "killed");
     await lockd("enqueue", "killed", "-d", "tea");
     const script = `

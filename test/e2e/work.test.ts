@@ -14,7 +14,7 @@ beforeAll(() => {
 });
 afterAll(() => place.remove());
 
-/** Leases whose end is awaited: no longer than needed to be renewed in time on a busy machine. */
+/** For leases whose expiry is awaited: just long enough to be renewed on a busy machine. */
 const short = ["--visibility", "12s"];
 
 async function enqueue(queue: string, ...payloads: string[]): Promise<void> {
@@ -132,7 +132,7 @@ describe.concurrent("ordinary work", () => {
     expect((await place.run(["work", "q", "--concurrency", "0", "--", "true"])).code).toBe(2);
   });
 
-  test("subscribe --exec: a shell command for each, 75 requeues without blame (44)", async () => {
+  test("subscribe --exec runs a shell command per message; 75 is no failure", async () => {
     await enqueue("shell", "a", "b");
     const words = ["subscribe", "-q", "shell", "--max", "2", "--exec", "cat; echo; exit 0"];
     expect((await place.run(words)).stdout).toBe("a\nb\n");
@@ -143,7 +143,7 @@ describe.concurrent("ordinary work", () => {
   });
 });
 
-describe.concurrent("told to end", () => {
+describe.concurrent("asked to stop", () => {
   test("SIGTERM: nothing more is taken, the command may end, its message is acked; 0", async () => {
     const mark = path.join(place.directory, "drained");
     await enqueue("drain", "a", "b");
@@ -161,7 +161,7 @@ describe.concurrent("told to end", () => {
     expect(await countsOf("drain")).toMatchObject({ ready: 1, in_flight: 0 });
   });
 
-  test("what does not end within --close-timeout is killed and put off; 143", async () => {
+  test("a command that outlasts --close-timeout is killed and deferred; exit 143", async () => {
     const file = path.join(place.directory, "stubborn.log");
     await place.run(["enqueue", "stubborn", "-d", "x", "--max-attempts", "1"]);
     const limits = ["--close-timeout", "500ms", "--term-grace", "300ms"];
@@ -191,7 +191,7 @@ describe.concurrent("told to end", () => {
     expect(await countsOf("twice")).toMatchObject({ ready: 1 });
   });
 
-  test("waiting for a message it ends at once, and holds none", async () => {
+  test("a worker that waits for a message ends at once, and holds none", async () => {
     const mark = path.join(place.directory, "none");
     await enqueue("none", "x");
     const working = place.start(["work", "none", "--", "touch", mark]);

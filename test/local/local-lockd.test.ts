@@ -67,7 +67,7 @@ describe("LocalLockd", () => {
     expect(carriers).toEqual(["inline", "owner", "inline"]);
   });
 
-  it("takes a socket nobody listens on for no owner", async () => {
+  it("treats a socket that nobody listens on as no owner", async () => {
     const script = `
       import { createServer } from "node:net";
       createServer().listen(process.argv[1], () => process.kill(process.pid, "SIGKILL"));`;

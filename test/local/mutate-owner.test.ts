@@ -1,4 +1,4 @@
-/** A step on a store that servers come to and go from: it counts once, whoever carries it. */
+/** An increment is applied exactly once while servers take the store over and leave it. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { expect, it } from "vitest";
 import { startRealServer } from "../support/real-server.ts";
 import { localLockd, request, storeDirectory } from "./local-fixture.ts";
 
-it("inline, through an owner, and inline again", async () => {
+it("increments apply once: inline, through an owner, and inline again", async () => {
   const directory = await storeDirectory();
   const { lockd, carriers } = localLockd(directory);
   const lease = await lockd.acquire(request);
@@ -21,7 +21,7 @@ it("inline, through an owner, and inline again", async () => {
   expect(carriers).toEqual(["inline", "owner", "inline"]);
 });
 
-it("an owner that was killed before it heard of the step", async () => {
+it("an increment after the owner was killed applies once, inline", async () => {
   const directory = await storeDirectory();
   const { lockd } = localLockd(directory);
   const lease = await lockd.acquire(request);

@@ -33,7 +33,7 @@ it("a lease lives on while a server takes the store over and gives it back", asy
   expect(carriers).toEqual(["inline", "owner", "inline"]);
 });
 
-it("a waiter goes along to the server and back", async () => {
+it("a waiting acquire follows the store to a server and back", async () => {
   const lease = await lockd.acquire(request);
   const { lockd: other } = localLockd(directory);
   const waiting = other.acquire({ ...request, owner: "w2" });

@@ -50,7 +50,7 @@ async function whileServersComeAndGo(at: Place): Promise<void> {
   await at.arrived();
 }
 
-it.each([1, 5])("consumers with a prefetch of %i", async (prefetch) => {
+it.each([1, 5])("consumers with a prefetch of %i follow the owner", async (prefetch) => {
   const at = await place();
   const errors: unknown[] = [];
   const group = startConsumers(at.client, [
@@ -66,7 +66,7 @@ it.each([1, 5])("consumers with a prefetch of %i", async (prefetch) => {
   expect(errors).toEqual([]);
 });
 
-it("a subscription", async () => {
+it("a subscription follows the owner", async () => {
   const at = await place();
   const stop = new AbortController();
   const reading = (async () => {
@@ -80,7 +80,7 @@ it("a subscription", async () => {
   await expect(reading).rejects.toThrow("enough");
 });
 
-it("a dequeue that waits", async () => {
+it("a waiting dequeue follows the owner", async () => {
   const at = await place();
   const server = await startRealServer({ directory: at.directory });
   const waiting = at.client.dequeue("q", { owner: "w" });
@@ -90,7 +90,7 @@ it("a dequeue that waits", async () => {
   expect(await (await waiting)?.payload.text()).toBe("0");
 });
 
-it("a watch", async () => {
+it("a watch follows the owner", async () => {
   const at = await place();
   const seen: boolean[] = [];
   const stop = new AbortController();

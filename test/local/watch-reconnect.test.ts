@@ -1,6 +1,6 @@
 /**
- * A watch where several processes write one directory without a server: whatever is committed while
- * nobody is connected is told by the next stream, in its newest version, and nothing twice.
+ * A watch on a directory that several processes write without a server: the next stream reports the
+ * newest version of whatever was committed between streams, and nothing twice.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -37,7 +37,7 @@ async function commit(lockd: LocalLockd, key: string): Promise<void> {
   await lockd.update({ ...lease, release: "commit" }, Buffer.from("{}"));
 }
 
-/** Reads on until an event fits; remembers the newest version of every key and the last id. */
+/** Reads until an event matches; remembers the newest version of every key and the last id. */
 async function readUntil(
   stream: ChangeStream,
   seen: { readonly told: Map<string, number>; last: string | undefined },
@@ -51,7 +51,7 @@ async function readUntil(
   await stream.close();
 }
 
-test("what was committed between two streams is told by the second", async () => {
+test("commits between two streams are reported by the second", async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-reconnect-"));
   const store = `disk://${directory}`;
   const [watcher, beside] = [new LocalLockd({ store }), new LocalLockd({ store })];

@@ -13,7 +13,7 @@ import { until } from "../support/until.ts";
 
 const keys = ["jobs/a", "jobs/b", "jobs/c"];
 
-test("the newest version of every key is told, each at most once and in order", async () => {
+test("the newest version of every key is reported, at most once and in order", async () => {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-watch-"));
   const store = `disk://${directory}`;
   const [watcher, writer] = [new LocalLockd({ store }), new LocalLockd({ store })];
@@ -49,13 +49,13 @@ test("the newest version of every key is told, each at most once and in order", 
       for (const key of keys) await commit(key);
       const server = await startRealServer({ directory });
       for (const key of [...keys, ...keys]) await commit(key);
-      // Whichever way it goes by now: it has to see what the server committed.
+      // Whichever route the watch uses now, it has to see what the server committed.
       await caughtUp();
       await Promise.all([server.stop(), ...keys.slice(0, 2).map(commit)]);
       await commit("jobs/c");
     }
     await caughtUp();
-    // It was not one stream that served all of this.
+    // The stream was reopened at least once.
     expect(interruptions.length).toBeGreaterThan(0);
   } finally {
     abort.abort();

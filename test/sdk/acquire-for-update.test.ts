@@ -56,7 +56,7 @@ describe("acquireForUpdate", () => {
     expect(await client.load("orders/1")).toEqual({ n: 1 });
   });
 
-  it("a throwing handler rolls back and its own error comes out", async () => {
+  it("a throwing handler rolls back, and its error is rethrown", async () => {
     const { client } = sessionFixture();
     const boom = new Error("boom");
     const error = await failureOf(
@@ -70,7 +70,7 @@ describe("acquireForUpdate", () => {
     expect((await client.describe("orders/1")).leaseId).toBeUndefined();
   });
 
-  it("an infinite limit is none", async () => {
+  it("a timeout of Infinity means no limit", async () => {
     const { client } = sessionFixture();
     const call = { timeoutMs: Number.POSITIVE_INFINITY };
     expect(await client.acquireForUpdate(request, async () => "value", call)).toBe("value");
@@ -105,7 +105,7 @@ describe("acquireForUpdate", () => {
     expect(attempts).toEqual([1, 2]);
   });
 
-  it("without reruns the lost lease comes out", async () => {
+  it("without reruns a lost lease is thrown", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.fail("keepAlive", leaseExpired);
     const update = client.acquireForUpdate(
@@ -136,7 +136,7 @@ describe("acquireForUpdate", () => {
     expect(await client.load("orders/1")).toBe(1);
   });
 
-  it("R repeats and no more, then the passive node comes out", async () => {
+  it("a release to a passive node is retried failureRetries times, then fails", async () => {
     const { client, lockd, clock } = sessionFixture({ failureRetries: 2 });
     lockd.fail("release", passive, 3);
     const update = client.acquireForUpdate(request, async (context) => context.save(1));
@@ -149,7 +149,7 @@ describe("acquireForUpdate", () => {
     ]);
   });
 
-  it("a failing first read acquires anew, at most R times", async () => {
+  it("a failed first read acquires again, at most failureRetries times", async () => {
     const { client, lockd, clock } = sessionFixture({ failureRetries: 2 });
     for (let i = 0; i < 3; i += 1) {
       lockd.next("acquire", async (_probed, through) => ({
@@ -196,7 +196,7 @@ describe("acquireForUpdate", () => {
     expect(clock.scheduled).toBe(0);
   });
 
-  it("reruns after a passing error of a call on the context, not of the handler", async () => {
+  it("reruns after a transient error of a lease call, but not of the handler", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.fail("update", unavailable);
     const attempts: number[] = [];

@@ -88,7 +88,7 @@ describe("a session's attachments", () => {
     await session.release();
   });
 
-  it("release while one is read: the reader is told, nothing is left open", async () => {
+  it("a release during a read fails the reader and leaves nothing open", async () => {
     const session = await client.acquire(request);
     await session.attachments.attach({ name: "f", body: randomBytes(8_000_000) });
     const opened = await session.attachments.retrieve({ name: "f" });
@@ -132,7 +132,7 @@ describe("staged attachments and a lease that is gone", () => {
     expect(error).toMatchObject({ staged: true });
   });
 
-  it("are not taken for committed because somebody else came to the same version", async () => {
+  it("do not count as committed when another holder reached the same version", async () => {
     const { client, clock } = sessionFixture();
     const session = await client.acquire({ ...request, ttlMs: 2_000 });
     await session.attachments.attach({ name: "f", body: "mine" });
@@ -153,7 +153,7 @@ describe("staged attachments and a lease that is gone", () => {
     expect(await body.text()).toBe("mine");
   });
 
-  it("of a lease obtained elsewhere are judged by themselves", async () => {
+  it("of a lease obtained elsewhere are found committed without its etag", async () => {
     const { client, lockd, clock } = sessionFixture();
     const first = await client.acquire(request);
     await first.saveAndRelease("a state");
@@ -205,7 +205,7 @@ describe("over HTTP", () => {
     expect(good.requests).toHaveLength(1);
   });
 
-  it("says what it wants in the query and proves the lease in headers", async () => {
+  it("sends options in the query and the lease in headers", async () => {
     const server = await serve(() => ok(attached));
     const lockd = carrier(server.url);
     const options = { name: "ä b", contentType: "a/b", maxBytes: 0, preventOverwrite: true };

@@ -35,7 +35,7 @@ const inputs: [string, () => BodyInput][] = [
 ];
 
 describe("bodies in", () => {
-  it.each(inputs)("%s can be sent twice, or once unkept", async (_name, input) => {
+  it.each(inputs)("%s can be sent twice, or once without spooling", async (_name, input) => {
     const kept = await replayableBody(input());
     expect(isReplayable(kept.body)).toBe(true);
     expect(await textOf(kept.body)).toBe(text);
@@ -46,7 +46,7 @@ describe("bodies in", () => {
     expect(await textOf(once)).toBe(text);
   });
 
-  it("keeps a long one-shot stream in a file without a name, sends it twice", async () => {
+  it("spools a long one-shot stream to an unlinked file, and sends it twice", async () => {
     const part = Buffer.alloc(1024 * 1024, 0x61);
     const kept = await replayableBody(twice(part, 6));
     expect(kept.body).not.toBeInstanceOf(Uint8Array);

@@ -9,7 +9,7 @@ import { advancing, sessionFixture } from "./session-fixture.ts";
 
 const short = { key: "orders/1", owner: "w1", ttlMs: 2_000 };
 
-test.each(["acquireForUpdate", "transaction"] as const)("%s charges once", async (how) => {
+test.each(["acquireForUpdate", "transaction"] as const)("%s is not rerun", async (how) => {
   const { client, clock } = sessionFixture();
   let charged = 0;
   const charge = async (lease: Pick<StateAccess, "save">): Promise<void> => {
@@ -28,7 +28,7 @@ test.each(["acquireForUpdate", "transaction"] as const)("%s charges once", async
   expect(await client.getBytes("orders/1")).toBeNull();
 });
 
-test("also where it is the first thing that a program does", async () => {
+test("blocking work is not rerun when it is the first thing a program does", async () => {
   const library = JSON.stringify(new URL("../../src/index.ts", import.meta.url));
   const program = `
     const { openLockd } = await import(${library});

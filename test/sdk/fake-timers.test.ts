@@ -6,7 +6,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-test("a lease is kept while time is made to pass", async () => {
+test("a lease is renewed while fake timers advance", async () => {
   vi.useFakeTimers();
   const lockd = await openLockd({ store: "mem://" });
   const lease = await lockd.acquire({ key: "k", owner: "w", ttlMs: 3_000, autoKeepAlive: true });

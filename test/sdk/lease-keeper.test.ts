@@ -34,7 +34,7 @@ function kept(
 }
 
 describe("renewals", () => {
-  test.each([1_000, 2_000, 3_000, 30_000])("a lease of %i ms is kept for long", async (ttlMs) => {
+  test.each([1_000, 2_000, 3_000, 30_000])("a lease of %i ms is kept alive", async (ttlMs) => {
     const { clock, keeper, triedAt, losses } = kept(ttlMs);
     keeper.start();
     await clock.advance(ttlMs * 10);
@@ -55,7 +55,7 @@ describe("renewals", () => {
     expect(failures).toBeLessThan(0);
   });
 
-  test("the work is told before the lease can be somebody else's, not earlier", async () => {
+  test("the loss is reported just before others can get the lease, not earlier", async () => {
     const { clock, keeper, triedAt, losses } = kept(30_000, async () => {
       throw away;
     });
@@ -70,7 +70,7 @@ describe("renewals", () => {
     expect(triedAt.length).toBeGreaterThan(10);
   });
 
-  test("one without an answer ends by its own limit, and another is tried", async () => {
+  test("one without an answer times out, and another is tried", async () => {
     const limits: number[] = [];
     const { clock, keeper, losses } = kept(8_000, async (limitMs) => {
       limits.push(limitMs);
@@ -84,7 +84,7 @@ describe("renewals", () => {
     expect(losses).toEqual([]);
   });
 
-  test("a verdict ends it at once", async () => {
+  test("one that finds the lease gone reports the loss at once", async () => {
     const { clock, keeper, triedAt, losses } = kept(30_000, async () => {
       throw leaseExpired;
     });
@@ -110,7 +110,7 @@ describe("renewals", () => {
     expect(triedAt).toHaveLength(1);
   });
 
-  test("a doubt makes it ask at once, once", async () => {
+  test("doubt() causes exactly one immediate renewal", async () => {
     const { clock, keeper, triedAt } = kept(30_000);
     keeper.start();
     await clock.advance(2_000);
@@ -120,7 +120,7 @@ describe("renewals", () => {
     expect(triedAt).toEqual([2_000]);
   });
 
-  test("without an end it goes on until a verdict, however late", async () => {
+  test("an endless keeper retries past the deadline until the lease is gone", async () => {
     let answer: Error = away;
     const refuse = async () => {
       throw answer;
@@ -156,7 +156,7 @@ describe("renewals", () => {
     expect(triedAt).toHaveLength(2);
   });
 
-  test("a lease that is to end is not renewed; its end is still told", async () => {
+  test("after letEnd nothing is renewed, but the expiry is reported", async () => {
     const { clock, keeper, triedAt, losses } = kept(8_000);
     keeper.start();
     await clock.advance(3_000);
@@ -170,8 +170,8 @@ describe("renewals", () => {
   });
 });
 
-describe("a process that stood still", () => {
-  test("beyond the lease there is nothing to ask", async () => {
+describe("a process that was paused", () => {
+  test("past the expiry, the lease is lost without a request", async () => {
     const { clock, keeper, triedAt, losses } = kept(30_000);
     keeper.start();
     await clock.sleep(3_600_000);
@@ -180,7 +180,7 @@ describe("a process that stood still", () => {
     expect(keeper.starved).toBe(false);
   });
 
-  test("close to the end the lease is asked for once", async () => {
+  test("close to the expiry, one renewal is tried", async () => {
     const lucky = kept(30_000);
     lucky.keeper.start();
     await lucky.clock.sleep(29_500);
@@ -195,7 +195,7 @@ describe("a process that stood still", () => {
     expect(late.triedAt).toHaveLength(1);
   });
 
-  test("its own work is told from a sleep of the machine", async () => {
+  test("a blocked event loop is distinguished from a sleeping machine", async () => {
     const { clock, keeper, losses } = kept(2_000);
     keeper.start();
     clock.work(4_000);
@@ -212,7 +212,7 @@ describe("a process that stood still", () => {
     expect(saved.keeper.starved).toBe(false);
   });
 
-  test("an answer that waits to be read is read first", async () => {
+  test("an answer that arrived during the pause is read first", async () => {
     const { clock, keeper, losses } = kept(2_000, async () => {
       await new Promise((resolve) => clock.schedule(1, () => resolve(undefined)));
     });

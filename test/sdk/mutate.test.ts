@@ -117,7 +117,7 @@ describe("session.mutateLocal", () => {
     expect(String(await failureOf(missing))).toMatch(/\/no\/such\/file cannot be read/);
   });
 
-  it("large documents stream through, also when they are looked at twice", async () => {
+  it("large documents stream through, also when they are read twice", async () => {
     const { client } = sessionFixture();
     const session = await client.acquire(request);
     const list = Array.from({ length: 40_000 }, (_, index) => ({ index }));
@@ -148,7 +148,7 @@ describe("what is sent again", () => {
     else expect(outcome).toMatchObject({ newVersion: 4 });
   });
 
-  it("a passive node did nothing: even a step is sent again", async () => {
+  it("after node_passive even an increment is sent again", async () => {
     const server = await serve([passive, passive, ok(updateAnswer)]);
     const lockd = carrier(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
     await lockd.mutate({ ...lease, mutations: ["/n++"] });
@@ -156,7 +156,7 @@ describe("what is sent again", () => {
     expect(JSON.parse(server.requests[0]?.body.toString() ?? "")).toEqual({ mutations: ["/n++"] });
   });
 
-  it("a repeat that meets a conflict says that the first may have counted", async () => {
+  it("a retry that meets a conflict reports an unknown outcome", async () => {
     const server = await serve([cut, failed(409, "version_conflict", { current_version: 4 })]);
     const lockd = carrier(server.url, { clock: new JumpingClock({ jumpBelowMs: 1_000 }) });
     const error = await failureOf(lockd.mutate({ ...lease, mutations: ["/n++"], ifVersion: 3 }));

@@ -37,14 +37,14 @@ function collected(events: AsyncIterable<ChangeEvent>) {
   return { seen, reading };
 }
 
-test("an overview of what is held", async () => {
+test("the overview lists held leases", async () => {
   const session = await client.acquire({ key: "orders", owner: "me", ttlMs: 30_000 });
   const { counts, leases } = await client.observation.overview({ limit: 1 });
   expect(counts.keysHeld).toBe(1);
   expect(leases).toMatchObject([{ key: "orders", owner: "me", leaseId: session.leaseId }]);
 });
 
-test("events go on over a restart: no commit is lost, none is told twice", async () => {
+test("events continue over a restart: no commit is lost or reported twice", async () => {
   const interruptions: unknown[] = [];
   const onInterruption = (error: unknown): void => void interruptions.push(error);
   const events = client.observation.events({ prefix: "jobs/" }, { onInterruption });

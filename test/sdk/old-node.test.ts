@@ -1,4 +1,4 @@
-/** A Node.js that is too old is told from what it lacks, and refused in one sentence. */
+/** A Node.js that is too old is recognised by its missing features, and refused clearly. */
 import { afterEach, expect, test, vi } from "vitest";
 import { connect, LockdError, openLockd } from "../../src/index.ts";
 
@@ -12,7 +12,7 @@ const refusal = expect.objectContaining({
   message: `lockd needs Node.js >= 22.19, this is ${process.version}`,
 });
 
-test("a store on disk is not opened by what its database would crash", async () => {
+test("a disk store is refused on a Node.js that its database would crash", async () => {
   const versions = { ...process.versions, napi: "9" };
   vi.spyOn(process, "versions", "get").mockReturnValue(versions);
   // The check comes before anything is made: nobody could write there.
@@ -23,7 +23,7 @@ test("a store on disk is not opened by what its database would crash", async () 
   await connect({ endpoints: "http://127.0.0.1:1" }).close();
 });
 
-test("nothing is opened where clients cannot work", async () => {
+test("clients are refused on a Node.js that lacks what they need", async () => {
   vi.stubGlobal("process", Object.create(process, { getBuiltinModule: { value: undefined } }));
   expect(() => connect({ endpoints: "http://127.0.0.1:1" })).toThrow(refusal);
   await expect(openLockd({ store: "mem://" })).rejects.toEqual(refusal);

@@ -23,7 +23,7 @@ afterEach(async () => {
 });
 
 describe("client and server", () => {
-  it("acquire, change, release, read", async () => {
+  it("a change is readable after acquire, save and release", async () => {
     const session = await client.acquire(request);
     expect(session).toMatchObject({ endpoint: server.url, fencingToken: 1, version: 0 });
     await session.save({ n: 1 });
@@ -35,7 +35,7 @@ describe("client and server", () => {
     expect(await client.describe("orders/1")).toMatchObject({ version: 1, queryHidden: true });
   });
 
-  it("acquireForUpdate takes two calls with the extras", async () => {
+  it("acquireForUpdate takes two calls where the server supports that", async () => {
     for (let n = 1; n <= 3; n += 1) {
       await client.acquireForUpdate(request, async (context) => {
         const before = context.state.exists ? await context.state.json<number>() : 0;
@@ -90,7 +90,7 @@ describe("client and server", () => {
     expect((await next).fencingToken).toBe(2);
   });
 
-  it("the lease ran out with staged changes", async () => {
+  it("releasing an expired lease with staged changes is a LeaseLostError", async () => {
     const session = await client.acquire(request);
     await session.save(1);
     const end = await session.keepAlive({ ttlMs: 1_000 });

@@ -56,7 +56,7 @@ describe("keepalive", () => {
     expect(two.signal.aborted).toBe(false);
   });
 
-  it("a renewal that crosses a release means nothing", async () => {
+  it("nothing is renewed while a release is in flight", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire({ ...request, ttlMs: 4_000, autoKeepAlive: true });
     lockd.next("release", async (_probed, through) => {
@@ -69,7 +69,7 @@ describe("keepalive", () => {
     expect(lockd.requests("keepAlive")).toHaveLength(0);
   });
 
-  it("a renewal that comes behind a release means nothing, either", async () => {
+  it("a renewal that is answered after a release is ignored", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire({ ...request, ttlMs: 4_000, autoKeepAlive: true });
     let releasing: Promise<void> | undefined;
@@ -124,7 +124,7 @@ describe("keepalive", () => {
     expect((await client.describe("orders/1")).leaseId).toBe(session.leaseId);
   });
 
-  it("tells at once of a lease that was somebody else's before its grant was read", async () => {
+  it("reports at once a lease that was lost before its grant was read", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.next("acquire", async (_probed, through) => {
       const granted = await through();
@@ -137,7 +137,7 @@ describe("keepalive", () => {
     expect(session.signal.reason).toBeInstanceOf(LeaseLostError);
   });
 
-  it("takes a grant that was read late for no shorter lease from then on", async () => {
+  it("does not mistake a grant that was read late for a capped lease", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.next("acquire", async (_probed, through) => {
       const granted = await through();
@@ -151,7 +151,7 @@ describe("keepalive", () => {
     expect(session.signal.aborted).toBe(false);
   });
 
-  it("takes no time that is left from an old server, whose clock need not be ours", async () => {
+  it("ignores the remaining time of an old server, whose clock may differ", async () => {
     const time = new ManualClock();
     const ahead: ClientClock = {
       wallMs: () => time.wallMs() + 60_000,
@@ -194,7 +194,7 @@ describe("keepalive", () => {
 });
 
 describe("withLease", () => {
-  it("tells the work when the signal aborts, and frees the key when it has ended", async () => {
+  it("forwards an abort to the work, and frees the key when the work has ended", async () => {
     const { client } = sessionFixture();
     const abort = new AbortController();
     const held = withLease(
@@ -228,14 +228,14 @@ describe("draining servers", () => {
     expect(lockd.requests("release")).toHaveLength(1);
   });
 
-  it("nothing happens when the client is told not to care", async () => {
+  it("nothing happens with drainAware off", async () => {
     const { client, draining } = sessionFixture({ drainAware: false });
     const session = await client.acquire(request);
     draining("fake://one");
     expect(session.signal.aborted).toBe(false);
   });
 
-  it("only tells a handler", async () => {
+  it("a handler is only signalled, and keeps its lease", async () => {
     const { client, lockd, draining } = sessionFixture();
     await client.acquireForUpdate(request, async (context) => {
       draining("fake://one");

@@ -81,7 +81,7 @@ describe("release", () => {
     expect(error).toMatchObject({ name: "LeaseLostError", staged: true });
   });
 
-  it("what others committed since is not taken for our own", async () => {
+  it("a later commit by another holder is not mistaken for ours", async () => {
     const { client, clock, lockd } = sessionFixture();
     const commit = async (value: string) => {
       const other = await client.acquire({ ...request, owner: "w2" });
@@ -119,7 +119,7 @@ describe("release", () => {
     expect(lockd.verbs).toBe("acquire update release");
   });
 
-  it("a lost answer, then lease_required, and the version went up", async () => {
+  it("succeeds after a lost answer if the staged version was committed", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
@@ -128,7 +128,7 @@ describe("release", () => {
     expect(session.released).toBe(true);
   });
 
-  it("whose answers all get lost is told, and may be called again", async () => {
+  it("fails when every answer is lost, and may be called again", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);
@@ -165,7 +165,7 @@ describe("release", () => {
     expect(third).toBeLessThan(second - 400);
   });
 
-  it("looks up what became of it within the same time", async () => {
+  it("looks up its outcome within the same timeout", async () => {
     const { client, lockd, clock } = sessionFixture();
     const session = await client.acquire(request);
     await session.save(1);

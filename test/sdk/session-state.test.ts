@@ -9,7 +9,7 @@ import { failureOf } from "../http/http-fixture.ts";
 import { advancing, request, sessionFixture } from "./session-fixture.ts";
 
 describe("acquire of the SDK", () => {
-  it("gives a session with everything the answer said", async () => {
+  it("gives a session with every member of the grant", async () => {
     const { client } = sessionFixture();
     const session = await client.acquire(request);
     expect(session).toMatchObject({
@@ -38,7 +38,7 @@ describe("acquire of the SDK", () => {
     expect(lockd.requests("acquire")[0]).toMatchObject({ blockSeconds, ttlSeconds: 2 });
   });
 
-  it("a bounded wait that is over is acquire_timeout, no wait is waiting", async () => {
+  it("an expired wait is acquire_timeout; without a wait the code is waiting", async () => {
     const { client, clock } = sessionFixture();
     await client.acquire(request);
     const none = await failureOf(client.acquire({ ...request, waitMs: "none" }));
@@ -72,7 +72,7 @@ describe("acquire of the SDK", () => {
 });
 
 describe("state of a session", () => {
-  it("a key without state", async () => {
+  it("a key without state reads as absent, and load throws", async () => {
     const { client } = sessionFixture();
     const session = await client.acquire(request);
     expect(await failureOf(session.load())).toBeInstanceOf(StateNotFoundError);

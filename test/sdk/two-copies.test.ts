@@ -65,7 +65,7 @@ test("functions of one copy take clients of the other", async () => {
   expect(() => startConsumers({} as LockdClient, [])).toThrow("needs a client of this library");
 });
 
-test("work under a lease of the other copy hears of its signal, too", async () => {
+test("withLease forwards an abort to a session of the other copy", async () => {
   const { withLease } = second as Library;
   const abort = new AbortController();
   const request = { key: "told", owner: "one", ttlMs: 60_000 };

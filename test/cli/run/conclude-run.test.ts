@@ -85,7 +85,7 @@ test("one decision commits all, and one rolls all back", async () => {
   }
 });
 
-test("a commit whose answer is lost is asked for again", async () => {
+test("a commit whose answer is lost is sent again", async () => {
   let lost = 0;
   const begun = await begin(async (_state, decide) => {
     const result = await decide();
@@ -100,7 +100,7 @@ test("a commit whose answer is lost is asked for again", async () => {
 test.each([
   ["it came through", true],
   ["it did not", false],
-])("a commit that nobody answers while the lease lasts is settled: %s", async (_how, arrives) => {
+])("a rollback settles a commit that is never answered: %s", async (_how, arrives) => {
   const begun = await begin(async (state, decide) => {
     if (state === "rollback") return decide();
     if (arrives) await decide();
@@ -114,7 +114,7 @@ test.each([
   expect(said).toEqual([expect.stringMatching(text)]);
 });
 
-test("nobody can be asked at all: that is said, with the id that can be asked for", async () => {
+test("an unknown outcome is reported with the id to look it up", async () => {
   const begun = await begin(async () => {
     begun.skip(10_000);
     throw unanswered;
@@ -123,14 +123,14 @@ test("nobody can be asked at all: that is said, with the id that can be asked fo
   expect(said).toEqual([expect.stringContaining(`lockd txn replay ${begun.txnId}`)]);
 });
 
-test("stopped because the lease was lost: nothing is committed, and that is said", async () => {
+test("a lost lease commits nothing, and the run says so", async () => {
   const begun = await begin((_state, decide) => decide());
   expect(await begun.conclude({ stopped: "lease_lost" })).toBe(exitCodes.leaseLost);
   expect(await begun.isCommitted()).toEqual([false, false]);
   expect(said).toEqual([expect.stringContaining("nothing that it changed in lockd is committed")]);
 });
 
-test("a message of the transaction that somebody else has: nothing is committed", async () => {
+test("nothing is committed when another consumer has one of its messages", async () => {
   const begun = await begin((_state, decide) => decide());
   const { engine, engineClock, txnId } = begun;
   await engine.queues.enqueue({ queue: "in" }, Buffer.from("y"));
@@ -142,7 +142,7 @@ test("a message of the transaction that somebody else has: nothing is committed"
   expect(await begun.isCommitted()).toEqual([false, false]);
 });
 
-test("who may not decide for others still holds a key, and commits it", async () => {
+test("a client that may not decide transactions commits by releasing its key", async () => {
   const begun = await begin(async () => {
     throw apiErrorOf("namespace_forbidden", "no", { status: 403 });
   });

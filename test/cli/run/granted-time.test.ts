@@ -1,4 +1,4 @@
-/** How long a lease is taken for, over a slow line and from servers that grant less than asked. */
+/** How long a lease is relied on, over a slow connection and when the server caps its time. */
 import { expect, test } from "vitest";
 import { LeaseSet, leaseTiming, RunClock } from "../../../src/cli/run/leases.ts";
 import { ProbedLockd, type Verb } from "../../support/probed-lockd.ts";
@@ -12,7 +12,7 @@ interface Line {
   readonly maxTtlSeconds?: number;
 }
 
-/** A lease over such a line, and how much too long it was ever taken for. */
+/** Takes a lease over this connection, and measures by how much it was ever overestimated. */
 async function over({ offsetMs, delayMs, maxTtlSeconds = 1800 }: Line, ttlSeconds: number) {
   const { engine, clock } = testEngine({ maxTtlSeconds });
   const lockd = new ProbedLockd(engine);
@@ -53,7 +53,7 @@ async function over({ offsetMs, delayMs, maxTtlSeconds = 1800 }: Line, ttlSecond
 
 const offsets = Array.from({ length: 20 }, (_, at) => at * 50 + 7);
 
-test.each([3, 30])("%is that were granted count in full, however slow the line is", async (ttl) => {
+test.each([3, 30])("a grant of %is counts in full, however slow the connection is", async (ttl) => {
   for (const delayMs of [0, 1, 150, 400]) {
     for (const offsetMs of offsets) {
       const { timing, tooLongMs } = await over({ offsetMs, delayMs }, ttl);

@@ -23,7 +23,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test("a file that somebody deleted releases no key; a line that says so does", async () => {
+test("deleting the notes releases no key; only a release note does", async () => {
   const lockd = {
     keepAlive: async () => {
       renewed += 1;

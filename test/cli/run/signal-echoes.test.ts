@@ -10,7 +10,7 @@ test("a signal that comes twice at once is one request, a later one is another",
   expect(echoes.isEcho("SIGTERM", 1_400)).toBe(false);
 });
 
-test("a key that is held down is not one endless request", () => {
+test("holding Ctrl-C down does not count as a single request forever", () => {
   const echoes = new SignalEchoes();
   const times = Array.from({ length: 20 }, (_, at) => at * 30);
   expect(times.filter((at) => !echoes.isEcho("SIGINT", at))).toEqual([0, 120, 240, 360, 480]);

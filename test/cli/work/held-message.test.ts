@@ -74,13 +74,13 @@ describe("taking", () => {
     expect(held.hold.sentAt).toBe(before);
   });
 
-  test("one that is ours too shortly to stop a command in time is extended", async () => {
+  test("a lease too short to stop a command in time is extended", async () => {
     const held = await HeldMessage.taken(partsOf(), deliveryOf(1), nowMs);
     expect(sent).toMatchObject([{ extendBySeconds: 3 }]);
     expect(held.hold.sureUntil).toBe(held.hold.sentAt + 1_940);
   });
 
-  test("a server that grants less than was asked for is believed", async () => {
+  test("a shorter extension than requested shortens the hold", async () => {
     const parts = partsOf();
     const held = await HeldMessage.taken(parts, deliveryOf(30), nowMs);
     const { extend } = parts.queues;
@@ -94,7 +94,7 @@ describe("taking", () => {
 });
 
 describe("settling", () => {
-  test("the newest etag is named; an ack whose etag is refused names none", async () => {
+  test("calls carry the newest etag; a refused ack is retried without one", async () => {
     const parts = partsOf();
     const held = await HeldMessage.taken(parts, deliveryOf(30), nowMs);
     await held.renew(soon());
@@ -116,7 +116,7 @@ describe("settling", () => {
     ]);
   });
 
-  test("whatever does not answer is not waited for without end", async () => {
+  test("every call has a timeout", async () => {
     const limits: unknown[] = [];
     const parts = partsOf();
     const { ack, nack } = parts.queues;
@@ -139,7 +139,7 @@ describe("settling", () => {
     expect(limits).toMatchObject([limit, limit, limit]);
   });
 
-  test("gone for good is what the fence refuses; a stale etag or no answer is not", async () => {
+  test("lease errors mean the message is lost; a stale etag or no answer does not", async () => {
     const held = await HeldMessage.taken(partsOf(), deliveryOf(30), nowMs);
     expect(held.isLost(failure("queue_message_lease_mismatch", ""))).toBe(true);
     expect(held.isLost(failure("lease_expired", ""))).toBe(true);

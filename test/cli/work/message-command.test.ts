@@ -61,7 +61,7 @@ function streamed(...chunks: readonly (string | Error)[]): BodyOut {
   return Object.assign(read(), { close: async () => {} });
 }
 
-test("it reads the payload, answers its exit code, and leaves no file", async () => {
+test("the command reads the payload, returns its exit code, and leaves no file", async () => {
   const file = path.join(directory, "read");
   const script = `cat >${file}; exit 7`;
   const { command, pids } = await commandOf(streamed("one ", "two"), ["sh", "-c", script]);
@@ -81,7 +81,7 @@ test("a payload that breaks off is never shown to the command", async () => {
   expect(existsSync(mark)).toBe(false);
 });
 
-test("called off while the payload comes, it is not started, and that is no failure", async () => {
+test("cancelled during the download, the command neither starts nor fails", async () => {
   let go = (): void => {};
   const held = new Promise<void>((resolve) => {
     go = resolve;
@@ -97,20 +97,20 @@ test("called off while the payload comes, it is not started, and that is no fail
   await command.clear(clearing(false));
 });
 
-test("when the lease is all but over it is not started any more", async () => {
+test("the command is not started when the lease is about to expire", async () => {
   const { command, pids } = await commandOf(streamed("x"), ["true"], { ageMs: 28_000 });
   expect([await command.exitCode, pids]).toEqual([undefined, []]);
   await command.clear(clearing(false));
 });
 
-test("a command that does not exist is told as such", async () => {
+test("a missing command is reported as not started", async () => {
   const { command } = await commandOf(streamed("x"), ["no-such-command-anywhere"]);
   expect(await command.exitCode).toBeUndefined();
   expect(command.failure?.error).toMatchObject({ code: "command_not_started" });
   await command.clear(clearing(false));
 });
 
-test("terminate reaches a running one", async () => {
+test("terminate stops a running command", async () => {
   const { command } = await commandOf(streamed("x"), ["sleep", "60"]);
   for (;;) {
     command.terminate();

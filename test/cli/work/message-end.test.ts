@@ -25,7 +25,7 @@ describe("what becomes of a message", () => {
     expect(messageEnd(ended(given)).kind).toBe(kind);
   });
 
-  test("a failure tells the exit status", () => {
+  test("a failure names the exit status", () => {
     expect(messageEnd(ended({ exitCode: 4 }))).toEqual({ kind: "fail", reason: "exit status 4" });
   });
 });
@@ -57,7 +57,7 @@ describe("the environment of a command", () => {
     expect(made).not.toHaveProperty("LOCKD_QUEUE_STATE_LEASE");
   });
 
-  test("with a state lockd get and update are about that", () => {
+  test("points lockd get and update at the message's state", () => {
     const state = { etag: "s", leaseId: "sl", leaseExpiresAtUnix: 30, fencingToken: 3, txnId: "x" };
     const made = workEnvironment({ ...delivery, state }, "/tmp/p", { mode, env });
     expect(made).toMatchObject({
@@ -69,7 +69,7 @@ describe("the environment of a command", () => {
 });
 
 describe("the flags of work", () => {
-  test("without any: one command at a time, for ever", () => {
+  test("by default one command runs at a time, forever", () => {
     expect(workTerms({})).toMatchObject({
       plan: { concurrency: 1, max: Infinity, idleExitMs: Infinity, closeTimeoutMs: 5_000 },
       maxDeliveries: Infinity,

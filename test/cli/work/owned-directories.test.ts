@@ -18,7 +18,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(parent, { recursive: true, force: true }));
 
-/** What a process that has ended since was known as. */
+/** The id and start time of a process that has since exited. */
 async function deadProcess(): Promise<string> {
   const child = spawn("sleep", ["60"]);
   const name = `${child.pid}-${procEntry(child.pid ?? 0)?.born}`;
@@ -47,7 +47,7 @@ test("another process with the same id is not the owner", async () => {
   expect(abandonedDirectories(parent)).toEqual([left]);
 });
 
-test("a command that still has its payload there keeps it", async () => {
+test("a directory is kept while a command still uses a payload in it", async () => {
   const left = await abandoned();
   const env = { ...process.env, LOCKD_QUEUE_PAYLOAD_PATH: path.join(left, "payload.bin") };
   const command = spawn("sleep", ["60"], { env });
@@ -57,7 +57,7 @@ test("a command that still has its payload there keeps it", async () => {
   expect(abandonedDirectories(parent)).toEqual([left]);
 });
 
-test("directories of another machine, and what only looks like one, are left alone", async () => {
+test("directories of another machine, and lookalikes, are left alone", async () => {
   const left = await abandoned();
   const [name = ""] = readdirSync(parent);
   renameSync(left, path.join(parent, name.replace(/^lockd-work-.{8}/, "lockd-work-00000000")));

@@ -36,11 +36,11 @@ beforeEach(() => {
 });
 
 interface Story {
-  /** Milliseconds that the worker's clock is ahead, to have its limits pass. */
+  /** Milliseconds that the worker's clock is ahead, to make its timeouts expire. */
   aheadMs: number;
-  /** Whether the worker is told of the key. */
+  /** Whether the key is written to the worker's notes. */
   readonly tellsKey: boolean;
-  /** Before, and instead of, a decision that reaches the engine. */
+  /** Called before a decision; if it throws, the decision never reaches the engine. */
   onDecide?: (state: string) => void;
   /** After a decision: its answer is lost when this throws. */
   onDecided?: (state: string) => void;
@@ -124,7 +124,7 @@ async function expectNothing(begun: Awaited<ReturnType<typeof begin>>): Promise<
   expect(await begun.has("out")).toBe(false);
 }
 
-test("0: all of it", async () => {
+test("exit code 0 commits the key, the sent message and the ack", async () => {
   const begun = await begin();
   await begun.work(exits(0)).done;
   expect([await begun.version(), await begun.isFree()]).toEqual([1, true]);
@@ -135,7 +135,7 @@ test("0: all of it", async () => {
 test.each([
   [75, 0],
   [3, 1],
-])("%i: nothing, the message after its pause, %i failures", async (code, failureAttempts) => {
+])("exit code %i rolls back and delays; failures counted: %i", async (code, failureAttempts) => {
   const begun = await begin();
   await begun.work(exits(code)).done;
   await expectNothing(begun);
@@ -146,7 +146,7 @@ test.each([
   expect(again).toMatchObject({ attempts: 2, failureAttempts });
 });
 
-test("a commit whose answer is lost is decided again", async () => {
+test("a commit whose answer is lost is sent again", async () => {
   let lost = 0;
   const begun = await begin({
     onDecided: (state) => {
@@ -159,7 +159,7 @@ test("a commit whose answer is lost is decided again", async () => {
   expect([lost, said, await begun.version()]).toEqual([1, [], 1]);
 });
 
-test("nobody can be asked: said, and nothing is done about it", async () => {
+test("a commit of unknown outcome is reported and not rolled back", async () => {
   const asked: string[] = [];
   const begun = await begin({
     onDecide: (state) => {
@@ -173,7 +173,7 @@ test("nobody can be asked: said, and nothing is done about it", async () => {
   expect(new Set(asked)).toEqual(new Set(["commit"]));
 });
 
-test.each([true, false])("somebody rolled it back: said, it comes again (%s)", async (tellsKey) => {
+test.each([true, false])("an outside rollback is reported, and requeues (%s)", async (tellsKey) => {
   const begun = await begin({ tellsKey });
   const { txnId } = begun.transaction;
   await begun.engine.transactions.decide({ txnId, state: "rollback" });
@@ -195,7 +195,7 @@ test.each([
   ["commit", 75, committed],
   ["rollback", 3, rolledBack],
   ["rollback", 75, rolledBack],
-])("decided by its command, a %s, and then %i: said as it is", async (state, code, text) => {
+])("a %s by the command, then exit code %i, is reported", async (state, code, text) => {
   const begun = await begin();
   const { txnId } = begun.transaction;
   await begun.engine.transactions.decide({ txnId, state });
@@ -207,7 +207,7 @@ test.each([
   expect(await begun.has("in")).toBe(state === "rollback");
 });
 
-test("committed by its command, which goes on until it is stopped: said as it is", async () => {
+test("a commit by a command that is stopped later is reported", async () => {
   const begun = await begin({ tellsKey: false });
   const { txnId } = begun.transaction;
   await begun.engine.transactions.decide({ txnId, state: "commit" });
@@ -222,7 +222,7 @@ test("committed by its command, which goes on until it is stopped: said as it is
   ]);
 });
 
-test("somebody committed it: nothing is said that is not so", async () => {
+test("an outside commit counts as success, without a warning", async () => {
   const begun = await begin();
   const { txnId } = begun.transaction;
   await begun.engine.transactions.decide({ txnId, state: "commit" });
@@ -242,7 +242,7 @@ test("a key that is gone when the command is done: nothing is committed", async 
   await expectNothing(begun);
 });
 
-test("a key whose renewal nobody answered: nothing is committed, and that is sure", async () => {
+test("an unanswered renewal of a key is reported as a definite rollback", async () => {
   const begun = await begin({
     onKeepAlive: () => {
       throw new LockdTransportError("transport", "cut", { outcomeUnknown: true });
@@ -253,7 +253,7 @@ test("a key whose renewal nobody answered: nothing is committed, and that is sur
   await expectNothing(begun);
 });
 
-test("a key that is gone meanwhile: the command is stopped, and need not go along", async () => {
+test("losing a key stops the command, even one that ignores SIGTERM", async () => {
   const kept = vi.fn(() => {
     throw failure("lease_expired", "gone");
   });
@@ -269,7 +269,7 @@ test("a key that is gone meanwhile: the command is stopped, and need not go alon
   await expectNothing(begun);
 });
 
-test("called off: nothing, whatever its exit code", async () => {
+test("a cancelled command commits nothing, whatever its exit code", async () => {
   const begun = await begin();
   const mark = path.join(directory, "started");
   const script = `trap 'exit 0' TERM; touch ${mark}; while :; do sleep 0.1; done`;

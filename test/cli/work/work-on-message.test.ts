@@ -1,4 +1,4 @@
-/** What is told to the queue when one message's work is over; with a real watchdog and commands. */
+/** How a message is settled when its work is over; with a real watchdog and real commands. */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -82,17 +82,17 @@ async function workOn(story: Story): Promise<MessageWork> {
 const exits = (code: number) => ["sh", "-c", `exit ${code}`];
 
 describe("a command that ends by itself", () => {
-  test("0: ack", async () => {
+  test("exit code 0 acks", async () => {
     expect(await (await workOn({ command: exits(0) })).done).toBeUndefined();
     expect([told, said]).toEqual([[["ack", {}]], []]);
   });
 
-  test("75: later, after the pause that was asked for", async () => {
+  test("exit code 75 defers by the configured delay", async () => {
     await (await workOn({ command: exits(75) })).done;
     expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: 4 }]]);
   });
 
-  test("any other: a failure with the reason", async () => {
+  test("any other exit code nacks with the reason", async () => {
     await (await workOn({ command: exits(3) })).done;
     const lastError = { detail: "exit status 3" };
     expect(told).toEqual([["nack", { delaySeconds: 4, lastError }]]);
@@ -100,8 +100,8 @@ describe("a command that ends by itself", () => {
   });
 });
 
-describe("a command that does not", () => {
-  test("its lease is taken away: it is stopped, and the queue is told nothing", async () => {
+describe("a command that is stopped", () => {
+  test("after losing its lease, its message is not settled", async () => {
     const extend = (): never => {
       throw failure("queue_message_lease_mismatch", "somebody else's");
     };
@@ -109,7 +109,7 @@ describe("a command that does not", () => {
     expect([told, said.join()]).toEqual([[], expect.stringContaining("the lease is lost")]);
   });
 
-  test("its lease cannot be extended: stopped, and given back in case it is ours", async () => {
+  test("after failed extensions, its message is given back in case it is ours", async () => {
     const extend = (): never => {
       throw new Error("no route");
     };
@@ -118,7 +118,7 @@ describe("a command that does not", () => {
     expect(said.join("\n")).toMatch(/renewal failed: no route\n.*could not be renewed in time/);
   });
 
-  test("called off: given back at once, whatever its exit code", async () => {
+  test("when cancelled, its message is given back at once, whatever the exit code", async () => {
     const mark = path.join(directory, "started");
     const script = `trap 'exit 0' TERM; touch ${mark}; sleep 600 & wait`;
     const work = await workOn({ command: ["sh", "-c", script] });
@@ -130,7 +130,7 @@ describe("a command that does not", () => {
 });
 
 describe("a command that is never started", () => {
-  test("no such command: given back at once, and the worker is told", async () => {
+  test("a missing command gives the message back at once and fails the worker", async () => {
     const work = await workOn({ command: ["no-such-command-anywhere"] });
     expect(await work.done).toMatchObject({ code: "command_not_started" });
     expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: undefined }]]);
@@ -146,7 +146,7 @@ describe("a command that is never started", () => {
     expect(told).toMatchObject([["nack", { intent: "defer", delaySeconds: 10 }]]);
   });
 
-  test("delivered too often: a failure", async () => {
+  test("a message that was delivered too often is nacked", async () => {
     await (await workOn({ command: exits(0), attempts: 4 })).done;
     const lastError = { detail: "delivered more than 3 times" };
     expect(told).toMatchObject([["nack", { lastError }]]);

@@ -61,7 +61,7 @@ async function put(count: number): Promise<void> {
   }
 }
 
-test("every request has an id of its own, whose transaction loses no delivery", async () => {
+test("every dequeue is bound to a transaction of its own", async () => {
   await put(2);
   await workOn(2, true, 0);
   expect(asked.every(({ txnBound }) => txnBound === true)).toBe(true);
@@ -78,7 +78,7 @@ test("a message whose delivery never arrived goes back at once, unsettled", asyn
   expect((await Promise.all(states)).map(({ state }) => state)).toEqual(["rollback", "commit"]);
 });
 
-test("without --transaction nobody hears of any", async () => {
+test("without --transaction no dequeue names a transaction", async () => {
   await put(1);
   await workOn(1, false, 0);
   expect(asked.map(({ txnId, txnBound }) => [txnId, txnBound])).toEqual([[undefined, undefined]]);

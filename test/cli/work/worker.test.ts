@@ -66,20 +66,20 @@ async function left(): Promise<unknown> {
   return (await engine.queues.list({})).queues;
 }
 
-test("works off what is there, without waiting for more", async () => {
+test("drains the queue without waiting for more", async () => {
   await put(3);
   expect(await worker(["true"], { concurrency: 2 }).run()).toEqual({ forced: false });
   expect(await left()).toEqual([]);
   expect(asked.every(({ waitSeconds }) => waitSeconds === -1)).toBe(true);
 });
 
-test("takes no more than it was told to", async () => {
+test("takes no more than --max messages", async () => {
   await put(3);
   await worker(["true"], { concurrency: 2, max: 2, idleExitMs: Infinity }).run();
   expect(await left()).toMatchObject([{ ready: 1, inFlight: 0 }]);
 });
 
-test("who waits for an empty queue hears of messages that come again later", async () => {
+test("an idle exit mentions failed messages that will be redelivered", async () => {
   await put(2);
   await worker(["false"]).run();
   expect(await left()).toMatchObject([{ delayed: 2, dead: 0 }]);
@@ -89,7 +89,7 @@ test("who waits for an empty queue hears of messages that come again later", asy
 });
 
 describe("requests that fail", () => {
-  test("for a passing reason: again, and said once", async () => {
+  test("a transient error is retried, and reported once", async () => {
     await put(1);
     refusals = [1, 2].map(() => new LockdTransportError("transport", "no route"));
     await worker(["true"]).run();
@@ -97,7 +97,7 @@ describe("requests that fail", () => {
     expect(await left()).toEqual([]);
   });
 
-  test("for good: the end, with the reason", async () => {
+  test("a permanent error ends the worker", async () => {
     const refused = failure("invalid_queue", "bad");
     refusals = [refused];
     await expect(worker(["true"], { idleExitMs: Infinity }).run()).rejects.toBe(refused);
@@ -105,7 +105,7 @@ describe("requests that fail", () => {
   });
 });
 
-test("a command that cannot be run: the end, with the reason and nothing else to say", async () => {
+test("a command that cannot be run ends the worker with that error alone", async () => {
   await put(2);
   const running = worker(["no-such-command-anywhere"], { idleExitMs: Infinity }).run();
   await expect(running).rejects.toMatchObject({ code: "command_not_started" });
@@ -113,8 +113,8 @@ test("a command that cannot be run: the end, with the reason and nothing else to
   expect(await left()).toMatchObject([{ ready: 2, inFlight: 0 }]);
 });
 
-describe("told to end", () => {
-  test("while it waits for a message: at once", async () => {
+describe("asked to stop", () => {
+  test("a worker that waits for a message ends at once", async () => {
     const waiting = worker(["true"], { idleExitMs: Infinity });
     const running = waiting.run();
     await until(() => expect(asked).toHaveLength(1));
@@ -123,7 +123,7 @@ describe("told to end", () => {
     expect(said).toEqual([]);
   });
 
-  test("a command that goes on for too long is stopped, and its message not blamed", async () => {
+  test("a command that overruns is stopped, and does not count as a failure", async () => {
     await put(1);
     const working = worker(["sleep", "600"], { idleExitMs: Infinity });
     const running = working.run();
@@ -135,7 +135,7 @@ describe("told to end", () => {
     expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
   });
 
-  test("after a failure of its own: commands still have their time", async () => {
+  test("after a fatal error, running commands still get their grace period", async () => {
     await put(1);
     const refused = failure("invalid_queue", "bad");
     const working = worker(["sleep", "1"], { concurrency: 2, closeTimeoutMs: 5_000 });

@@ -41,7 +41,7 @@ describe("selectors", () => {
     await dead.close();
   });
 
-  test("nothing found", async () => {
+  test("a query without matches has no rows and no cursor", async () => {
     const keys = await client.query({ lql: "/a=1" });
     expect([...keys]).toEqual([]);
     expect(keys.cursor).toBeUndefined();
@@ -53,7 +53,7 @@ describe("selectors", () => {
 });
 
 describe("documents", () => {
-  test("read, passed over, or read too late", async () => {
+  test("can be read or skipped, but not read after the next row", async () => {
     for (let n = 0; n < 6; n += 1) await save(`k${n}`, n % 3 === 0 ? { n, long } : { n });
     const all = await client.query({ return: "documents" });
     expect(await all.keys()).toEqual(["k0", "k1", "k2", "k3", "k4", "k5"]);
@@ -110,7 +110,7 @@ describe("documents", () => {
   });
 });
 
-describe("a server that breaks its word", () => {
+describe("a server that misbehaves", () => {
   const row = '{"ns":"default","key":"a","ver":1,"doc":{}}\n';
   const ndjson = {
     "content-type": "application/x-ndjson",
@@ -163,7 +163,7 @@ describe("a server that breaks its word", () => {
     await other.close();
   });
 
-  test("what goes over the wire, and what of an answer counts", async () => {
+  test("requests and answers are mapped to and from the wire", async () => {
     const metadata = { engine: "index", note: "kept" };
     const scripted = await serve([
       {
@@ -219,7 +219,7 @@ test("queryAll follows the cursors", async () => {
   expect(found).toEqual([...new Set(found)].sort());
 });
 
-test("flush modes and configuration", async () => {
+test("the index can be flushed and the namespace configured", async () => {
   const id = "01890000-0000-7000-8000-000000000000";
   const answer = { namespace: "n", mode: "async", accepted: true, flushed: false, pending: true };
   const scripted = await serve([

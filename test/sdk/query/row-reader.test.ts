@@ -51,7 +51,7 @@ const rowLists = fc.array(
 );
 
 describe("rows", () => {
-  test("of any length, in pieces of any length, read or passed over", async () => {
+  test("of any length, in chunks of any length, can be read or skipped", async () => {
     await fc.assert(
       fc.asyncProperty(
         rowLists,
@@ -122,7 +122,7 @@ describe("rows", () => {
     }
   });
 
-  test("that are no rows break the protocol", async () => {
+  test("that are malformed are a protocol error", async () => {
     for (const line of [
       "x\n",
       "{}\n",

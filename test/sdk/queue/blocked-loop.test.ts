@@ -1,4 +1,4 @@
-/** Leases of messages whose handler keeps the event loop busy are extended beside it. */
+/** A worker thread extends the leases of messages whose handlers block the event loop. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -42,7 +42,7 @@ async function staysWith(client: LockdClient): Promise<void> {
   expect({ seen, errors }).toEqual({ seen: [1], errors: [] });
 }
 
-describe("blocked loops", () => {
+describe("a handler that blocks the event loop keeps its message", () => {
   test("over HTTP", async () => {
     const directory = await mkdtemp(path.join(tmpdir(), "lockd-blocked-"));
     const server = fork(path.join(import.meta.dirname, "../../support/own-directory.ts"), [

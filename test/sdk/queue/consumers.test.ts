@@ -32,7 +32,7 @@ describe("handlers", () => {
     expect(errors).toMatchObject([{ name: "q", queue: "q", attempt: 0, restartInMs: 0 }]);
   });
 
-  test("a handler of three lease times keeps its message; newest tag", async () => {
+  test("a long handler keeps its message, and calls carry the newest etag", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "a");
     let runs = 0;
@@ -52,7 +52,7 @@ describe("handlers", () => {
     expect(extended.length).toBeGreaterThanOrEqual(5);
     const verbs = fixture.verbs().split(" ");
     expect(verbs.lastIndexOf("extend")).toBeLessThan(verbs.indexOf("ack"));
-    // Each call carries the tag that the one before it answered, the ack no older one than these.
+    // Each call carries the etag from the previous answer; the ack carries none that is older.
     const tags = [...extended, ...fixture.requests("ack")].map(({ metaEtag }) => metaEtag);
     expect(new Set(tags).size).toBe(tags.length);
     expect(await peek(fixture.client, "q")).toBeNull();
@@ -109,7 +109,7 @@ describe("handlers", () => {
     expect(fixture.requests("ack")).toMatchObject([{ queue: "manual" }]);
   });
 
-  test("the context", async () => {
+  test("a handler receives its context", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "a");
     let seen: unknown;
@@ -136,7 +136,7 @@ describe("handlers", () => {
 });
 
 describe("restarts", () => {
-  test("at once first, then with pauses; abort resolves", async () => {
+  test("are immediate at first, then back off; an abort resolves the group", async () => {
     const fixture = queueFixture();
     fixture.fail("subscribe", broken, 5);
     const errors: ConsumerFailure[] = [];
@@ -156,7 +156,7 @@ describe("restarts", () => {
     expect(fixture.requests("subscribe")).toHaveLength(6);
   });
 
-  test("what succeeds in between begins the count anew", async () => {
+  test("a success resets the count of failures", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "a");
     fixture.fail("subscribe", broken, 4);
@@ -204,7 +204,7 @@ describe("restarts", () => {
     expect(fixture.requests("subscribe")).toHaveLength(6);
   });
 
-  test("what is forbidden is tried once; the others stop too", async () => {
+  test("a forbidden request is not retried, and stops the other consumers too", async () => {
     const fixture = queueFixture();
     fixture.fail("subscribe", forbidden);
     const errors: unknown[] = [];
@@ -271,7 +271,7 @@ describe("restarts", () => {
     expect(errors).toEqual([]);
   });
 
-  test("one that does not wait leaves the server 50 ms of air", async () => {
+  test("a consumer that does not wait pauses 50 ms between polls", async () => {
     const fixture = queueFixture();
     await using _group = startConsumers(fixture.client, [
       { queue: "q", handler: () => {}, subscribe: { waitMs: "none" } },
@@ -304,7 +304,7 @@ describe("configuration", () => {
     expect(() => startConsumers(client, configs)).toThrow(LockdConfigError);
   });
 
-  test("what the server calls a wrong request is not repeated", async () => {
+  test("a request that the server rejects as invalid is not retried", async () => {
     const fixture = queueFixture();
     const wrong = failure("invalid_body", "the owner is too long");
     fixture.fail("subscribe", wrong);
@@ -323,7 +323,7 @@ describe("configuration", () => {
     for (const owner of owners) expect(owner).toMatch(/^consumer-my-[A-Za-z0-9._-]+-\d+-\d+$/);
   });
 
-  test("policies with gaps, and pauses", () => {
+  test("a partial restart policy gets defaults, and its pauses stay in bounds", () => {
     expect(restartPolicy()).toEqual({
       immediateRetries: 3,
       baseMs: 250,

@@ -95,7 +95,7 @@ describe("enqueue", () => {
     ["bytes", () => Buffer.from("a\r\n"), true],
     ["a stream", () => pieces("a", "\r\n"), false],
     ["nothing", () => new Uint8Array(0), true],
-  ])("%s arrive with everything that was said about them", async (_name, payload, sized) => {
+  ])("%s arrive with all their options", async (_name, payload, sized) => {
     const seen: unknown[] = [];
     const request: EnqueueRequest = {
       namespace: "n",
@@ -128,7 +128,7 @@ describe("enqueue", () => {
 
   const answer = { namespace: "default", queue: "q", message_id: "m", correlation_id: "c" };
 
-  test("a server that does not say it holds the message back is not believed", async () => {
+  test("an enqueue in a transaction fails unless the server confirms it", async () => {
     const one = await serve([ok(answer)]);
     const request = { queue: "q", txnId: "t" };
     const error = await failureOf(carrier(one.url).queues.enqueue(request, Buffer.from("x")));
@@ -145,7 +145,7 @@ describe("enqueue", () => {
     expect(one.requests).toHaveLength(1);
   });
 
-  test("with a key: found out once whether the server looks at it, then repeated", async () => {
+  test("with a key it is retried, after one check that the server deduplicates", async () => {
     const one = await serve((request, index) => {
       if (request.path === "/v1/x/queue/list") return ok({ queues: [] });
       return index === 0 || index === 3 ? cut : ok({ ...answer, duplicate: true });
@@ -158,7 +158,7 @@ describe("enqueue", () => {
     expect(keys).toEqual(["k1", undefined, "k1", "k2", "k2"]);
   });
 
-  test("an old server: no repetition, and no keys any more", async () => {
+  test("an old server gets no retry, and no keys from then on", async () => {
     const one = await serve((request, index) => {
       if (request.path === "/v1/x/queue/list") return failed(404, "not_found");
       return index === 0 ? cut : ok(answer);
@@ -200,7 +200,7 @@ describe("enqueue", () => {
 });
 
 describe("deliveries", () => {
-  test("one, with every member and state", async () => {
+  test("a single delivery has every member and its state", async () => {
     const state = { etag: "s", leaseId: "l", leaseExpiresAtUnix: 9, fencingToken: 2, txnId: "t" };
     const sent = delivery({ state, failureAttempts: 1, attributes: { a: [1.5] } });
     server.script({ dequeue: async () => [sent] });
@@ -208,7 +208,7 @@ describe("deliveries", () => {
     expect(got).toEqual(sent);
   });
 
-  test("a batch, with payloads of every size", async () => {
+  test("a batch carries payloads of every size", async () => {
     const sizes = [0, 5, 100_000, 700_000, 3];
     server.script({
       dequeue: async () =>
@@ -224,7 +224,7 @@ describe("deliveries", () => {
     expect(lengths).toEqual(sizes);
   });
 
-  test("a long payload is a stream; letting go of it frees the connection", async () => {
+  test("a long payload is a stream; closing it frees the connection", async () => {
     let closed = 0;
     const onClose = (): void => {
       closed += 1;
@@ -244,7 +244,7 @@ describe("deliveries", () => {
     await until(() => expect(closed).toBe(2));
   });
 
-  test("waiting, and other refusals", async () => {
+  test("a refusal keeps its code, status and retry hint", async () => {
     server.script({
       dequeue: async () => {
         throw failure("waiting", "nothing", { retryAfterMs: 2_000 });
@@ -346,7 +346,7 @@ describe("subscribe", () => {
     ]);
   });
 
-  test("an aborted call ends the stream with its reason; a lost connection is told", async () => {
+  test("an abort ends the stream with its reason; a lost connection is an error", async () => {
     const abort = new AbortController();
     server.script({ subscribe: async () => new FedStream().feed(delivery()) });
     const messages = await lockd.queues.subscribe(ask, { signal: abort.signal });

@@ -18,10 +18,10 @@ afterAll(async () => {
   await server.stop();
 });
 
-describe("settling and looking", () => {
+describe("settling and inspecting", () => {
   const address = { queue: "q", messageId: "m", leaseId: "l", fencingToken: "3", metaEtag: "e" };
 
-  test("ack, nack and extend say what they were given", async () => {
+  test("ack, nack and extend send what they were given", async () => {
     const seen: object[] = [];
     server.script({
       ack: async (request) => {
@@ -65,7 +65,7 @@ describe("settling and looking", () => {
     ]);
   });
 
-  test("an ack goes to the next server, and says when the first may have done it", async () => {
+  test("an ack fails over to the next server, and reports an unknown outcome", async () => {
     const one = await serve([cut]);
     const two = await serve([failed(404, "not_found")]);
     const error = await failureOf(carrier([one.url, two.url]).queues.ack(address));
@@ -87,7 +87,7 @@ describe("settling and looking", () => {
     }
   });
 
-  test("watch: events of any cut; comments, ids and strangers are nothing", async () => {
+  test("watch parses events, and ignores comments, ids and unknown event types", async () => {
     const snapshot = '{"namespace":"n","queue":"q","available":true,"head_message_id":"ü"}';
     const text =
       `: hello\n\nid: 1\nevent: queue_watch\ndata: ${snapshot}\n\n` +
@@ -103,7 +103,7 @@ describe("settling and looking", () => {
     expect(seen).toEqual(["ü", "ü"]);
   });
 
-  test("list and dead letters", async () => {
+  test("lists of queues and dead letters are decoded", async () => {
     const letter = {
       messageId: "m",
       attempts: 3,

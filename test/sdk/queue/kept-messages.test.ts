@@ -5,7 +5,7 @@ import type { InsideClient } from "../../../src/sdk/client-base.ts";
 import { startConsumers } from "../../../src/sdk/queue/consumer-group.ts";
 import { advanceUntil, all, queueFixture } from "./queue-fixture.ts";
 
-test("a server that is away for a moment costs no message", async () => {
+test("a brief outage of the server does not lose a message", async () => {
   const fixture = queueFixture();
   await fixture.client.enqueue("q", "a");
   const away = new LockdTransportError("transport", "no route");
@@ -50,7 +50,7 @@ test("a bundle without the thread that extends leases says so at once", async ()
   expect(warnings).toEqual(["consumer.thread_missing"]);
 });
 
-test("an extension whose answer is lost costs no message", async () => {
+test("an extension whose answer is lost does not lose the message", async () => {
   const fixture = queueFixture();
   await fixture.client.enqueue("q", "a");
   fixture.lose("extend", new LockdTransportError("transport", "cut", { outcomeUnknown: true }));

@@ -1,4 +1,4 @@
-/** Messages in hand. */
+/** Enqueueing, dequeueing and settling messages through the client. */
 import { describe, expect, test } from "vitest";
 import {
   apiErrorOf,
@@ -28,7 +28,7 @@ function lost(): LockdTransportError {
 }
 
 describe("enqueue", () => {
-  test("a stream of unknown length and nothing at all", async () => {
+  test("accepts a stream of unknown length, and an empty payload", async () => {
     const { client } = queueFixture();
     const stream = (async function* () {
       yield Buffer.from("ab");
@@ -38,7 +38,7 @@ describe("enqueue", () => {
     expect(await client.enqueue("q", null)).toMatchObject({ payloadBytes: 0, attempts: 0 });
   });
 
-  test("durations are rounded up, and our producers bound deliveries", async () => {
+  test("durations are rounded up, and deliveries are limited by default", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "x", {
       delayMs: 1,
@@ -67,7 +67,7 @@ describe("enqueue", () => {
 });
 
 describe("dequeue", () => {
-  test("nothing there is null, or an empty page", async () => {
+  test("an empty queue gives null, or an empty batch", async () => {
     const { client } = queueFixture();
     expect(await client.dequeue("q", now)).toBeNull();
     expect(await client.dequeueWithState("q", now)).toBeNull();
@@ -76,7 +76,7 @@ describe("dequeue", () => {
     expect(await failureOf(nobody)).toMatchObject({ code: "missing_owner" });
   });
 
-  test("every member", async () => {
+  test("a message has every member of its delivery", async () => {
     const { client, clock } = queueFixture();
     await client.enqueue("q", "hello", {
       attributes: { a: 1 },
@@ -105,7 +105,7 @@ describe("dequeue", () => {
     expect(await message?.payload.text()).toBe("hello");
   });
 
-  test("a page", async () => {
+  test("a batch holds at most pageSize messages, in order", async () => {
     const { client } = queueFixture();
     for (const text of ["a", "b", "c"]) await client.enqueue("q", text);
     const page = await client.dequeueBatch("q", { ...now, pageSize: 2 });
@@ -136,7 +136,7 @@ describe("settling", () => {
     expect(await peek(fixture.client, "q")).toBeNull();
     await fixture.clock.advance(2_000);
     expect(await peek(fixture.client, "q")).toMatchObject({ attempts: 2, failureAttempts: 1 });
-    // The look itself was a deferred delivery.
+    // The peek itself was a deferred delivery.
     expect(await peek(fixture.client, "q")).toMatchObject({ attempts: 3, failureAttempts: 1 });
   });
 
@@ -146,7 +146,7 @@ describe("settling", () => {
     expect(fixture.requests("nack")).toMatchObject([{ delaySeconds: 2, lastError: { why: "x" } }]);
   });
 
-  test("failures without a delay of their own are further and further apart", async () => {
+  test("nacks without a delay back off further each time", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "x", { maxAttempts: 7 });
     for (let failure = 1; failure <= 6; failure += 1) {
@@ -168,7 +168,7 @@ describe("settling", () => {
     expect(await all(client.queues.deadLetters("q"))).toHaveLength(1);
   });
 
-  test("what settles after an extension carries the newest tag", async () => {
+  test("settling after an extension carries the newest etag", async () => {
     const fixture = queueFixture();
     const message = await inHand(fixture);
     const before = message.metaEtag;
@@ -196,7 +196,7 @@ describe("settling", () => {
     expect(fixture.verbs()).toBe("enqueue dequeue extend extend ack");
   });
 
-  test("a failed settling leaves it unsettled; an ack of lost answer is found done", async () => {
+  test("a failed ack leaves it unsettled; a retry finds that a lost one succeeded", async () => {
     const fixture = queueFixture();
     const message = await inHand(fixture);
     fixture.fail("nack", failure("store_unavailable", "later"));
@@ -213,7 +213,7 @@ describe("settling", () => {
     await other.ack();
   });
 
-  test("closing what is not ours any more is fine, other trouble is told", async () => {
+  test("closing a message whose lease is lost is fine; other errors are thrown", async () => {
     const fixture = queueFixture();
     const message = await inHand(fixture);
     await fixture.clock.advance(31_000);
@@ -234,7 +234,7 @@ describe("settling", () => {
     expect(ids.map(({ correlationId }) => correlationId)).toEqual(["mine", "mine"]);
   });
 
-  test("by ids alone", async () => {
+  test("a message can be settled and extended by its ids alone", async () => {
     const fixture = queueFixture();
     const { client } = fixture;
     const ids = async () => {
@@ -282,15 +282,15 @@ describe("state", () => {
 });
 
 describe("queues and dead letters", () => {
-  test("a count that is no bound has no member that says so", async () => {
+  test("a summary with exact counts has no atLeast", async () => {
     const { client } = queueFixture();
     await client.enqueue("q", "x");
-    // The type says it, too: for programs that tell an absent member from an undefined one.
+    // The type agrees, for programs that distinguish an absent member from an undefined one.
     const [summary]: { readonly atLeast?: readonly string[] }[] = await all(client.queues.list());
     expect(summary).not.toHaveProperty("atLeast");
   });
 
-  test("list, look, put back, delete", async () => {
+  test("dead letters can be listed, read, redriven and purged", async () => {
     const fixture = queueFixture();
     const { client } = fixture;
     const { messageId } = await client.enqueue("q", "bad", { maxAttempts: 1 });
@@ -311,7 +311,7 @@ describe("queues and dead letters", () => {
     expect(await client.queues.purge("q", { all: true })).toBe(0);
   });
 
-  test("a damaged letter hides no other, and is told at the end", async () => {
+  test("a damaged letter hides no other, and is reported at the end", async () => {
     const { client, damage } = queueFixture();
     const dead = async (text: string): Promise<string> => {
       const { messageId } = await client.enqueue("q", text, { maxAttempts: 1 });
@@ -332,7 +332,7 @@ describe("queues and dead letters", () => {
     expect((await client.dequeue("q", now))?.messageId).toBe(good);
   });
 
-  test("stats and watch", async () => {
+  test("stats and watch show the state of a queue", async () => {
     const fixture = queueFixture();
     const { client } = fixture;
     expect(await client.queueStats("q")).toMatchObject({ available: false });

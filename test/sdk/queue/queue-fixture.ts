@@ -25,7 +25,7 @@ export interface QueueFixture {
   fail(verb: Verb, error: unknown, count?: number): void;
   /** The next call of the verb takes effect and its answer is lost. */
   lose(verb: Verb, error: unknown): void;
-  /** What is stored under names that begin so is damaged from now on. */
+  /** Corrupts every stored object whose name has this prefix. */
   damage(prefix: string): void;
 }
 
@@ -96,7 +96,7 @@ export async function advanceUntil(
   expect(done()).toBe(true);
 }
 
-/** What a queue holds as a stranger sees it: the next message, put back at once. */
+/** The next message as another consumer sees it; it is put back at once. */
 export async function peek(client: LockdClient, queue: string) {
   const message = await client.dequeue(queue, { owner: "peeker", waitMs: "none" });
   if (message === null) return null;
@@ -106,7 +106,7 @@ export async function peek(client: LockdClient, queue: string) {
   return { text, attempts, failureAttempts, messageId };
 }
 
-/** Everything an iterable has to say. */
+/** Collects all items of an iterable. */
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   const list: T[] = [];
   for await (const item of items) list.push(item);

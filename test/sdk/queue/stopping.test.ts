@@ -13,7 +13,7 @@ import { startRealServer } from "../../support/real-server.ts";
 import { advanceUntil, all, peek, queueFixture } from "./queue-fixture.ts";
 
 describe("in this process", () => {
-  test("the handler is told and awaited, its message is settled", async () => {
+  test("the handler is signalled and awaited, and its message is settled", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "a");
     await fixture.client.enqueue("q", "b");

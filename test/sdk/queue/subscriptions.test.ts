@@ -21,7 +21,7 @@ describe("iterables", () => {
     expect((await client.queueStats("q")).waitingConsumers).toBe(0);
   });
 
-  test("waiting and conflicts are asked again, other refusals are told", async () => {
+  test("waiting and conflicts resubscribe; other refusals are thrown", async () => {
     const fixture = queueFixture();
     const { client, clock } = fixture;
     fixture.fail("subscribe", failure("waiting", "nothing"), 2);
@@ -109,7 +109,7 @@ describe("handlers", () => {
     expect(reason).toBe(gone);
   });
 
-  test("a handler's failure gives the message back and is the end", async () => {
+  test("a handler's failure gives the message back and ends the subscription", async () => {
     const { client, clock } = queueFixture();
     await client.enqueue("q", "x");
     const mine = new Error("mine");
@@ -134,7 +134,7 @@ describe("handlers", () => {
     expect(await peek(client, "q")).toMatchObject({ failureAttempts: 0 });
   });
 
-  test("why a handler failed stands in the dead letter", async () => {
+  test("a handler's error is recorded in the dead letter", async () => {
     const { client } = queueFixture();
     await client.enqueue("q", "x", { maxAttempts: 1 });
     const done = client.subscribe("q", options, async () => {

@@ -35,19 +35,19 @@ function fixture(instead: { dequeue?: Instead; extend?: Instead } = {}) {
 const soon = { waitMs: "none", visibilityMs: 4_000 } as const;
 const other = { owner: "other", waitMs: "none" } as const;
 
-/** Claims to have extended, as a process believes that stands still. */
+/** Pretends to have extended the lease, as a paused process would believe. */
 function believed(): object {
   const visibilityTimeoutSeconds = 4;
   return { leaseExpiresAtUnix: 9_999_999_999, visibilityTimeoutSeconds, metaEtag: "believed" };
 }
 
-/** Refuses what it does not know, as a server of the contract and nothing else does. */
+/** Refuses `txnBound`, as a server without that extension does. */
 function strict({ txnBound }: DequeueRequest): undefined {
   if (txnBound === undefined) return undefined;
   throw apiErrorOf("invalid_body", "unknown field txn_bound", { status: 400 });
 }
 
-test("a commit does not stand without the message whose lease was lost", async () => {
+test("a commit fails when the lease of its message was lost", async () => {
   const { client, clock, read, bound } = fixture({ extend: believed });
   await client.enqueue("in", "x");
   let stolen: Awaited<ReturnType<typeof client.dequeue>> = null;
@@ -64,7 +64,7 @@ test("a commit does not stand without the message whose lease was lost", async (
   expect(bound()).toEqual([true, undefined]);
 });
 
-test("it is acknowledged with the commit as ever", async () => {
+test("a commit acknowledges a bound message", async () => {
   const { client, read, warnings } = fixture();
   await client.enqueue("in", "x");
   await client.transaction(async (tx) => {
@@ -76,7 +76,7 @@ test("it is acknowledged with the commit as ever", async () => {
   expect(warnings).toEqual([]);
 });
 
-test("who names a transaction by itself may ask for it, too", async () => {
+test("a plain dequeue with a txnId can ask for txnBound too", async () => {
   const { client, bound } = fixture();
   await client.enqueue("in", "x");
   const txnId = "0000000000000000000g";
@@ -84,8 +84,8 @@ test("who names a transaction by itself may ask for it, too", async () => {
   expect(bound()).toEqual([true]);
 });
 
-describe("a server that knows the contract only", () => {
-  test("is asked again without, and the client says so once", async () => {
+describe("a server without txnBound", () => {
+  test("is asked again without it, and the client warns once", async () => {
     const { client, bound, warnings, read } = fixture({ dequeue: strict });
     for (let run = 1; run <= 2; run += 1) {
       await client.enqueue("in", "one");
@@ -136,7 +136,7 @@ describe("a server that knows the contract only", () => {
   });
 });
 
-test("a mistake of the caller is told without asking anybody twice", async () => {
+test("a caller's mistake is thrown without a second request", async () => {
   const { client, bound } = fixture();
   const work = client.transaction(async (tx) => tx.dequeue("in", { ...soon, owner: " " }));
   await expect(work).rejects.toBeInstanceOf(LockdConfigError);

@@ -64,7 +64,7 @@ test("keys taken in opposite orders: the wait ends, and a retry gets through", a
 });
 
 describe("messages", () => {
-  test("a commit acknowledges, and what came of it is there", async () => {
+  test("a commit acknowledges the message and publishes the changes", async () => {
     await client.enqueue("work", "5");
     await client.transaction(async (tx) => {
       const message = await tx.dequeue("work", { waitMs: "none" });
@@ -89,7 +89,7 @@ describe("messages", () => {
     await back?.ack();
   });
 
-  test("a message's workflow state shares the fate", async () => {
+  test("a message's state commits or rolls back with the transaction", async () => {
     await client.enqueue("steps", "x");
     const step = async (fail: boolean): Promise<unknown> =>
       await client.transaction(async (tx) => {
@@ -120,7 +120,7 @@ describe("the wire", () => {
     ...{ txn_id: "d3kq0ls2v1g0005fn5gg", expires_at_unix: 4_000_000_000, fencing_token: 1 },
   });
 
-  test("a commit whose connection is cut is decided again; one proof an acquire", async () => {
+  test("a cut commit is sent again; a cut acquire reuses its idempotency key", async () => {
     const update = { new_version: 1, new_state_etag: "e", bytes: 1, metadata: {} };
     const fake = await ScriptedServer.start(({ body }, at) => {
       const { txn_id } = (at === 2 ? {} : JSON.parse(body.toString())) as { txn_id?: string };
@@ -146,7 +146,7 @@ describe("the wire", () => {
     await fake.close();
   });
 
-  test("calls by id say what the contract says; the opposite decision is a 409", async () => {
+  test("calls by id use the wire format; the opposite decision is a 409", async () => {
     const txn = "d3kq0ls2v1g0005fn5gg";
     const answer = ok({ txn_id: txn, state: "commit", future: 1 });
     const script = [answer, answer, answer, failed(409, "txn_conflict")];

@@ -51,7 +51,7 @@ test("keys are taken in one order, and answered in the order asked", async () =>
   ]);
 });
 
-test("what changed nothing is given back without a decision", async () => {
+test("unchanged keys are released without a decision", async () => {
   const { client, lockd, probe } = fixture();
   const value = await client.transaction(async (tx) => {
     const [a] = await tx.acquireAll(["a", "b"]);
@@ -118,7 +118,7 @@ test("a commit whose answer is lost is decided again, and once only", async () =
   expect((await client.describe("a")).version).toBe(1);
 });
 
-test("a commit nobody can be asked about is told as unknown and not run again", async () => {
+test("a commit of unknown outcome is reported as such and not run again", async () => {
   const { client, clock, probe } = fixture();
   probe.lose(lostAnswer(), 10_000);
   let runs = 0;
@@ -200,7 +200,7 @@ test("after a pause longer than the leases nothing is committed without asking",
   expect(await client.loadOr("a", null)).toBeNull();
 });
 
-test("the time of the whole ends the body, and everything is free at once", async () => {
+test("timeoutMs ends the body, and everything is released at once", async () => {
   const { client, clock, read } = fixture();
   const running = client.transaction(
     async (tx) => {
@@ -234,7 +234,7 @@ test("a key granted after the end is given back", async () => {
   expect((await client.describe("late").catch(() => undefined))?.leaseId).toBeUndefined();
 });
 
-test("the body runs again only when asked, under a new id, after what passes", async () => {
+test("a transient failure reruns the body only with retries, under a new id", async () => {
   const { client, lockd, clock } = fixture();
   const ids: string[] = [];
   const body = async (tx: Transaction): Promise<void> => {
@@ -360,7 +360,7 @@ test("a sender that asks for a long time renews within the time the server gave"
   expect(Number(first?.expiresAtUnix)).toBeGreaterThanOrEqual((startMs + 120_000) / 1_000);
 });
 
-test("a sender whose transaction was rolled back elsewhere is told while it works", async () => {
+test("a sender whose transaction was rolled back elsewhere is signalled", async () => {
   const { client, clock, lockd } = fixture();
   const startMs = clock.wallMs();
   const work = client.transaction(async (tx) => {

@@ -1,7 +1,7 @@
 import type { DecideRequest, Transactions } from "../../../src/api/transactions.ts";
 import type { ProbedLockd } from "../../support/probed-lockd.ts";
 
-/** Stands before the transactions of a probed lockd: counts decisions and loses answers. */
+/** Wraps the transactions of a probed lockd, to count decisions and lose their answers. */
 export class TxnProbe {
   readonly decisions: DecideRequest[] = [];
   #lost: unknown;
