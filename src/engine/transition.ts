@@ -38,9 +38,7 @@ export function write<Answer>(
 }
 
 export function refuse(error: LockdApiError, cleaned?: Cleaned): Decision<never> {
-  return cleaned === undefined
-    ? { kind: "refuse", error, next: undefined, garbage: noGarbage }
-    : { kind: "refuse", error, next: cleaned.record, garbage: cleaned.garbage };
+  return { kind: "refuse", error, next: cleaned?.record, garbage: cleaned?.garbage ?? noGarbage };
 }
 
 /** A record after its expired lease was cleared. */

@@ -18,16 +18,10 @@ export function sequenceOf(cursor: string | undefined, last: number, label: stri
   throw new StoreFailure("corrupt", `${label}: the order of changes does not reach ${cursor}`);
 }
 
-/** A page of changes. Its cursor is its last object's sequence, or `last` on the final page. */
-export function changePage(
-  page: ObjectPage,
-  last: number,
-  sequenceOfObject: (object: NamedObject) => number,
-): ChangePage {
-  const { objects, more } = page;
-  const end = objects.at(-1);
-  const cursor = more && end !== undefined ? sequenceOfObject(end) : last;
-  return { objects, more, cursor: String(cursor) };
+/** A page of changes. Its cursor is its last object's tag, or `last` on the final page. */
+export function changePage({ objects, more }: ObjectPage, last: number): ChangePage {
+  const end = more ? objects.at(-1) : undefined;
+  return { objects, more, cursor: end?.tag ?? String(last) };
 }
 
 /**

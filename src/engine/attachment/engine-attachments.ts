@@ -7,9 +7,9 @@ import { recording } from "../garbage.ts";
 import type { LeaseClaim } from "../lease/lease-rules.ts";
 import { stateOpenAttemptsMax } from "../limits.ts";
 import { type AttachmentEntry, recordName, stateObjectName } from "../record/key-record.ts";
-import type { Transition } from "../record/record-shell.ts";
 import { type CheckedKey, type CheckedRead, checkWriteClaim } from "../requests/checked.ts";
 import { callStore } from "../store-failure.ts";
+import type { Transition } from "../transition.ts";
 import { type CheckedAttach, checkAttach, checkRead, checkSelector } from "./checked-attachment.ts";
 import {
   admitUpload,

@@ -17,7 +17,7 @@ import { type Decision, keep, refuse, write } from "../transition.ts";
 export const attachmentsPerKeyMax = 1_000;
 
 /** An upload as it is known before its first byte is read. */
-export interface UploadIntent {
+interface UploadIntent {
   readonly claim: LeaseClaim;
   readonly name: string;
   readonly preventOverwrite: boolean;

@@ -190,7 +190,7 @@ export interface BackupEnd extends BackupCounts {
   readonly sha256: string;
 }
 
-export type BackupPart =
+type BackupPart =
   | { readonly kind: "record"; readonly name: string; readonly bytes: Uint8Array }
   /** A body of the preceding record; read its chunks to the end or not at all. */
   | {

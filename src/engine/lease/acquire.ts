@@ -6,7 +6,7 @@ import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../api/nam
 import type { EngineParts } from "../engine-parts.ts";
 import { ownerLengthMax } from "../limits.ts";
 import type { EngineOptions } from "../options.ts";
-import { absentRecord, recordName } from "../record/key-record.ts";
+import { recordName } from "../record/key-record.ts";
 import { InDoubt } from "../record/record-shell.ts";
 import { chosenTxnId } from "../requests/checked.ts";
 import { inlineState } from "../state/read-state.ts";
@@ -55,10 +55,10 @@ async function granted(
   const replayed = await replay(parts, request);
   if (replayed !== undefined) return replayed;
   // Waiters are never overtaken, except by create-only requests, which do not wait.
-  const mayTry = room.waiting(request.name) === 0 || request.ifNotExists;
-  const seen = mayTry ? await attempt(parts, request) : room.lastHeld(request.name);
-  if (seen?.kind === "granted") return seen;
-  if (request.waitSeconds === 0 || seen === undefined) throw await waiting(parts, request, seen);
+  const held = request.ifNotExists ? undefined : room.lastHeld(request.name);
+  const seen = held ?? (await attempt(parts, request));
+  if (seen.kind === "granted") return seen;
+  if (request.waitSeconds === 0) throw waitingError(parts.options, request, seen);
   return wait(parts, request, call, seen);
 }
 
@@ -206,20 +206,6 @@ async function withdraw(
   await shell.transact(request.name, (record, nowUnix) =>
     withdrawGrant(record, granted.lease.id, nowUnix),
   );
-}
-
-/** The `waiting` error for a caller that does not wait, naming the holder if known. */
-async function waiting(
-  { shell, options }: EngineParts,
-  request: CheckedAcquire,
-  seen: Held | undefined,
-): Promise<LockdError> {
-  if (seen !== undefined) return waitingError(options, request, seen);
-  const record = await shell.read(request.name);
-  return failure("waiting", `others wait for ${request.namespace}/${request.key} already`, {
-    retryAfterMs: 1000,
-    ...committedOf(record ?? absentRecord),
-  });
 }
 
 function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: Held): LockdError {

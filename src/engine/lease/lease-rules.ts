@@ -188,22 +188,14 @@ export interface HolderView {
 
 export function holderView(record: KeyRecord): HolderView {
   const { staged } = record;
-  if (staged === undefined) {
-    return {
-      version: record.version,
-      etag: record.state?.etag ?? "",
-      state: record.state,
-      removed: false,
-      stagedState: false,
-    };
-  }
-  const state = staged.removed ? undefined : (staged.state ?? record.state);
+  const state = staged?.state ?? record.state;
+  const removed = staged?.removed ?? false;
   return {
-    version: staged.version,
-    etag: (staged.state ?? record.state)?.etag ?? "",
-    state,
-    removed: staged.removed,
-    stagedState: !staged.removed && staged.state !== undefined,
+    version: staged?.version ?? record.version,
+    etag: state?.etag ?? "",
+    state: removed ? undefined : state,
+    removed,
+    stagedState: !removed && staged?.state !== undefined,
   };
 }
 

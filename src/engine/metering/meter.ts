@@ -64,7 +64,10 @@ export class Meter implements MeterReader {
   histogramSeries(name: EngineHistogram): readonly HistogramSeries[] {
     const series = [...(this.#histograms.get(name) ?? [])];
     return series.map(([key, { buckets, sum, count }]) => ({
-      ...{ values: valuesOf(key), buckets: [...buckets], sum, count },
+      values: valuesOf(key),
+      buckets: [...buckets],
+      sum,
+      count,
     }));
   }
 }

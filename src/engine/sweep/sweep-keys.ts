@@ -46,7 +46,7 @@ export function keyPhases(
     if (cleanedIfExpired(record, shell.nowUnix()) === undefined) return false;
     return shell
       .transact(name, (current, nowUnix) => {
-        const cleaned = current && cleanedIfExpired(current, nowUnix);
+        const cleaned = cleanedIfExpired(current, nowUnix);
         return cleaned === undefined ? keep(false) : write(cleaned.record, true, cleaned.garbage);
       })
       .catch((error: unknown) => {

@@ -1,6 +1,6 @@
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { failure, LockdError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import { makeDirectory } from "../make-directory.ts";
 import type { OpenStoreOptions } from "../open.ts";
@@ -48,7 +48,9 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Store> {
       throw error;
     }
   } catch (error) {
-    throw errorOfStore(directory, error);
+    if (!(error instanceof StoreFailure)) throw error;
+    const detail = `${directory} cannot be used: ${error.message}`;
+    throw failure("store_unusable", detail, { cause: error });
   }
 }
 
@@ -132,15 +134,6 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<St
     lock.release();
     throw error;
   }
-}
-
-/** Wraps a failure to open a store in an error that names the place and the reason. */
-export function errorOfStore(place: string, error: unknown): unknown {
-  if (error instanceof LockdError) return error;
-  if (error instanceof StoreFailure) {
-    return failure("store_unusable", `${place} cannot be used: ${error.message}`, { cause: error });
-  }
-  return error;
 }
 
 const markName = "lockd.made";

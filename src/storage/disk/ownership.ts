@@ -55,11 +55,11 @@ export function readClaim(rows: SqliteRows): OwnerClaim | undefined {
 }
 
 export function writeClaim(rows: SqliteRows, claim: OwnerClaim): void {
-  rows.setMeta({ [claimKey]: JSON.stringify(claim) });
+  rows.setMeta(claimKey, JSON.stringify(claim));
 }
 
 export function clearClaim(rows: SqliteRows): void {
-  rows.setMeta({ [claimKey]: undefined });
+  rows.setMeta(claimKey, undefined);
 }
 
 /** For use inside a write transaction of the shared gear. @throws StoreFailure "owned" */
@@ -84,6 +84,6 @@ export function noteWhereabouts(rows: SqliteRows): boolean {
   const here = `${dev}:${ino}`;
   const known = rows.getMeta(placeKey);
   if (known === here) return false;
-  rows.setMeta({ [placeKey]: here });
+  rows.setMeta(placeKey, here);
   return known !== undefined;
 }

@@ -19,7 +19,7 @@ const schema = `
 `;
 
 /** The condition of the partial index below; a statement must repeat it to use the index. */
-export const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || char(1114111)`;
+const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || char(1114111)`;
 
 /** Page cache per connection, in KiB; the operating system caches the pages too. */
 const cacheKib = 8 * 1024;

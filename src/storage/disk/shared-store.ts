@@ -32,7 +32,7 @@ interface QueuedPlan {
   reject(error: unknown): void;
 }
 
-export interface SharedStoreParts {
+interface SharedStoreParts {
   readonly directory: string;
   readonly rows: SharedRows;
   readonly content: ContentFiles;

@@ -194,14 +194,10 @@ export class SqliteRows {
     return row === undefined ? undefined : String(row.value);
   }
 
-  /** Writes (undefined: deletes) meta values in one durable transaction. */
-  setMeta(values: Readonly<Record<string, string | undefined>>): void {
-    this.#write(() => {
-      for (const [key, value] of Object.entries(values)) {
-        if (value === undefined) this.#statements.deleteMeta.run(key);
-        else this.#statements.setMeta.run(key, value);
-      }
-    });
+  /** Writes a meta value durably; undefined deletes it. */
+  setMeta(key: string, value: string | undefined): void {
+    const { deleteMeta, setMeta } = this.#statements;
+    this.#write(() => (value === undefined ? deleteMeta.run(key) : setMeta.run(key, value)));
   }
 
   /** Starts a read transaction that lasts until `close`; needs a dedicated connection. */

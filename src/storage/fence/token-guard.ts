@@ -22,7 +22,7 @@ import { fileSystemOf, whyNoDatabase } from "../disk/file-systems.ts";
 import { openPrivateLock } from "../disk/private-database.ts";
 import { codeOf } from "../disk/sqlite-failure.ts";
 
-export const guardWaitMsMax = 10_000;
+const guardWaitMsMax = 10_000;
 
 export interface FenceCheck {
   readonly file: string;

@@ -148,8 +148,7 @@ export class MemoryStore implements Store {
       if (object !== undefined) found.push({ name, ...object });
       if (found.length > limit) break;
     }
-    const page = scanPage(found, limit);
-    return changePage(page, sequence, ({ tag }) => Number(tag));
+    return changePage(scanPage(found, limit), sequence);
   }
 
   async listStreams(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {

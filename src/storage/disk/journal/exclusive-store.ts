@@ -16,7 +16,7 @@ import { DiskStore } from "../disk-store.ts";
 import { type JournalParts, JournalWriter } from "./journal-writer.ts";
 import { JournaledRows } from "./journaled-rows.ts";
 
-export interface ExclusiveStoreParts extends JournalParts {
+interface ExclusiveStoreParts extends JournalParts {
   readonly content: ContentFiles;
   /**
    * Called last on close, to give up ownership. If `clean` is false, the journal still holds writes

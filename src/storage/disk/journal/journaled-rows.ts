@@ -126,8 +126,7 @@ export class JournaledRows {
       objects.push({ name, bytes, tag: tagOf(seq) });
       if (objects.length > limit) break;
     }
-    const page = scanPage(objects, limit);
-    return changePage(page, lastSeq, ({ tag }) => Number(tag));
+    return changePage(scanPage(objects, limit), lastSeq);
   }
 }
 

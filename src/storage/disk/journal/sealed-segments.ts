@@ -50,7 +50,7 @@ export const unmovedSegmentsMax = 4;
 
 const moveRetryMs = 250;
 
-export interface SealedSegment {
+interface SealedSegment {
   readonly path: string;
   readonly generation: number;
   readonly names: ReadonlySet<string>;
