@@ -57,19 +57,19 @@ export const globalFlags = inGlobalGroup({
   }),
   timeout: timeLimit("timeout", {
     env: "LOCKD_CLIENT_TIMEOUT",
-    description: "limit of one HTTP attempt; default 15s",
+    description: "timeout of one HTTP attempt; default 15s",
   }),
   "close-timeout": timeLimit("close-timeout", {
     env: "LOCKD_CLIENT_CLOSE_TIMEOUT",
-    description: "limit of a release while the command ends; default 5s",
+    description: "timeout of the release when the command ends; default 5s",
   }),
   "keepalive-timeout": timeLimit("keepalive-timeout", {
     env: "LOCKD_CLIENT_KEEPALIVE_TIMEOUT",
-    description: "limit of one keepalive; default 5s",
+    description: "timeout of one keepalive; default 5s",
   }),
   retries: Flags.string({
     env: "LOCKD_CLIENT_RETRIES",
-    description: "retries of failures that are no conflicts, -1 for none; default 5",
+    description: "retries of failures other than conflicts, -1 for none; default 5",
   }),
   "endpoint-shuffle": Flags.boolean({
     env: "LOCKD_CLIENT_ENDPOINT_SHUFFLE",
@@ -82,7 +82,7 @@ export const globalFlags = inGlobalGroup({
   }),
   verbose: Flags.boolean({
     char: "v",
-    description: "tell on stderr what is used and why",
+    description: "print on stderr which store or server is used, and why",
   }),
 });
 
@@ -129,11 +129,14 @@ export const casFlags = {
 } as const;
 
 export const dryRunFlag = Flags.boolean({
-  description: "tell exactly what would happen, and change nothing",
+  description: "show what would happen, and change nothing",
 });
 
 /** These commands never prompt, but accept `--yes` so that scripts can pass it everywhere. */
 export const destructiveFlags = {
   "dry-run": dryRunFlag,
-  yes: Flags.boolean({ char: "y", description: "nothing is asked here; for scripts that say it" }),
+  yes: Flags.boolean({
+    char: "y",
+    description: "accepted for scripts; this command never prompts",
+  }),
 } as const;

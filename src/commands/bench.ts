@@ -5,7 +5,7 @@ import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 
 export default class Bench extends BaseCommand {
-  static override summary = "Measure lockd on this store or server, beside what it stands on";
+  static override summary = "Benchmark this store or server against the raw disk or bare HTTP";
   static override description =
     "Cycles of leases, updates, messages and transactions for --seconds each, with as many " +
     "clients as --clients, and in the same run a yardstick: raw synced writes in the store's " +
@@ -30,7 +30,7 @@ export default class Bench extends BaseCommand {
       default: "lockd-bench",
       description: "namespace of its keys and its queue",
     }),
-    yes: Flags.boolean({ description: "a server on another machine is meant" }),
+    yes: Flags.boolean({ description: "allow a server on another machine" }),
   };
 
   protected override async run(): Promise<void> {

@@ -4,11 +4,11 @@ import { Args } from "../cli/flags.ts";
 import { writeOut } from "../cli/output/output.ts";
 
 export default class Completion extends BaseCommand {
-  static override summary = "Print what makes a shell complete lockd's commands, flags and names";
+  static override summary = "Print the shell script that completes commands, flags and names";
   static override description =
     "Names of keys, queues, namespaces, transactions, attachments and contexts come from the " +
     "server or store that the command would use; what does not answer in 150 ms is left out.\n" +
-    "bash and zsh: put the eval line into ~/.bashrc or ~/.zshrc (there behind compinit).";
+    "bash and zsh: put the eval line into ~/.bashrc or ~/.zshrc (after compinit).";
   static override examples = [
     'eval "$(lockd completion bash)"',
     'eval "$(lockd completion zsh)"',

@@ -7,7 +7,7 @@ import { writeResult } from "../cli/output/output.ts";
 const timeoutDefault = "5s";
 
 export default class Doctor extends BaseCommand {
-  static override summary = "Look for what is wrong here, and say how to mend it";
+  static override summary = "Check this setup for problems, and suggest fixes";
   static override description =
     "Versions, config file, permissions, the store (with verify store, file system, space, speed " +
     "of a synced write, socket) or the servers that commands would use (answer, version, clock), " +

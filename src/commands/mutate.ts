@@ -23,7 +23,7 @@ export default class Mutate extends BaseCommand {
     ...casFlags,
     local: Flags.boolean({
       char: "l",
-      description: "change it on the way through this process; allows file values",
+      description: "apply the mutations in this process; allows file values",
     }),
     output: outputIn("json", "text", "env"),
   };

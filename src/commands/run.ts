@@ -39,7 +39,7 @@ export default class Run extends BaseCommand {
     "term-grace": Flags.string({
       description: "time between SIGTERM and SIGKILL; default ttl/4, 5s at most",
     }),
-    quiet: Flags.boolean({ char: "q", description: "say nothing of our own on stderr" }),
+    quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
   };
 
   protected override async run(): Promise<void> {

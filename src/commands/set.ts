@@ -5,7 +5,7 @@ import { writeChange } from "../cli/state/change-output.ts";
 import { changeLocal, mutationWords } from "../cli/state/mutations.ts";
 
 export default class SetState extends BaseCommand {
-  static override summary = "Change parts of a state you hold, on the way through this process";
+  static override summary = "Change parts of a state you hold, applying the mutations locally";
   static override description =
     "Reads the state, applies LQL mutations and stages the result, all streamed. Values may come " +
     "from files. Refused when the state changed meanwhile, unless --no-cas.";
@@ -22,7 +22,7 @@ export default class SetState extends BaseCommand {
   static override flags = {
     ...leaseOnlyFlags,
     ...casFlags,
-    "no-cas": Flags.boolean({ description: "do not insist on the state that was read" }),
+    "no-cas": Flags.boolean({ description: "do not check that the state is unchanged" }),
     output: outputIn("json", "text", "env"),
   };
 

@@ -6,9 +6,8 @@ import { memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
 
 export default class Stats extends BaseCommand {
-  static override summary = "Tell what a queue's head is and who waits for it";
-  static override description =
-    "Looks without touching. How many messages there are tells `lockd queue ls`.";
+  static override summary = "Show a queue's first message and its waiting consumers";
+  static override description = "Changes nothing. For message counts see `lockd queue ls`.";
   static override hiddenAliases = ["queue:stats", "q:stats"];
   static override examples = ["lockd stats jobs", "lockd stats -q jobs -o text"];
   static override args = queueArgs;

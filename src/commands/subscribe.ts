@@ -10,7 +10,7 @@ import { workFlags, workTerms } from "../cli/work/work-plan.ts";
 export default class Subscribe extends BaseCommand {
   static override summary = "Print messages as they come, or run a shell command for each";
   static override description =
-    "Without --exec one JSON object a line; messages stay ours until their lease ends, unless " +
+    "Without --exec one JSON object a line; messages stay leased until they time out, unless " +
     "--ack. --exec works as `lockd work` does, with the command given to /bin/sh -c.";
   static override hiddenAliases = ["queue:subscribe", "q:subscribe"];
   static override examples = [
@@ -21,7 +21,7 @@ export default class Subscribe extends BaseCommand {
   static override flags = {
     ...takeFlags,
     ...workFlags,
-    prefetch: Flags.string({ description: "messages on the way at once; not with --exec" }),
+    prefetch: Flags.string({ description: "messages fetched ahead; not with --exec" }),
     block: Flags.string({ description: "how long to wait for a message", default: "forever" }),
     "start-after": Flags.string({ description: "has no effect", hidden: true }),
     exec: Flags.string({ description: "command for each message" }),

@@ -10,7 +10,7 @@ const refreshMsMin = 250;
 export default class Top extends BaseCommand {
   static override summary = "Show held keys, queues and transactions as a table, again and again";
   static override description =
-    "What ends first stands first. Plain text: on a terminal it is redrawn in place, elsewhere " +
+    "Sorted by expiry by default. Plain text: on a terminal it is redrawn in place, elsewhere " +
     "one table follows the other. --json prints one object a line.";
   static override examples = [
     "lockd top",
@@ -31,7 +31,7 @@ export default class Top extends BaseCommand {
       description: "order of the keys",
     }),
     limit: Flags.string({ default: "20", description: "keys to show, at most 200" }),
-    refresh: Flags.string({ default: "2s", description: "pause between two looks, from 250ms" }),
+    refresh: Flags.string({ default: "2s", description: "refresh interval, at least 250ms" }),
     once: Flags.boolean({ description: "one table, then end" }),
   };
 

@@ -23,7 +23,7 @@ export default class Tui extends BaseCommand {
       char: "o",
       options: ["text", "json"],
       default: "text",
-      description: "of --once",
+      description: "output format of --once",
     }),
   };
 

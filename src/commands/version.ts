@@ -4,7 +4,7 @@ import { jsonText, writeOut } from "../cli/output/output.ts";
 
 export default class Version extends BaseCommand {
   static override summary = "Print the version";
-  static override description = "Of the program itself; a server tells its own, see lockd tui.";
+  static override description = "The version of this program; lockd tui shows a server's.";
   static override examples = ["lockd version", "lockd version --semver"];
   static override flags = {
     version: Flags.boolean({ description: "only the version", exclusive: ["semver"] }),

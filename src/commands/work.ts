@@ -28,7 +28,7 @@ export default class Work extends BaseCommand {
     ...takeFlags,
     ...workFlags,
     "idle-exit": Flags.string({ description: "end when there was no message for so long" }),
-    quiet: Flags.boolean({ description: "say nothing of our own on stderr" }),
+    quiet: Flags.boolean({ description: "suppress lockd's own messages on stderr" }),
   };
 
   protected override async run(): Promise<void> {

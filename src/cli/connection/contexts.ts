@@ -162,7 +162,7 @@ export function knownContext({ contexts }: ContextFile, name: string): Context {
 /** Letters, digits and `. _ -`, so that no shell needs quotes. @throws UsageError */
 export function contextName(text: string): string {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(text)) return text;
-  const shape = "1 to 64 letters, digits and . _ -, not starting with a sign";
+  const shape = "1 to 64 letters, digits and . _ -, starting with a letter or digit";
   throw new UsageError(`"${text}" is no name for a context: ${shape}`);
 }
 

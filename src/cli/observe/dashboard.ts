@@ -16,10 +16,10 @@ export const dashboardFlags = {
   }),
   refresh: Flags.string({
     default: "2s",
-    description: "time between two looks, at least 250ms",
+    description: "refresh interval, at least 250ms",
   }),
   write: Flags.boolean({
-    description: "allow release, redrive and purge, each after a question",
+    description: "allow release, redrive and purge, each after confirmation",
     exclusive: ["readonly"],
   }),
   readonly: Flags.boolean({ description: "change nothing; this is the default" }),

@@ -49,7 +49,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
       } catch (error) {
         if (signal.aborted) break;
         if (!begun || !(error instanceof LockdError)) throw error;
-        note(`cannot look: ${error.message}`);
+        note(`cannot refresh: ${error.message}`);
       }
       if (!(await pauseOrAbort(refreshMs, signal))) break;
     }

@@ -23,10 +23,10 @@ export const watchFlags = {
   "from-version": Flags.string({
     description: "first show states whose version is above this; 0 for all there are",
   }),
-  after: Flags.string({ description: "go on behind this event: its id in the JSON form" }),
+  after: Flags.string({ description: "resume after this event id, as printed by --json" }),
   count: Flags.string({ description: "end after so many events" }),
   for: Flags.string({
-    description: "end after this time; with --count too few are exit code 10",
+    description: "end after this time; exit code 10 if --count was not reached",
   }),
   output: Flags.string({ char: "o", options: ["text", "json"] }),
 } as const;
@@ -84,7 +84,9 @@ export async function showChanges(
     signal: AbortSignal.any([call.signal, over.signal]),
     correlationId: call.correlationId,
     onInterruption: (error: unknown) =>
-      note(`watching again: ${error instanceof Error ? error.message : "the server let go"}`),
+      note(
+        `watching again: ${error instanceof Error ? error.message : "the server closed the stream"}`,
+      ),
   };
   let shown = 0;
   try {
@@ -164,5 +166,5 @@ function timeText(unixMs: number): string {
 /** The note on stderr about missed events. */
 export function missedText({ missed }: ChangeEvent, keepsStates: boolean): string {
   const what = missed === undefined ? "events may have been missed" : `missed ${missed} events`;
-  return keepsStates ? `${what}; states are told again where they are newer` : what;
+  return keepsStates ? `${what}; newer states are shown again` : what;
 }

@@ -175,7 +175,7 @@ export class PartlyDone extends LockdError {
   get text(): string {
     const { member, count, total, isUnsure, goesOn } = this.part;
     const of = total === undefined ? "" : ` of ${total}`;
-    const more = isUnsure ? ", and what the last call did on top of it" : "";
+    const more = isUnsure ? ", plus whatever the last call did" : "";
     const next = goesOn ? "; the same command goes on with the rest" : "";
     return `${member}=${count}${of}${more}${next}`;
   }

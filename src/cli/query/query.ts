@@ -13,7 +13,10 @@ import { type RowsTarget, writeRows } from "./query-rows.ts";
 export const queryFlags = {
   namespace: keyFlags.namespace,
   documents: Flags.boolean({ char: "d", description: "whole documents, one a line" }),
-  directory: Flags.string({ char: "F", description: "a file for each document, here" }),
+  directory: Flags.string({
+    char: "F",
+    description: "write one file per document into this directory",
+  }),
   file: Flags.string({ char: "f", description: "file to write, - for stdout" }),
   output: Flags.string({
     char: "o",
@@ -21,14 +24,14 @@ export const queryFlags = {
     description: "keys as one JSON array, or one a line; default json",
   }),
   limit: Flags.string({ description: "rows of the page, at most 1000; default 100" }),
-  cursor: Flags.string({ description: "go on behind the page before" }),
+  cursor: Flags.string({ description: "continue after the previous page" }),
   engine: Flags.string({
     options: ["auto", "index", "scan"],
     description: "how to find them; default what the namespace prefers",
   }),
   refresh: Flags.string({
     options: ["wait_for", "wait-for"],
-    description: "first index what was committed before; inline always",
+    description: "index earlier commits first; always done inline",
   }),
   rows: Flags.boolean({ description: "documents with namespace, key and version around them" }),
   "print-meta": Flags.boolean({ description: "cursor, index sequence and counts on stderr" }),

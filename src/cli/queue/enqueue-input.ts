@@ -17,12 +17,12 @@ export const enqueueFlags = {
   "content-type": Flags.string({
     description: "type of the payload; default application/octet-stream",
   }),
-  delay: Flags.string({ description: "how long nobody gets it" }),
-  visibility: Flags.string({ description: "how long a consumer has it, unless it chooses" }),
+  delay: Flags.string({ description: "delay before it can be delivered" }),
+  visibility: Flags.string({ description: "visibility timeout, unless the consumer sets one" }),
   ttl: Flags.string({ description: "how long it is kept; default for ever" }),
   "max-attempts": Flags.string({ description: "failures until it is a dead letter; default 5" }),
   "max-deliveries": Flags.string({
-    description: "deliveries until it is one, however they end; 0: no limit; default 100",
+    description: "deliveries until it is a dead letter; 0: no limit; default 100",
   }),
   priority: Flags.string({ description: "-100 to 100; higher first; default 0" }),
   group: Flags.string({ description: "one message of a group at a time, in order" }),
@@ -41,9 +41,9 @@ export const enqueueFlags = {
 export const bulkFlags = {
   jsonl: Flags.string({ description: "many messages: file of JSON objects, one a line, - stdin" }),
   parallel: Flags.string({
-    description: "lines under way at once; above 1 the order is only roughly that of the file",
+    description: "concurrent enqueues; above 1 the order is only roughly that of the file",
   }),
-  "continue-on-error": Flags.boolean({ description: "go on behind a line that fails" }),
+  "continue-on-error": Flags.boolean({ description: "continue after a line that fails" }),
 } as const;
 
 export type MessageTerms = Omit<EnqueueRequest, "namespace" | "queue">;
@@ -141,9 +141,7 @@ export function payloadInput(
   { data, file }: { readonly data?: string | undefined; readonly file?: string | undefined },
 ): BodyIn {
   if ([typed, data, file].filter((one) => one !== undefined).length > 1) {
-    throw new UsageError(
-      "the payload is given twice: behind the queue, with --data or with --file",
-    );
+    throw new UsageError("the payload is given twice: as an argument, with --data or with --file");
   }
   if (file !== undefined) return commandInput(file).stream();
   if (typed === "-") return commandInput("-").stream();

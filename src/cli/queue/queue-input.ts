@@ -45,7 +45,7 @@ export const takeFlags = {
   ...queueFlags,
   owner: Flags.string({ description: "who takes it; default <hostname>-<pid>" }),
   visibility: Flags.string({
-    description: "how long a message is ours; default what its producer chose, else 30s",
+    description: "how long a message is leased; default what its producer set, else 30s",
   }),
   stateful: Flags.boolean({ description: "take each message with the lease of its state" }),
 } as const;

@@ -6,7 +6,7 @@ export default class CheckQueue extends CheckCommand {
   static override description =
     "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. Metrics: " +
     "ready, age (seconds since the oldest ready message was enqueued), in-flight, delayed, dead. " +
-    "A range without a name is of ready. A queue nobody has used is empty.";
+    "A range without a name applies to ready. An unused queue counts as empty.";
   static override examples = [
     "lockd check queue jobs --warning 100 --critical 1000",
     "lockd check queue jobs --warning age=60 --critical age=600 --critical dead=0",

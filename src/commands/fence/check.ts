@@ -4,7 +4,7 @@ import { fenceInput, withReplacement } from "../../cli/lease/fence-input.ts";
 import { writeResult } from "../../cli/output/output.ts";
 
 export default class FenceCheck extends BaseCommand {
-  static override summary = "Let only the newest fencing token pass, beside a file";
+  static override summary = "Guard a file against stale fencing tokens";
   static override description =
     "Remembers the highest token seen for a file in FILE.fence. Exit code 0 when this one is as " +
     "new, 6 (fencing_token_stale) when a newer one was seen. --replace puts new content in the " +
@@ -24,7 +24,7 @@ export default class FenceCheck extends BaseCommand {
     }),
     key: Flags.string({
       char: "k",
-      description: "the key that the token is of, to refuse others [env: LOCKD_CLIENT_KEY]",
+      description: "the token's key; other keys are then refused [env: LOCKD_CLIENT_KEY]",
     }),
     namespace: Flags.string({
       char: "n",

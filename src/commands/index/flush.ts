@@ -6,7 +6,7 @@ import { memberLines, writeResult } from "../../cli/output/output.ts";
 export default class IndexFlush extends BaseCommand {
   static override summary = "Make what was committed findable by the index";
   static override description =
-    "async only starts it and tells an id; wait comes back when all that was committed is found.";
+    "async starts the flush and prints its id; wait returns when all commits are indexed.";
   static override examples = [
     "lockd index flush -n orders --mode wait",
     "lockd index flush -o text",

@@ -7,7 +7,7 @@ import { UsageError } from "../../cli/usage-error.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
 
 export default class IndexRebuild extends BaseCommand {
-  static override summary = "Make the index of a namespace anew";
+  static override summary = "Rebuild the index of a namespace";
   static override description =
     "Works on the store itself (--store, LOCKD_STORE or the config file), not through a server. " +
     "Queries use the old index until the new one is complete; safe to break off and to repeat.";

@@ -131,5 +131,7 @@ test("an event is one line", () => {
 test("missed events are explained", () => {
   const at = { id: "x.1", atUnixMs: 0, kind: "missed" as const };
   expect(missedText({ ...at, missed: 12 }, false)).toBe("missed 12 events");
-  expect(missedText(at, true)).toMatch(/^events may have been missed; states are told again/);
+  expect(missedText(at, true)).toMatch(
+    /^events may have been missed; newer states are shown again/,
+  );
 });

@@ -109,7 +109,7 @@ describe("all dead letters of a queue", () => {
       if (calls === 1) throw failure("store_unavailable", "gone", { outcomeUnknown: true });
     });
     const { text } = await reported(queues);
-    expect(text).toContain("redriven=100, and what the last call did on top of it; the same");
+    expect(text).toContain("redriven=100, plus whatever the last call did; the same");
   });
 
   test("a failure to count the total for the progress bar is ignored", async () => {
