@@ -7,8 +7,8 @@ import type { Monotonic, ScheduledCall } from "../ports/clock.ts";
 import type { KeyRecord } from "../record/key-record.ts";
 import { checkChanges } from "./change-filter.ts";
 import type { KnownLeases } from "./known-leases.ts";
-import { LookStream } from "./look-stream.ts";
 import { makeOverview } from "./overview.ts";
+import { PollStream } from "./poll-stream.ts";
 import {
   type ChangeDraft,
   leaseChange,
@@ -84,7 +84,7 @@ export class EngineObservation implements api.Observation {
     // Load leases from before startup, to report their expiry too. If the store cannot be read now,
     // the next stream or overview tries again.
     if (exclusive) void this.#engine.known.load().catch(() => {});
-    const source = exclusive ? new RingStream(parts) : new LookStream(parts);
+    const source = exclusive ? new RingStream(parts) : new PollStream(parts);
     const events = this.#counted(source.events(), call?.signal, end);
     return { close: async () => end(), [Symbol.asyncIterator]: () => events };
   }

@@ -122,14 +122,14 @@ export class RingStream {
     const resumed = after === undefined ? undefined : ring.positionAfter(after);
     if (resumed !== undefined) this.#position = resumed;
     else if (after !== undefined && after !== lookEventId) yield this.#missed(undefined);
-    if (resumed === undefined && (after ?? fromVersion) !== undefined) yield* this.#look();
+    if (resumed === undefined && (after ?? fromVersion) !== undefined) yield* this.#scan();
     yield this.#ready();
     while (!ended()) {
       const passed = ring.tail - this.#position;
       if (passed > 0) {
         this.#position = ring.tail;
         yield this.#missed(passed);
-        yield* this.#look();
+        yield* this.#scan();
         yield this.#ready();
       } else if (this.#position === ring.head) {
         await ring.next();
@@ -145,7 +145,7 @@ export class RingStream {
   }
 
   /** Scans the store for states that may not have been sent. Leaves the ring position alone. */
-  async *#look(): AsyncGenerator<ChangeEvent> {
+  async *#scan(): AsyncGenerator<ChangeEvent> {
     const { clock, filter, ended } = this.#parts;
     if (!filter.followsStates) return;
     for await (const page of walkRecords(this.#parts, filter.records)) {

@@ -18,7 +18,7 @@ export class ScanTurns {
   }
 
   /** The pacer for a new walk, which gets a slice at once unless other walks are waiting. */
-  newcomer(): Pacer {
+  newPacer(): Pacer {
     return new Pacer(this.#clock, this, this.#waiting.length > 0);
   }
 

@@ -139,7 +139,7 @@ export class Sweeper {
       const { objects, more } = await callStore(() => store.scan(phase.prefix, options));
       for (const object of objects) {
         if (isOver()) return false;
-        await this.#sparing(object.name, run, () => phase.record(object, run));
+        await this.#skipDamaged(object.name, run, () => phase.record(object, run));
         this.#cursor = object.name;
       }
       if (!more) this.#cursor = undefined;
@@ -150,7 +150,7 @@ export class Sweeper {
     for (const name of names) {
       // An interrupted page is repeated from its start, which is harmless.
       if (isOver()) return false;
-      await this.#sparing(name, run, () => phase.body(name, run, page));
+      await this.#skipDamaged(name, run, () => phase.body(name, run, page));
     }
     this.#cursor = next;
     return next === undefined;
@@ -160,7 +160,7 @@ export class Sweeper {
    * Logs and skips a damaged object. If it ended the run, every run would end there, and the
    * objects after it would never be swept.
    */
-  async #sparing(name: string, run: SweepRun, sweepOne: () => Promise<void>): Promise<void> {
+  async #skipDamaged(name: string, run: SweepRun, sweepOne: () => Promise<void>): Promise<void> {
     run.looked += 1;
     try {
       await sweepOne();

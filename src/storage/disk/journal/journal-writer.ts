@@ -18,7 +18,7 @@ import { storeFailureOf } from "../sqlite-failure.ts";
 import { type SqliteRows, tagOf } from "../sqlite-rows.ts";
 import { Overlay } from "./overlay.ts";
 import { moveSegment } from "./recover-journal.ts";
-import { isPassing, Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
+import { isTransient, Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
 import {
   frameBytesLimit,
   type JournalFiles,
@@ -199,7 +199,7 @@ export class JournalWriter {
       for (const { resolve } of waiting) resolve();
     } catch (caught) {
       const error = storeFailureOf(caught, this.#segment.path);
-      if (!isPassing(error)) await this.#frameFailed([], error, false);
+      if (!isTransient(error)) await this.#frameFailed([], error, false);
       for (const { reject } of waiting) reject(error);
     }
   }
@@ -261,7 +261,7 @@ export class JournalWriter {
         () => false,
       );
     };
-    const certain = wrote ? error.kind === "full" && (await erased()) : isPassing(error);
+    const certain = wrote ? error.kind === "full" && (await erased()) : isTransient(error);
     if (!certain) this.#failed ??= new StoreFailure("failed", error.message, { cause: error });
     const later = this.#queue;
     this.#queue = [];

@@ -133,10 +133,10 @@ export class SealedSegments {
 
   async #mayTryAgain(error: StoreFailure): Promise<boolean> {
     this.#stuck = error;
-    const passing = isPassing(error);
-    if (!passing) this.#failed = error;
+    const transient = isTransient(error);
+    if (!transient) this.#failed = error;
     this.#wakeAll();
-    if (!passing || this.#closing.signal.aborted) return false;
+    if (!transient || this.#closing.signal.aborted) return false;
     const { signal } = this.#closing;
     await sleep(moveRetryMs, undefined, { ref: false, signal }).catch(() => undefined);
     return true;
@@ -148,6 +148,6 @@ export class SealedSegments {
 }
 
 /** True for transient failures: a full disk or a busy database. */
-export function isPassing({ kind }: StoreFailure): boolean {
+export function isTransient({ kind }: StoreFailure): boolean {
   return kind === "full" || kind === "unavailable";
 }

@@ -30,13 +30,13 @@ import { lookEventId, type StreamParts } from "./ring-stream.ts";
 const watchedKeysMax = 100_000;
 
 /** Bounds of the pause between two polls. */
-const lookPauseMsMin = 200;
-const lookPauseMsMax = 5_000;
+const pollPauseMsMin = 200;
+const pollPauseMsMax = 5_000;
 
 /** The pause is this multiple of a poll's duration: polling takes a fifth of the time at most. */
-const lookPauseShare = 4;
+const pollPauseShare = 4;
 
-export class LookStream {
+export class PollStream {
   readonly #parts: StreamParts;
   readonly #seen = new Map<string, SeenKey>();
   /** True once the watched transaction's decision was seen. */
@@ -53,13 +53,13 @@ export class LookStream {
     const { clock, filter, ended } = this.#parts;
     for (;;) {
       const startedMs = clock.monotonicMs();
-      for await (const change of this.#look()) {
+      for await (const change of this.#poll()) {
         if (matches(filter, change)) yield { id: lookEventId, ...change };
       }
       if (!this.#begun) yield { id: lookEventId, kind: "ready", atUnixMs: clock.wallMs() };
       this.#begun = true;
       if (ended()) return;
-      await this.#pause((clock.monotonicMs() - startedMs) * lookPauseShare);
+      await this.#pause((clock.monotonicMs() - startedMs) * pollPauseShare);
       if (ended()) return;
     }
   }
@@ -69,14 +69,14 @@ export class LookStream {
     const { clock, ring } = this.#parts;
     const news = new AbortController();
     const forget = ring.onNext(() => {
-      if (busyMs < lookPauseMsMin) news.abort();
+      if (busyMs < pollPauseMsMin) news.abort();
     });
-    const pauseMs = Math.min(Math.max(busyMs, lookPauseMsMin), lookPauseMsMax);
+    const pauseMs = Math.min(Math.max(busyMs, pollPauseMsMin), pollPauseMsMax);
     await pause(clock, pauseMs, news.signal);
     forget();
   }
 
-  async *#look(): AsyncGenerator<ChangeDraft> {
+  async *#poll(): AsyncGenerator<ChangeDraft> {
     const { store, clock, filter, ended } = this.#parts;
     for await (const page of walkRecords(this.#parts, filter.records)) {
       for (const { name, record } of page) {
