@@ -1,10 +1,10 @@
 /**
- * Every code lockd can answer, in one place: HTTP status, exit code, whether the same request may
- * simply be sent again, what it means and what to do next. `docs/errors.md` is kept equal to this
- * table by `test/api/error-registry.test.ts`.
+ * Every error code of lockd, in one place: HTTP status, exit code, whether the same request may be
+ * retried, what it means and what to do next. `docs/errors.md` is kept equal to this table by
+ * `test/api/error-registry.test.ts`.
  */
 
-/** Exit codes of the command line, a stable contract. */
+/** Exit codes of the command line; scripts rely on them. */
 export const exitCodes = {
   ok: 0,
   error: 1,
@@ -39,7 +39,7 @@ export interface ErrorEntry {
 
 type Facts = Pick<ErrorEntry, "status" | "exit" | "retryable">;
 
-/** Makes the entries of codes that differ in words only, or in few facts. */
+/** A factory for entries with the same status and exit code; `but` overrides these. */
 function kind(status: number, exit: ExitCode, retryable = false) {
   return (meaning: string, next: string, but: Partial<Facts> = {}): ErrorEntry => ({
     status,
@@ -83,15 +83,12 @@ export const errorRegistry = {
     "get needs a key, and either a lease or public mode",
     "add the key, or a lease id with its fencing token, or public=1",
   ),
-  missing_owner: rejected("acquire needs an owner", "say who acquires: a host, job or person"),
+  missing_owner: rejected("acquire needs an owner", "name an owner: a host, job or person"),
   missing_lease: rejected("no lease id was given", "acquire the key first and pass its lease id"),
-  missing_txn: rejected(
-    "no transaction id was given",
-    "pass the txn_id that acquire answered with",
-  ),
+  missing_txn: rejected("no transaction id was given", "pass the txn_id that acquire returned"),
   missing_fencing_token: rejected(
     "no fencing token was given",
-    "pass the fencing token that acquire answered with",
+    "pass the fencing token that acquire returned",
   ),
   invalid_fencing_token: rejected(
     "the fencing token is not a decimal integer",
@@ -116,7 +113,7 @@ export const errorRegistry = {
     "set query_hidden to true or false",
   ),
   missing_body: rejected("the call came without a body", "send the state as the body"),
-  // 403: the lease does not (any longer) allow this.
+  // 403: the lease does not allow this, or no longer does.
   lease_required: leaseLost(
     "the key is not held under this lease id",
     "stop the work this lease guarded and acquire again; `get --public` needs no lease",
@@ -130,7 +127,7 @@ export const errorRegistry = {
     "use the token of the same acquire as the lease id",
   ),
   queue_state_keepalive_unsupported: rejected(
-    "the lease of a message's state cannot be renewed by itself",
+    "the lease of a message's state cannot be renewed separately",
     "extend the message instead",
     { status: 403, exit: exitCodes.denied },
   ),
@@ -140,13 +137,13 @@ export const errorRegistry = {
     "check the spelling, and that the server is not older than this lockd",
   ),
   staged_state_missing: notFound(
-    "the bytes of the state are gone",
+    "the staged state is missing from the store",
     "roll back, then run `lockd verify store`",
   ),
   state_not_found: notFound("the key has no state", "write it first, or allow an empty state"),
   method_not_allowed: rejected(
-    "the path does not know this method",
-    "use a method of the Allow header",
+    "the path does not allow this method",
+    "use a method listed in the Allow header",
     { status: 405 },
   ),
   // 409
@@ -157,11 +154,11 @@ export const errorRegistry = {
   ),
   already_exists: conflict("the key already exists", "acquire it without the create-only option"),
   version_conflict: conflict(
-    "the state has another version than expected",
+    "the state's version is not the expected one",
     "read it again and repeat the change",
   ),
   etag_mismatch: conflict(
-    "the state has other content than expected",
+    "the state's etag is not the expected one",
     "read it again and repeat the change",
   ),
   txn_mismatch: conflict(
@@ -169,16 +166,16 @@ export const errorRegistry = {
     "pass the txn_id of the acquire that took this lease",
   ),
   expected_bytes_mismatch: conflict(
-    "the body has another length than announced",
+    "the body's length is not the announced one",
     "send it again; it was damaged on the way or changed while it was read",
   ),
   expected_sha256_mismatch: conflict(
-    "the body has another checksum than announced",
+    "the body's checksum is not the announced one",
     "send it again; it was damaged on the way or changed while it was read",
   ),
   cas_mismatch: conflict(
     "others kept changing the record, or the `meta_etag` is old",
-    'try again; of a message, with its newest etag: eval "$(lockd extend --output env)"',
+    'try again; for a message, with its newest etag: eval "$(lockd extend --output env)"',
     { retryable: true },
   ),
   // 413, 429
@@ -211,7 +208,7 @@ export const errorRegistry = {
   ),
   store_unavailable: unavailable(
     "the store does not answer, or the outcome is unknown",
-    "try again; if it stays, run `lockd verify store`",
+    "try again; if it persists, run `lockd verify store`",
   ),
   store_owned: unavailable(
     "a server owns this store and cannot be reached from here",
@@ -220,7 +217,7 @@ export const errorRegistry = {
   ),
   store_full: unavailable(
     "the store has no space left; nothing was changed",
-    "free space and try again; reads go on",
+    "free space and try again; reads still work",
     { status: 507 },
   ),
   store_read_only: unavailable(
@@ -229,7 +226,7 @@ export const errorRegistry = {
     { retryable: false },
   ),
   store_failed: unavailable(
-    "the device below the store failed; this process writes no more",
+    "the store's device failed; this process has stopped writing",
     "check the disk, then restart lockd",
     { retryable: false },
   ),
@@ -267,11 +264,15 @@ export const errorRegistry = {
     "check that the server runs and the address is right",
   ),
   tls_fatal: local(exitCodes.denied, "TLS refused the connection", "check bundle and certificates"),
-  truncated: local(exitCodes.unavailable, "the answer broke off", "try again"),
-  protocol: local(exitCodes.error, "the answer is not of the lockd protocol", "check the endpoint"),
+  truncated: local(exitCodes.unavailable, "the answer was cut short", "try again"),
+  protocol: local(
+    exitCodes.error,
+    "the answer does not follow the lockd protocol",
+    "check the endpoint",
+  ),
   timeout: local(
     exitCodes.timeout,
-    "the time limit of this call passed",
+    "the call timed out",
     "raise the limit: --timeout, or --wait-timeout and --for of `lockd watch`",
   ),
   acquire_timeout: local(
@@ -281,8 +282,8 @@ export const errorRegistry = {
   ),
   already_held: local(
     exitCodes.wouldBlock,
-    "the command itself runs under this key",
-    "work under the lease that is there, or take another key",
+    "this command already runs under a lease of this key",
+    "use the existing lease, or take another key",
   ),
   session_closed: local(exitCodes.error, "the session was released", "acquire again"),
   server_draining: local(
@@ -293,7 +294,7 @@ export const errorRegistry = {
   output_failed: local(
     exitCodes.error,
     "standard output could not be written",
-    "make room where it goes; what the command did stays done",
+    "free space at the destination; the command itself took effect",
   ),
   already_there: local(exitCodes.conflict, "the target file exists", "pass --force to replace it"),
   file_unwritable: local(
@@ -303,13 +304,13 @@ export const errorRegistry = {
   ),
   file_busy: local(
     exitCodes.unavailable,
-    "another process changes the same file",
-    "try again; if it stays, remove the lock files it names",
+    "another process is changing the same file",
+    "try again; if it persists, remove the lock files it names",
   ),
   verify_failed: local(
     exitCodes.verifyFailed,
     "a check of the store failed",
-    "mend what the failing check names",
+    "fix what the failing check reports",
   ),
   command_not_started: local(
     127 as ExitCode,
@@ -327,7 +328,7 @@ export const errorRegistry = {
     "see the log for why renewals failed; raise --ttl if the store is slow",
   ),
   internal: local(exitCodes.error, "an unexpected failure", "please report it"),
-  // Backups and what is made from them.
+  // Backup and restore.
   backup_damaged: rejected(
     "the backup is damaged, or was cut off",
     "take another copy of it, or an older backup",
@@ -342,7 +343,7 @@ export const errorRegistry = {
   ),
   restore_unfinished: unavailable(
     "the store is being restored, or its restore was interrupted",
-    "wait for its end; if nobody restores any more, run `lockd restore` again",
+    "wait for it to finish; if it was interrupted, run `lockd restore` again",
   ),
   // Mutations, attachments, queries, namespaces and the index.
   invalid_mutations: rejected(
@@ -390,11 +391,11 @@ export const errorRegistry = {
     "delete some, or spread them over several keys",
   ),
   invalid_selector: rejected(
-    "the selector does not parse or has a wrong member",
+    "the selector does not parse or has an invalid member",
     "fix it at the place named; see docs/lql.md for the forms",
   ),
   invalid_cursor: rejected(
-    "the cursor is damaged or of another engine",
+    "the cursor is damaged or from another engine",
     "start again without a cursor, or name the engine that gave it",
   ),
   invalid_fields: rejected("fields is not a JSON object", "leave it out; it has no effect yet"),
@@ -417,7 +418,7 @@ export const errorRegistry = {
     'send {"query":{"preferred_engine":"index"|"scan","fallback_engine":"none"|"scan"}}',
   ),
   namespace_config_conflict: conflict(
-    "the namespace configuration has another etag than expected",
+    "the namespace configuration's etag is not the expected one",
     "read it again and repeat the change",
   ),
   namespace_config_unavailable: unsupported(
@@ -432,7 +433,7 @@ export const errorRegistry = {
   // The fence guard; never on the wire.
   fencing_token_stale: local(
     exitCodes.leaseLost,
-    "somebody else holds the key by now: the guard has seen a newer token",
+    "somebody else has acquired the key since: the guard has seen a newer token",
     "stop the work this lease guarded; acquire again for a new token",
   ),
   fence_key_mismatch: local(
@@ -443,7 +444,7 @@ export const errorRegistry = {
   fence_unusable: local(
     exitCodes.unavailable,
     "the guard could not be read or written; nothing was changed",
-    "check path, permissions and space, and that it is no network file system",
+    "check path, permissions and space, and that it is not a network file system",
   ),
   // Queues.
   missing_queue: rejected("no queue was given", "name the queue"),
@@ -464,7 +465,7 @@ export const errorRegistry = {
     'send multipart/related with the parts "meta" and "payload"',
   ),
   multipart_error: rejected(
-    "the multipart body has no boundary, is malformed or breaks off",
+    "the multipart body has no boundary, is malformed or truncated",
     "send whole parts with CRLF delimiters",
   ),
   invalid_nack_intent: rejected("the nack intent is unknown", "use failure or defer"),
@@ -473,7 +474,7 @@ export const errorRegistry = {
     "leave last_error out, or use the intent failure",
   ),
   queue_message_lease_mismatch: leaseLost(
-    "the caller does not have this message (any more)",
+    "the caller does not hold this message's lease (any more)",
     "stop working on it: it was or will be delivered again",
     { status: 409 },
   ),
@@ -482,12 +483,12 @@ export const errorRegistry = {
     "extend again with the newest meta_etag",
   ),
   queue_busy: unavailable(
-    "too many consumers wait at this server",
+    "too many consumers are waiting on this server",
     "try again, use another server, or raise queue-max-consumers",
   ),
   queue_disabled: unsupported("this server keeps no queues", "use a server that does"),
   invalid_queue_option: rejected(
-    "an option of the message is out of its bounds",
+    "an option of the message is out of range",
     "see docs/queues.md for the bounds of priority, group, dedupe and max_deliveries",
   ),
   message_settled: local(
@@ -511,7 +512,7 @@ export const errorRegistry = {
   ),
   invalid_backend_hash: rejected(
     "a participant's backend hash is blank",
-    "leave it out for this island, or pass the hash of another",
+    "omit it for this store, or pass another store's hash",
   ),
   invalid_idempotency_key: rejected(
     "the idempotency key is too short, too long or not plain ASCII",
@@ -535,17 +536,17 @@ export const errorRegistry = {
     "see `lockd txn explain ID`; start a new transaction",
   ),
   txn_backend_mismatch: conflict(
-    "the request is for another island",
-    "send it to a server of the island it names",
+    "the request is for another store",
+    "send it to a server of the store it names",
   ),
   tc_term_required: rejected(
-    "the transaction was decided under a term, and none is named",
+    "the transaction was decided under a coordinator term, and the request has none",
     "decide through the coordinator",
   ),
-  tc_term_stale: conflict("the term is older than one already seen", "ask the present leader"),
-  tc_not_leader: conflict("this node does not lead", "ask the leader the answer names"),
+  tc_term_stale: conflict("the term is older than one already seen", "ask the current leader"),
+  tc_not_leader: conflict("this node is not the leader", "ask the leader named in the answer"),
   tc_unavailable: unavailable(
-    "there is no coordinator to ask; the outcome is open",
+    "no coordinator is reachable; the outcome is unknown",
     "send the same request again",
   ),
   txn_coordinator_unavailable: unavailable(
@@ -553,12 +554,12 @@ export const errorRegistry = {
     "see the server's log",
   ),
   txn_fanout_failed: unavailable(
-    "decided, but not yet applied on every island",
-    "nothing needs to be done; the same request again tells whether it is through",
+    "decided, but not yet applied in every store",
+    "no action is needed; repeat the request to see whether it has finished",
     { status: 502 },
   ),
   backend_hash_unavailable: unavailable(
-    "this node does not know its own island",
+    "this node cannot identify its own store",
     "check the store",
   ),
   // Requests that HTTP itself refuses, before any endpoint has seen them.
@@ -573,7 +574,7 @@ export const errorRegistry = {
   ),
   request_timeout: unavailable(
     "the request did not arrive completely in time",
-    "send it again, headers within 10 s and the body without long stops",
+    "send it again, headers within 10 s and the body without long pauses",
     { status: 408 },
   ),
   chunk_extensions_too_large: rejected(
