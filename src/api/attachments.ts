@@ -1,20 +1,18 @@
 /**
- * The attachment face of lockd: files beside the state of a key, of
- * any length, staged and committed together with it. Others see them from the commit on; rollback
- * and expiry take back what was not committed.
+ * Attachments are files of any length stored with the state of a key, and staged and committed with
+ * it. Others see them after the commit; rollback and expiry discard uncommitted ones.
  *
- * Requests are unchecked, as everywhere in `Lockd`; instants are Unix seconds.
+ * As everywhere in `Lockd`, the engine validates requests. Timestamps are Unix seconds.
  */
 import type { BodyIn, BodyOut, Decimal, LeaseAddress, LockdCall } from "./lockd.ts";
 
-/** What is known of one attachment. */
 export interface AttachmentInfo {
-  /** UUIDv7; stays when the attachment is replaced under its name. */
+  /** UUIDv7; unchanged when the attachment is overwritten. */
   readonly id: string;
   readonly name: string;
   /** Bytes. */
   readonly size: number;
-  /** Lower-case hex SHA-256 of the bytes as uploaded; undefined when the server does not say. */
+  /** Lower-case hex SHA-256 of the uploaded bytes; undefined if the server does not report it. */
   readonly sha256: string | undefined;
   readonly contentType: string;
   readonly createdAtUnix: number;
@@ -22,40 +20,40 @@ export interface AttachmentInfo {
 }
 
 export interface AttachRequest extends LeaseAddress {
-  /** Any UTF-8 text; unique in its key, compared byte by byte. */
+  /** Any UTF-8 text; unique within the key, compared byte by byte. */
   readonly name?: string | undefined;
   /** `application/octet-stream` when absent. */
   readonly contentType?: string | undefined;
-  /** Bytes at most; 0: no limit; absent: 1 TiB. */
+  /** Size limit in bytes; 0: no limit; default 1 TiB. */
   readonly maxBytes?: Decimal | undefined;
-  /** Answer an attachment that exists under this name instead of replacing it. */
+  /** If the name is taken, return the existing attachment instead of replacing it. */
   readonly preventOverwrite?: boolean | undefined;
 }
 
 export interface AttachResult {
-  /** What was staged, or with `noop` what was there. */
+  /** The staged attachment, or with `noop` the existing one. */
   readonly attachment: AttachmentInfo;
   /** True when `preventOverwrite` found the name taken; then nothing was staged. */
   readonly noop: boolean;
-  /** Staged version; with `noop` the effective one, 0 when nothing was ever committed. */
+  /** Staged version; with `noop` the version the holder sees, 0 if nothing was ever committed. */
   readonly version: number;
   readonly fencingToken: number;
 }
 
 export interface ListAttachmentsRequest extends LeaseAddress {
-  /** The committed ones, without a lease; a lease id always wins. */
+  /** Read committed attachments without a lease; ignored if a lease id is given. */
   readonly public?: boolean | undefined;
 }
 
 export interface AttachmentList {
   readonly namespace: string;
-  /** As asked for, trimmed. */
+  /** The key as requested, trimmed. */
   readonly key: string;
-  /** Sorted by the bytes of their names. */
+  /** Sorted by name, in byte order. */
   readonly attachments: readonly AttachmentInfo[];
 }
 
-/** Which attachment; when both are given both must match. */
+/** Selects an attachment by id or name; if both are given, both must match. */
 export interface AttachmentSelector {
   readonly id?: string | undefined;
   readonly name?: string | undefined;
@@ -65,22 +63,22 @@ export interface RetrieveAttachmentRequest extends ListAttachmentsRequest, Attac
 
 export interface RetrievedAttachment {
   readonly attachment: AttachmentInfo;
-  /** The bytes as uploaded. A carrier may break off: compare length and SHA-256 at the end. */
+  /** The uploaded bytes. A transfer can be cut short: verify length and SHA-256 at the end. */
   readonly body: BodyOut;
 }
 
 export interface DeleteAttachmentRequest extends LeaseAddress, AttachmentSelector {}
 
 export interface DeleteAttachmentResult {
-  /** False when the holder's view had no such attachment; then nothing was staged. */
+  /** False if the holder sees no such attachment; nothing is staged then. */
   readonly deleted: boolean;
-  /** Staged version, or the effective one when nothing was staged; may be 0. */
+  /** Staged version, or the version the holder sees if nothing was staged; may be 0. */
   readonly version: number;
   readonly fencingToken: number;
 }
 
 export interface DeleteAllAttachmentsResult {
-  /** Attachments in the holder's view before. */
+  /** Number of attachments that the holder saw before the call. */
   readonly deleted: number;
   readonly version: number;
   readonly fencingToken: number;
@@ -89,11 +87,11 @@ export interface DeleteAllAttachmentsResult {
 export interface Attachments {
   /**
    * Stages an attachment, replacing one of the same name. The body is read once, as fast as it can
-   * be stored; when it breaks off nothing is left.
+   * be stored; an interrupted upload leaves nothing behind.
    * @throws attachment_too_large, too_many_attachments, invalid_attachment, lease errors
    */
   attach(request: AttachRequest, body: BodyIn, call?: LockdCall): Promise<AttachResult>;
-  /** The holder's view with a lease, the committed one with `public`. */
+  /** Lists attachments: staged changes included with a lease, committed ones with `public`. */
   list(request: ListAttachmentsRequest, call?: LockdCall): Promise<AttachmentList>;
   /** Opens one attachment; its body must be read or closed. @throws attachment_not_found */
   retrieve(request: RetrieveAttachmentRequest, call?: LockdCall): Promise<RetrievedAttachment>;

@@ -1,38 +1,38 @@
-/** Copies of a whole store, or of some namespaces, and stores made of them. */
+/** Backup and restore of a whole store or of selected namespaces. */
 import type { BodyIn, BodyOutStream, LockdCall } from "./lockd.ts";
 
 export interface BackupRequest {
-  /** Only these; absent or empty: all there are. */
+  /** Namespaces to back up; absent or empty: all. */
   readonly namespaces?: readonly string[] | undefined;
 }
 
-/** What a backup has. */
+/** The contents of a backup, counted. */
 export interface BackupCounts {
   readonly keys: number;
   readonly messages: number;
   readonly deadLetters: number;
-  /** States, payloads and attachments that stand beside their records, and their bytes. */
+  /** Number of states, payloads and attachments that are stored outside their records. */
   readonly bodies: number;
   readonly bodyBytes: number;
-  /** Names of records that could not be read when it was made, and are missing. */
+  /** Names of records that were unreadable at backup time and are missing from the backup. */
   readonly damaged: readonly string[];
 }
 
 export interface RestoreResult extends BackupCounts {
-  /** Milliseconds: the moment that the store shows again. */
+  /** When the restored backup was taken, in Unix milliseconds. */
   readonly createdAtMs: number;
 }
 
 export interface Backups {
   /**
-   * One moment of the store as the bytes of a backup file, while others go on working. Only a
-   * backup that arrived with its end is one.
-   * @throws not_found for a namespace that has nothing
+   * Streams a consistent snapshot of the store as a backup file. The store stays in use meanwhile.
+   * The backup is valid only if the stream is read to its end.
+   * @throws not_found for an empty namespace
    */
   save(request: BackupRequest, call?: LockdCall): Promise<BodyOutStream>;
   /**
-   * Fills an empty store from the bytes of a backup file. Nobody can use the store meanwhile, nor
-   * after a failure, until a restore succeeds.
+   * Restores a backup file into an empty store. The store is unusable during the restore and, if
+   * that fails, until a later one succeeds.
    * @throws store_not_empty, backup_damaged, backup_version_unknown
    */
   restore(request: Record<never, never>, body: BodyIn, call?: LockdCall): Promise<RestoreResult>;

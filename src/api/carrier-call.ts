@@ -1,7 +1,7 @@
 import { LockdConfigError } from "./errors.ts";
 import type { LockdCall } from "./lockd.ts";
 
-/** Milliseconds; failureRetries < 0 = unlimited. Defaults 1000/5000/1.2/100/5. */
+/** Backoff of a waiting acquire. Defaults 1000, 5000, 1.2, 100, 5; retries < 0: unlimited. */
 export interface AcquireBackoff {
   baseMs: number;
   maxMs: number;
@@ -11,21 +11,21 @@ export interface AcquireBackoff {
 }
 
 /**
- * What the HTTP carrier understands beyond the call of the interface. Other carriers ignore it, so
- * sessions pass it to whatever `Lockd` they hold.
+ * Extra call options for the HTTP client. Other implementations ignore them, so sessions can pass
+ * them to any `Lockd`.
  */
 export interface CarrierCall extends LockdCall {
   /** URL of the endpoint to try first: the one that granted the lease. */
   readonly preferEndpoint?: string | undefined;
   /** Called with the endpoint that gave the answer. */
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
-  /** A dedupe key for an enqueue that names none, used by carriers whose answers can get lost. */
+  /** Dedupe key for an enqueue that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
-  /** Changes to the carrier's pauses of a waiting acquire. */
+  /** Overrides the client's backoff for a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
 }
 
-/** Milliseconds for one keepalive: a hung server must leave time before the lease ends. */
+/** Timeout of one keepalive: a hung server must not use up the rest of the lease. */
 export const keepAliveTimeoutMsDefault = 5_000;
 
 /** Milliseconds that closing may spend on releases and running requests. */
@@ -34,7 +34,7 @@ export const closeTimeoutMsDefault = 5_000;
 /** Retries after a transport failure. */
 export const failureRetriesDefault = 5;
 
-/** Milliseconds, factor and milliseconds: pauses between two acquires. */
+/** Backoff between two attempts of an acquire. */
 export const acquireBackoffDefault = {
   baseMs: 1_000,
   maxMs: 5_000,

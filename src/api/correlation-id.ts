@@ -1,6 +1,5 @@
 import { LockdConfigError } from "./errors.ts";
 
-/** Characters of a correlation id. */
 const correlationIdLengthMax = 128;
 
 const printable = /^[\x20-\x7e]+$/;
@@ -11,14 +10,14 @@ export function isValidCorrelationId(text: string): boolean {
   return trimmed.length <= correlationIdLengthMax && printable.test(trimmed);
 }
 
-/** The id in a request or an answer; undefined when there is none that may be used. */
+/** The trimmed id of a request or response; undefined if it is missing or invalid. */
 export function acceptedCorrelationId(given: string | undefined): string | undefined {
   return given !== undefined && isValidCorrelationId(given) ? given.trim() : undefined;
 }
 
 /**
- * The id to send for what a caller gave; undefined when none was given.
- * @throws LockdConfigError when it cannot be sent
+ * The caller's id, trimmed for sending; undefined if none was given.
+ * @throws LockdConfigError if it is invalid
  */
 export function callerCorrelationId(given: string | undefined): string | undefined {
   const id = acceptedCorrelationId(given);

@@ -9,7 +9,7 @@ const int64Min = -(2n ** 63n);
 
 /**
  * The number in `raw`, or undefined when it is absent or blank. Values beyond 2^53 are legal 64-bit
- * integers but equal nothing lockd ever hands out, so their rounded form is good enough to compare.
+ * integers but lockd never issues one, so their rounded form is good enough for comparisons.
  * @throws `code` when it is not a signed 64-bit decimal
  */
 export function parseDecimal(

@@ -1,6 +1,6 @@
 import { type ErrorCode, errorEntry, errorRegistry } from "./error-registry.ts";
 
-/** What every lockd error may carry besides its code and message. */
+/** Details that any lockd error may carry besides its code and message. */
 export interface LockdErrorDetails {
   /** The verb that failed: `acquire`, `update`, ... */
   readonly operation?: string | undefined;
@@ -48,7 +48,7 @@ export interface ApiErrorDetails extends LockdErrorDetails {
   readonly body?: string | undefined;
 }
 
-/** An answer that is an error: from a server, or from the engine in this process. */
+/** An error response from a server, or from the engine in this process. */
 export class LockdApiError extends LockdError {
   override readonly name: string = "LockdApiError";
   readonly status: number;
@@ -125,7 +125,7 @@ const conflictCodes = new Set([
 const leaseLostCodes = new Set(["lease_required", "lease_expired", "fencing_mismatch"]);
 
 /**
- * The error of the right class for a code that came over the wire (or may have).
+ * Creates the error of the right class for any code, including unknown ones from a server.
  *
  * @example throw apiErrorOf("waiting", "orders/1 is held by web-7", { retryAfterMs: 3000 });
  */
@@ -170,7 +170,7 @@ export class LockdTransportError extends LockdError {
   }
 }
 
-/** A time limit of the SDK passed. */
+/** A client-side timeout. */
 export class LockdTimeoutError extends LockdError {
   override readonly name = "LockdTimeoutError";
 }
@@ -190,12 +190,12 @@ export class SessionClosedError extends LockdError {
   override readonly name = "SessionClosedError";
 }
 
-/** Reason of a session's signal when its server announced its shutdown. */
+/** The abort reason of a session's signal when its server announces a shutdown. */
 export class ServerDrainingError extends LockdError {
   override readonly name = "ServerDrainingError";
 }
 
-/** An answer that breaks the protocol. */
+/** A response that violates the protocol. */
 export class LockdProtocolError extends LockdError {
   override readonly name = "LockdProtocolError";
 }
@@ -212,14 +212,14 @@ export class LqlSyntaxError extends LockdError {
   }
 }
 
-/** A second, different settling of one message. */
+/** The message was already settled in a different way, such as a nack after an ack. */
 export class MessageSettledError extends LockdError {
   override readonly name = "MessageSettledError";
 }
 
 /**
- * What `instanceof` does. One process may hold several copies of this module (hot reload, a bundle
- * beside node_modules): their errors count as ours, by what they are called.
+ * Implements `instanceof`. A process may load several copies of this module (hot reload, a bundle
+ * beside node_modules), so errors from another copy are recognised by their `name`.
  */
 function isInstance(this: { readonly prototype: object }, value: unknown): boolean {
   const derives = Function.prototype[Symbol.hasInstance].bind(this);
@@ -229,7 +229,7 @@ function isInstance(this: { readonly prototype: object }, value: unknown): boole
   return this.prototype === prototype || derives(prototype);
 }
 
-/** The classes by what their errors are called. */
+/** The error classes by `name`. */
 const classes: Readonly<Record<string, { readonly prototype: LockdError }>> = {
   LockdApiError,
   AlreadyExistsError,

@@ -1,10 +1,10 @@
 /**
- * JSON that lockd only passes on: attributes of messages, and what went wrong with them. JavaScript
- * rounds long numbers, sorts names that are numbers and forgets names that are there twice; so what
- * it would change is carried as text.
+ * Pass-through JSON: the attributes and last error of a message. JavaScript rounds long numbers,
+ * reorders numeric member names and drops duplicate ones, so a value that it would change is
+ * carried as text.
  */
 
-/** A JSON value that would not be printed again as it was written. */
+/** A JSON value that would not survive JSON.parse and JSON.stringify unchanged. */
 export class JsonText {
   /** Without white space outside strings. */
   readonly text: string;
@@ -13,13 +13,13 @@ export class JsonText {
     this.text = text;
   }
 
-  /** Whoever prints it by other means than `printJson` gets what JavaScript makes of it. */
+  /** Only `printJson` keeps the text; other serializers get the parsed value. */
   toJSON(): unknown {
     return JSON.parse(this.text);
   }
 }
 
-/** The value as JavaScript has it, for those who look into it. */
+/** The parsed value, for code that inspects it. */
 export function plainJson(value: unknown): unknown {
   return value instanceof JsonText ? value.toJSON() : value;
 }
@@ -31,7 +31,7 @@ export function keptJson(text: string): unknown {
 
 function kept(compact: string): unknown {
   const value: unknown = JSON.parse(compact);
-  // A text is the same however it is escaped.
+  // How a string is escaped does not matter.
   return typeof value === "string" || printsAs(value, compact) ? value : new JsonText(compact);
 }
 
@@ -39,19 +39,20 @@ function printsAs(value: unknown, text: string): boolean {
   try {
     return JSON.stringify(value) === text;
   } catch (error) {
-    // Nested deeper than can be printed.
+    // Nested too deeply for JSON.stringify.
     if (error instanceof RangeError) return false;
     throw error;
   }
 }
 
 /**
- * As JSON.parse, but the values of all members with these names are as `keptJson` has them, at any
- * depth; what is inside such a value is part of it. @throws SyntaxError
+ * Like JSON.parse, but members with these names, at any depth, are parsed by `keptJson`, which
+ * takes their whole value.
+ * @throws SyntaxError
  */
 export function parseJson(text: string, names: readonly string[]): unknown {
   const plain: unknown = JSON.parse(text);
-  // Most have none of them.
+  // Fast path: most texts contain none of these names.
   if (!names.some((name) => text.includes(`"${name}"`))) return plain;
   if (printsAs(plain, text)) return plain;
   // In valid JSON a quote that is not escaped begins or ends a string: this finds names only.
@@ -68,7 +69,7 @@ export function parseJson(text: string, names: readonly string[]): unknown {
     named.lastIndex = end;
   }
   if (isPlain) return plain;
-  // What stands under these names now is the text of a value.
+  // Each of these members now holds its original JSON text as a string.
   return JSON.parse(quoted + text.slice(from), (name, value: unknown) =>
     names.includes(name) ? kept(value as string) : value,
   );
@@ -94,18 +95,18 @@ function valueAt(text: string, from: number): { readonly compact: string; readon
   return { compact: compact + text.slice(kept, at), end: at };
 }
 
-/** Index behind the closing quote of the string that begins at `from`. */
+/** Index after the closing quote of the string that begins at `from`. */
 export function stringEnd(text: string, from: number): number {
   for (let at = text.indexOf('"', from + 1); at !== -1; at = text.indexOf('"', at + 1)) {
     let before = at;
     while (text[before - 1] === "\\") before -= 1;
-    // Only behind an odd number of backslashes it is a part of the string.
+    // A quote is escaped only after an odd number of backslashes.
     if ((at - before) % 2 === 0) return at + 1;
   }
   return text.length;
 }
 
-/** Valid JSON with other strings; names are strings, too. */
+/** Applies `change` to every string in valid JSON, member names included. */
 export function mapStrings(json: string, change: (text: string) => string): string {
   let out = "";
   let from = 0;
@@ -118,16 +119,16 @@ export function mapStrings(json: string, change: (text: string) => string): stri
   return out + json.slice(from);
 }
 
-/** Levels of lockd's own answers in which `JsonText` may stand; deeper is what callers gave. */
+/** `JsonText` occurs only up to this depth in lockd's responses; anything deeper is user data. */
 const ownDepthMax = 4;
 
 /**
- * As JSON.stringify, but `JsonText` is printed as it was written, and half a character (an emoji
- * that was cut in two) as U+FFFD: many programs take JSON with such a half for damaged.
+ * Like JSON.stringify, but prints `JsonText` verbatim, and a lone surrogate (half an emoji) as
+ * U+FFFD: many programs reject JSON that contains one.
  */
 export function printJson(value: unknown): string {
   const text = holdsText(value, ownDepthMax) ? printed(value) : JSON.stringify(value);
-  // Undefined has no JSON.
+  // JSON.stringify(undefined) returns undefined.
   return text?.includes("\\u") === true
     ? text.replace(surrogates, (found) => (found.length === halfLength ? "\ufffd" : found))
     : text;
@@ -151,6 +152,6 @@ function printed(value: unknown): string {
   return `{${members.map(([name, one]) => `${JSON.stringify(name)}:${printed(one)}`).join(",")}}`;
 }
 
-/** An escaped backslash, both halves of a character, or one half. */
+/** An escaped backslash, a surrogate pair, or a lone surrogate. */
 const surrogates = /\\\\|\\ud[89ab]..\\ud[c-f]..|\\ud[89a-f]../gi;
 const halfLength = "\\ud83e".length;

@@ -1,17 +1,17 @@
-/** Why a message failed, as the message keeps it. */
+/** The last error of a message, in the form in which it is stored. */
 import { LockdError } from "./errors.ts";
 import { keptJson, mapStrings, printJson } from "./json-text.ts";
 
-/** Bytes of a last error as JSON: it is part of a record that is written often. */
+/** Limit of a last error as JSON: it is part of a record that is written often. */
 const lastErrorBytesMax = 16 * 1024;
 
-/** Characters to which the texts of a longer one are cut: the first of these that suffices. */
+/** Strings in a longer error are cut to the first of these lengths that makes it fit. */
 const textLengths = [8_192, 4_096, 2_048, 1_024, 256, 64];
 
-/** Characters of the text that stands for an error of too many parts. */
+/** Length of the summary that replaces an error which is still too long after that. */
 const summaryLength = 2_048;
 
-/** What an error says of itself, whatever was thrown. */
+/** The message of any thrown value, and its code if it is a `LockdError`. */
 export function errorFacts(error: unknown): { readonly message: string; readonly code?: string } {
   let message: string;
   try {
@@ -23,8 +23,8 @@ export function errorFacts(error: unknown): { readonly message: string; readonly
 }
 
 /**
- * The error in a form that every message can keep. A message whose failure is refused would come
- * again for ever, so what is too long is cut, and says so.
+ * Converts any error to a form that fits a message. If a nack were rejected for its size, the
+ * message would be redelivered for ever, so long strings are truncated and marked as such.
  */
 export function lastErrorOf(given: unknown): unknown {
   if (given === undefined || given === null) return undefined;
@@ -33,7 +33,7 @@ export function lastErrorOf(given: unknown): unknown {
   try {
     text = printJson(error);
   } catch {
-    // It refers to itself, is nested too deep, or throws.
+    // The value is circular, is nested too deeply, or throws when serialized.
   }
   if (text === undefined) {
     error = errorFacts(given);
@@ -47,13 +47,13 @@ export function lastErrorOf(given: unknown): unknown {
   return { message: cutText(text, summaryLength) };
 }
 
-/** At most so many characters, and a note that there were more. */
+/** Truncates to `length` characters and appends a note if anything was cut. */
 function cutText(text: string, length: number): string {
   if (text.length <= length) return text;
   return `${beginningOf(text, length)}… (cut from ${text.length} characters)`;
 }
 
-/** So many characters of a text, or one less where the last would be half an emoji. */
+/** The first `length` characters, or one fewer if that would split a surrogate pair. */
 export function beginningOf(text: string, length: number): string {
   const last = text.charCodeAt(length - 1);
   return text.slice(0, last >= 0xd800 && last < 0xdc00 ? length - 1 : length);

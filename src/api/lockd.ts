@@ -1,12 +1,12 @@
 /**
  * The one interface of lockd. Implemented twice: by the engine in this process
- * (`src/engine/engine.ts`) and over HTTP (`src/http/http-lockd.ts`). Commands, sessions, the
- * server and most tests hold a `Lockd` and cannot tell which.
+ * (`src/engine/engine.ts`) and over HTTP (`src/http/http-lockd.ts`). Commands, sessions, the server
+ * and most tests hold a `Lockd` and cannot tell which.
  *
- * Requests carry what a caller has, unchecked: names as typed, numbers or their decimal text. The
- * engine validates, always in the same order, so that both carriers give the same
- * code for the same mistake. All times are whole seconds as on the wire. Every method rejects with
- * a `LockdError`; an aborted call rejects with the signal's reason.
+ * Requests carry raw input: names as typed, numbers as values or decimal text. The engine validates
+ * it, always in the same order, so that both implementations (the "carriers") give the same code
+ * for the same mistake. All times are whole seconds as on the wire. Every method rejects with a
+ * `LockdError`; an aborted call rejects with the signal's reason.
  */
 
 import type { Attachments } from "./attachments.ts";
@@ -16,41 +16,40 @@ import type { Queries } from "./queries.ts";
 import type { Queues, ServedQueues } from "./queues.ts";
 import type { Transactions } from "./transactions.ts";
 
-/** Bytes going in. A stream is read once. */
+/** Input bytes. A stream is read once. */
 export type BodyIn = Uint8Array | AsyncIterable<Uint8Array>;
 
-/** Bytes coming out: small ones at once, large ones as a stream that must be read or closed. */
+/** Output bytes: a buffer if small, otherwise a stream that must be read or closed. */
 export type BodyOut = Uint8Array | BodyOutStream;
 
 export interface BodyOutStream extends AsyncIterable<Uint8Array> {
-  /** Frees the source without reading on; idempotent. */
+  /** Releases the source without reading the rest; idempotent. */
   close(): Promise<void>;
 }
 
-/** Common to every call. */
+/** Options that every call accepts. */
 export interface LockdCall {
   readonly signal?: AbortSignal | undefined;
   /**
-   * Set by servers whose clients may stop sending and still listen: ends waits only. What is found
-   * without waiting is done and answered. Absent: `signal` ends waits, too.
+   * Aborts only waiting; work that needs no wait still completes. Servers set it because a client
+   * may half-close its connection and still read. Default: `signal`.
    */
   readonly waitSignal?: AbortSignal | undefined;
   /** 1 to 128 printable ASCII characters; generated when absent. */
   readonly correlationId?: string | undefined;
-  /** Limit of the whole call in milliseconds; honoured by the HTTP carrier. */
+  /** Timeout of the whole call in milliseconds; honoured over HTTP. */
   readonly timeoutMs?: number | undefined;
 }
 
 /** A number, or its decimal text still to be checked (a header, a flag). */
 export type Decimal = number | string;
 
-/** Addresses a key. */
 export interface KeyAddress {
   readonly namespace?: string | undefined;
   readonly key?: string | undefined;
 }
 
-/** Addresses a held lease; all three are answered by acquire. */
+/** Identifies a held lease by the values that acquire returned. */
 export interface LeaseAddress extends KeyAddress {
   readonly leaseId?: string | undefined;
   readonly txnId?: string | undefined;
@@ -61,19 +60,19 @@ export interface AcquireRequest extends KeyAddress {
   readonly owner?: string | undefined;
   /** <= 0 or absent: the default (30); above the maximum: clamped. */
   readonly ttlSeconds?: number | undefined;
-  /** -1: do not wait; 0 or absent: for ever; > 0: at most so long; < -1: the server's limit. */
+  /** -1: do not wait; 0 or absent: for ever; > 0: at most this long; < -1: the server's limit. */
   readonly blockSeconds?: number | undefined;
   readonly ifNotExists?: boolean | undefined;
-  /** xid: use this transaction instead of a new one. */
+  /** Join the transaction with this id (an xid) instead of starting a new one. */
   readonly txnId?: string | undefined;
   /**
-   * 16 to 128 visible ASCII characters, unguessable: the same request again within 30 s gets the
-   * lease of the first. Old servers ignore it.
+   * 16 to 128 visible ASCII characters, unguessable. Repeating the request within 30 s returns the
+   * lease of the first attempt. Old servers ignore it.
    */
   readonly idempotencyKey?: string | undefined;
   /**
-   * Also answer the current state, which saves a call. Only a hint: a state too large for its
-   * record, or an old server, leaves `state` undefined in the answer.
+   * Also return the current state, which saves a call. Only a hint: `state` stays undefined if the
+   * state is too large to be stored inline, or if the server is old.
    */
   readonly returnState?: boolean | undefined;
 }
@@ -93,7 +92,7 @@ export interface AcquireResult {
   readonly correlationId: string;
   /** True when an earlier attempt of the same request was granted this lease. */
   readonly replayed?: boolean | undefined;
-  /** The committed state when `returnState` was asked for and answered. */
+  /** The committed state, if `returnState` was set and honoured. */
   readonly state: StateResult | undefined;
 }
 
@@ -104,7 +103,7 @@ export interface KeepAliveRequest extends LeaseAddress {
 export interface KeepAliveResult {
   readonly expiresAtUnix: number;
   readonly fencingToken: number;
-  /** Effective version; 0 when nothing was ever committed or staged. */
+  /** The version the holder sees; 0 if nothing was ever committed or staged. */
   readonly version: number;
   readonly stateEtag: string | undefined;
 }
@@ -114,18 +113,18 @@ export interface ReleaseRequest extends LeaseAddress {
 }
 
 export interface ReleaseResult {
-  /** The caller no longer holds the lease; that is not to say that anything was committed. */
+  /** The caller no longer holds the lease. This does not imply that anything was committed. */
   readonly released: boolean;
-  /** What was staged under the lease had been discarded, or was now: it had ended before. */
+  /** True if the lease had already ended, so that its staged changes were discarded. */
   readonly lost?: boolean | undefined;
 }
 
 export interface GetRequest extends LeaseAddress {
-  /** Read the committed state without a lease; a lease id always wins. */
+  /** Read the committed state without a lease; ignored if a lease id is given. */
   readonly public?: boolean | undefined;
 }
 
-/** A state as read. Without one: `exists` false, version 0, empty etag. */
+/** A key's state. If it has none, `exists` is false, the version 0 and the etag empty. */
 export interface StateResult {
   readonly exists: boolean;
   readonly version: number;
@@ -133,7 +132,7 @@ export interface StateResult {
   readonly etag: string;
   readonly size: number;
   readonly body: BodyOut;
-  /** The lease's token on leased reads. */
+  /** The fencing token, if the state was read under a lease. */
   readonly fencingToken: number | undefined;
 }
 
@@ -142,14 +141,11 @@ export interface CasConditions {
   readonly ifStateEtag?: string | undefined;
 }
 
-/** What every change of a state may say besides the state. */
+/** Options common to update and mutate. */
 interface ChangeRequest extends LeaseAddress, CasConditions {
-  /** Header text or boolean: stage the query-hidden attribute in the same write. */
+  /** Hides the key from queries, or unhides it, in the same write; a boolean or its text. */
   readonly queryHidden?: boolean | string | undefined;
-  /**
-   * Commit and release in the same call. An old server
-   * ignores it; `released` in the answer says whether it happened.
-   */
+  /** Commit and release in the same call. Old servers ignore it; check `released`. */
   readonly release?: "commit" | undefined;
 }
 
@@ -161,7 +157,7 @@ export interface UpdateRequest extends ChangeRequest {
 }
 
 export interface KeyMetadata {
-  /** Only ever true; absent when the key is visible to queries. */
+  /** True if the key is hidden from queries, otherwise absent. */
   readonly queryHidden?: true;
 }
 
@@ -177,11 +173,11 @@ export interface UpdateResult {
 }
 
 export interface MutateRequest extends ChangeRequest {
-  /** LQL expressions in order, one each; blank ones are dropped. */
+  /** LQL mutations, one per element, applied in order; blank ones are ignored. */
   readonly mutations: readonly string[];
 }
 
-/** What an evaluation cost; the last three are above 0 only where documents are put aside. */
+/** The cost of a mutate. This engine never spills, so it reports 0 for the last three. */
 export interface MutateCounters {
   readonly candidatesSeen: number;
   readonly candidatesWritten: number;
@@ -220,7 +216,7 @@ export interface UpdateMetadataResult {
 
 export interface DescribeResult {
   readonly namespace: string;
-  /** As asked for. */
+  /** The key as requested. */
   readonly key: string;
   readonly owner: string | undefined;
   readonly leaseId: string | undefined;
@@ -232,16 +228,16 @@ export interface DescribeResult {
   readonly metadata: KeyMetadata;
 }
 
-/** Who holds a key and who waits for it; an extension of the contract (`/v1/x/status`). */
+/** Who holds a key and how many callers wait for it. */
 export interface StatusResult extends DescribeResult {
   readonly held: boolean;
   readonly acquiredAtUnix: number | undefined;
-  /** Token of the current lease, or the last one handed out; 0 for a key never acquired. */
+  /** Token of the current lease, or the last one issued; 0 for a key never acquired. */
   readonly fencingToken: number;
   readonly txnId: string | undefined;
-  /** Milliseconds until the lease ends, by the answering side's clock; undefined when free. */
+  /** Milliseconds until the lease expires, by the engine's clock; undefined if the key is free. */
   readonly remainingMs: number | undefined;
-  /** Callers waiting in the answering process; undefined when it cannot know. */
+  /** Callers waiting in the process that answers; undefined if unknown. */
   readonly waiters: number | undefined;
   /** True when uncommitted changes are staged. */
   readonly staged: boolean;
@@ -250,58 +246,58 @@ export interface StatusResult extends DescribeResult {
 export interface Lockd {
   /** Overview and change stream; never writes. */
   readonly observation: Observation;
-  /** Files beside the state of a key. */
+  /** Files stored with the state of a key. */
   readonly attachments: Attachments;
   /** Queues on the same store. */
   readonly queues: Queues;
-  /** Documents by their content, and how namespaces are searched. */
+  /** Search by document content, and the search settings of namespaces. */
   readonly queries: Queries;
-  /** Several keys and messages with one fate. */
+  /** Atomic commit or rollback of several keys and messages. */
   readonly transactions: Transactions;
-  /** The whole store as one file, and back. */
+  /** Backup and restore. */
   readonly backups: Backups;
   /**
    * Takes the exclusive lease of a key.
    * @throws waiting, already_exists, shutdown_draining, idempotency_conflict
    */
   acquire(request: AcquireRequest, call?: LockdCall): Promise<AcquireResult>;
-  /** Moves the end of a lease. @throws lease_required, lease_expired, fencing_mismatch */
+  /** Renews a lease. @throws lease_required, lease_expired, fencing_mismatch */
   keepAlive(request: KeepAliveRequest, call?: LockdCall): Promise<KeepAliveResult>;
   /** Ends a lease, committing (default) or discarding what it staged. Idempotent. */
   release(request: ReleaseRequest, call?: LockdCall): Promise<ReleaseResult>;
-  /** Reads a state: the holder's view with a lease, the committed one with `public`. */
+  /** Reads a state: staged changes included with a lease, the committed one with `public`. */
   get(request: GetRequest, call?: LockdCall): Promise<StateResult>;
   /** Stages a whole JSON state. @throws version_conflict, etag_mismatch, lease errors */
   update(request: UpdateRequest, body: BodyIn, call?: LockdCall): Promise<UpdateResult>;
   /**
-   * Changes the holder's state in place; several changes apply together or not at all. Not
-   * idempotent where a step is among them.
+   * Stages changes to parts of the state; all of them apply or none. Not idempotent if one of them
+   * is an increment or decrement.
    * @throws invalid_mutations, invalid_body, document_too_large, version_conflict, etag_mismatch
    */
   mutate(request: MutateRequest, call?: LockdCall): Promise<MutateResult>;
   /** Stages the removal of the state. */
   remove(request: RemoveRequest, call?: LockdCall): Promise<RemoveResult>;
-  /** Stages a change of the key's attributes. */
+  /** Stages a change of the key's metadata. */
   updateMetadata(request: UpdateMetadataRequest, call?: LockdCall): Promise<UpdateMetadataResult>;
-  /** What is known of a key, without a lease and without side effects. */
+  /** Describes a key; needs no lease and has no side effects. */
   describe(request: KeyAddress, call?: LockdCall): Promise<DescribeResult>;
   /** Holder, token, time left and waiters of a key. */
   status(request: KeyAddress, call?: LockdCall): Promise<StatusResult>;
-  /** Frees what this object owns (store, connections); idempotent. Leases stay as they are. */
+  /** Closes the store or connections that this object owns; idempotent. Releases no leases. */
   close(): Promise<void>;
 }
 
 /**
- * A `Lockd` that a server may carry: what a carrier must know beyond the verbs. Of a stream that a
- * carrier hands in, a chunk is valid until the next one is asked for: what is kept is copied.
+ * A `Lockd` with the extra methods that a server needs. A chunk of an input stream is valid only
+ * until the next one is requested, so implementations must copy what they keep.
  */
 export interface ServedLockd extends Lockd {
   readonly queues: ServedQueues;
   /**
-   * From now on every acquire, blocked ones included, fails with `shutdown_draining`; the hint of
-   * those errors counts down from `graceMs`. Everything else goes on. Idempotent.
+   * Makes every acquire, waiting ones included, fail with `shutdown_draining`; the retry hint of
+   * those errors counts down from `graceMs`. All other calls keep working. Idempotent.
    */
   beginDrain(graceMs: number): void;
-  /** Leases granted or renewed through this object that are still running. */
+  /** Number of active leases that were granted or renewed through this object. */
   liveLeases(): number;
 }

@@ -1,6 +1,6 @@
 /**
- * The keys of a message and of its state. Clients send the one as a participant
- * of a transaction and address the other like any key, so they are part of the wire.
+ * The keys of a message and of its state. Their format is part of the protocol: clients name the
+ * first as a transaction participant and address the second like any other key.
  */
 interface MessageName {
   readonly queue: string;

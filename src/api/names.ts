@@ -1,6 +1,5 @@
 /**
- * Names and identifiers. A normalised name has its own type,
- * so that an unchecked one cannot reach the store.
+ * Names and identifiers. A normalised name has its own type, so unchecked ones cannot be stored.
  */
 import { failure } from "./errors.ts";
 
@@ -40,7 +39,7 @@ export function normalizeNamespace(raw: string | undefined, fallback: string): N
   return text as Namespace;
 }
 
-/** Keeps an error message readable whatever was sent. */
+/** Makes untrusted text short and printable for an error message. */
 function shown(text: string): string {
   const printable = text.replace(/[^\x20-\x7e]/g, "?");
   return printable.length > 80 ? `${printable.slice(0, 77)}...` : printable;
@@ -68,7 +67,7 @@ export function normalizeKey(raw: string): Key {
       `key "${shown(raw)}" must be segments of a-z 0-9 . _ - joined by single slashes`,
     );
   }
-  // State keys of messages are made of names with limits of their own.
+  // The state key of a message contains a queue name and an id, which have their own limits.
   const bytesMax = isQueueStateKey(key) ? queueStateKeyBytesMax : keyBytesMax;
   if (path.length > bytesMax || key.length > bytesMax) {
     throw failure("invalid_key", `key "${shown(raw)}" is longer than ${bytesMax} bytes`);
@@ -95,7 +94,7 @@ export function isXidText(text: string): boolean {
 
 const queueStateKey = /^q\/[^/]+\/state\/[^/]+$/;
 
-/** Keys of this shape belong to queue messages and are not kept alive one by one. */
+/** True for the state key of a queue message; its lease is renewed only with the message's. */
 export function isQueueStateKey(key: Key): boolean {
   return key.startsWith("q/") && queueStateKey.test(key);
 }

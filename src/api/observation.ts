@@ -1,16 +1,15 @@
 /**
- * Looking at a lockd from outside: one bounded overview, and a stream of what happens. The
- * dashboard, `lockd top` and `lockd watch` stand on it. An extension of the contract
- * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/events`); nothing here ever writes.
+ * Read-only monitoring: a bounded overview, name listings and a stream of changes
+ * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/events`). Used by the dashboard, `lockd top` and `lockd
+ * watch`.
  */
 import type { Decimal, LockdCall } from "./lockd.ts";
 import type { QueueSummary } from "./queues.ts";
 import type { TxnSummary } from "./transactions.ts";
 
-/** Rows of one window of leases at most. */
+/** Maximum number of leases in one page of the overview. */
 export const overviewLeasesMax = 200;
 
-/** Rows of a window when the request names no limit. */
 export const overviewLeasesDefault = 100;
 
 export type OverviewOrder = "expiry" | "name";
@@ -18,11 +17,11 @@ export type OverviewOrder = "expiry" | "name";
 export interface OverviewRequest {
   /** Absent or empty: all namespaces. */
   readonly namespaces?: readonly string[] | undefined;
-  /** The `cursor` of the window before, with the same order and filter. */
+  /** The `cursor` of the previous page; order and filter must be the same. */
   readonly after?: string | undefined;
-  /** Rows: 0 (counts only) to 200; 100 unless given. */
+  /** Leases per page: 0 (counts only) to 200; default 100. */
   readonly limit?: number | undefined;
-  /** `expiry` (default): what ends first stands first. `name`: by namespace and key. */
+  /** `expiry` (default): soonest expiry first. `name`: by namespace and key. */
   readonly order?: string | undefined;
   /** Keeps leases whose `namespace/key` or owner contains this text; case does not matter. */
   readonly filter?: string | undefined;
@@ -38,11 +37,11 @@ export interface OverviewLease {
   readonly fencingToken: number;
   readonly acquiredAtUnix: number;
   readonly expiresAtUnix: number;
-  /** From its last grant or renewal to its end; undefined from servers that do not tell. */
+  /** Time from the last grant or renewal to expiry; undefined if the server does not report it. */
   readonly ttlMs?: number | undefined;
-  /** By the answering side's clock. */
+  /** Milliseconds until expiry, by the engine's clock. */
   readonly remainingMs: number;
-  /** Callers waiting in the answering process; undefined when it cannot know. */
+  /** Callers waiting in the process that answers; undefined if unknown. */
   readonly waiters: number | undefined;
   /** Committed version. */
   readonly version: number;
@@ -51,19 +50,19 @@ export interface OverviewLease {
 }
 
 export interface OverviewCounts {
-  /** Keys whose lease runs, whatever the filter says; within `namespaces`. */
+  /** Keys with an active lease in `namespaces`, regardless of the filter. */
   readonly keysHeld: number;
-  /** Of these, the ones that the filter keeps. */
+  /** Held keys that match the filter. */
   readonly keysMatching: number;
-  /** Of the held keys, those with uncommitted changes. */
+  /** Held keys with uncommitted changes. */
   readonly staged: number;
   /** Leases of keys and queue messages that a drain would wait for. */
   readonly liveLeases: number;
-  /** Callers waiting for keys in the answering process; undefined when it cannot know. */
+  /** Callers waiting for keys in the process that answers; undefined if unknown. */
   readonly waiters: number | undefined;
 }
 
-/** A part of the overview that could not be had; the others are good. */
+/** A part of the overview that could not be read; the other parts are valid. */
 export interface OverviewTrouble {
   readonly part: "leases" | "queues" | "transactions";
   readonly code: string;
@@ -71,29 +70,29 @@ export interface OverviewTrouble {
 }
 
 export interface Overview {
-  /** Version of the answering program; undefined when it did not say. */
+  /** Version of the lockd that answers; undefined if it is not reported. */
   readonly version: string | undefined;
-  /** `server`: a process that serves the store; `inline`: this process works on it itself. */
+  /** `server`: answered by a server; `inline`: this process opened the store itself. */
   readonly mode: "server" | "inline";
   /** Label of the store, without secrets. */
   readonly store: string;
   /** Milliseconds since the answering engine was opened. */
   readonly uptimeMs: number;
   readonly draining: boolean;
-  /** The answering side's wall clock, for ages and countdowns. */
+  /** The engine's wall clock, for ages and countdowns. */
   readonly nowUnixMs: number;
   readonly counts: OverviewCounts;
-  /** False while not every held key is known yet (right after a start, or a very large store). */
+  /** False until all held keys are known (just after startup, or in a very large store). */
   readonly complete: boolean;
   readonly leases: readonly OverviewLease[];
-  /** Where the next window starts; undefined when this is the last. */
+  /** Cursor of the next page; undefined on the last one. */
   readonly cursor: string | undefined;
   readonly queues: readonly QueueSummary[];
   /** True when there are more queues than shown. */
   readonly moreQueues: boolean;
   readonly transactions: readonly TxnSummary[];
   readonly moreTransactions: boolean;
-  /** Transaction coordination; `local` until islands exist. */
+  /** How transactions are coordinated; always `local`, within one store. */
   readonly tc: { readonly mode: "local" };
   readonly qrfState: "disengaged" | "soft_arm" | "engaged" | "recovery";
   readonly trouble: readonly OverviewTrouble[];
@@ -119,7 +118,7 @@ export const changeKinds = [
 export type ChangeKind = (typeof changeKinds)[number];
 
 export interface ChangeEvent {
-  /** Pass it as `after` to go on behind this event. Opaque; good for the life of one process. */
+  /** Pass it as `after` to resume after this event. Opaque; valid for the life of one process. */
   readonly id: string;
   readonly kind: ChangeKind;
   readonly atUnixMs: number;
@@ -137,15 +136,15 @@ export interface ChangeEvent {
   readonly stateEtag?: string | undefined;
   /** `queue_settled`: `ack`, `nack` or `defer`; `txn_decided`: `commit` or `rollback`. */
   readonly outcome?: string | undefined;
-  /** `missed`: events of all kinds that passed by unread; undefined when nobody knows. */
+  /** For `missed`: the number of skipped events of all kinds; undefined if unknown. */
   readonly missed?: number | undefined;
-  /** Found by a look at the store: it may stand for several changes, the newest of them. */
+  /** The change was found by reading the store; it may be the latest of several. */
   readonly coalesced?: true | undefined;
 }
 
 /**
- * Which changes. At most one of `key`, `prefix`, `queue`, `txnId`; none of them means everything,
- * in the namespace given or in all.
+ * Selects changes by at most one of `key`, `prefix`, `queue` and `txnId`. With none of them, all
+ * changes of the given namespace, or of all namespaces, are selected.
  */
 export interface ChangesRequest {
   readonly namespace?: string | undefined;
@@ -155,45 +154,43 @@ export interface ChangesRequest {
   readonly queue?: string | undefined;
   /** xid of a transaction. */
   readonly txnId?: string | undefined;
-  /** The id of the last event that was seen: go on behind it. */
+  /** Resume after the event with this id. */
   readonly after?: string | undefined;
   /**
-   * With `key` or `prefix`: first tell every state whose version is above this one. It is also what
-   * the stream falls back to when `after` is not known any more.
+   * With `key` or `prefix`: first report every state whose version is above this one. Also the
+   * fallback when `after` is no longer known.
    */
   readonly fromVersion?: Decimal | undefined;
 }
 
-/** Changes as they come; ends with the call's signal, a drain, or `close`. */
+/** A live stream of changes; ends with the call's signal, a server drain, or `close`. */
 export interface ChangeStream extends AsyncIterable<ChangeEvent> {
   /** Idempotent. */
   close(): Promise<void>;
 }
 
-/** What can be listed by name. */
 export const nameKinds = ["namespace", "key", "queue", "txn"] as const;
 
 export type NameKind = (typeof nameKinds)[number];
 
-/** Names of one answer at most. */
+/** Maximum number of names in one response. */
 export const namesMax = 1_000;
 
-/** Names of one answer when the request names no limit. */
 export const namesDefault = 100;
 
 export interface NamesRequest {
   /** `namespace`, `key`, `queue` or `txn`. */
   readonly kind?: string | undefined;
-  /** Of keys and queues; the default one else. */
+  /** Namespace of the keys or queues; absent: the default namespace. */
   readonly namespace?: string | undefined;
   /** Only names that start with this text; case does not matter. */
   readonly prefix?: string | undefined;
-  /** 1 to 1000; 100 unless given. */
+  /** 1 to 1000; default 100. */
   readonly limit?: number | undefined;
 }
 
 export interface NamesAnswer {
-  /** In byte order. Of keys beyond the limit only what they have in common, up to a slash. */
+  /** In byte order. Keys that exceed the limit are collapsed to common prefixes ending in `/`. */
   readonly names: readonly string[];
   /** True when there are more than these. */
   readonly more: boolean;
@@ -201,20 +198,20 @@ export interface NamesAnswer {
 
 export interface Observation {
   /**
-   * What there is whose name starts with a text. Takes a bounded number of look-ups, however many
-   * names there are, as a completion needs it.
+   * Lists names that start with a prefix. Meant for shell completion: the number of look-ups is
+   * bounded, however many names there are.
    * @throws invalid_observation, invalid_namespace
    */
   names(request: NamesRequest, call?: LockdCall): Promise<NamesAnswer>;
-  /** One bounded look at everything. @throws invalid_observation, invalid_namespace */
+  /** Summarizes leases, queues and transactions. @throws invalid_observation, invalid_namespace */
   overview(request: OverviewRequest, call?: LockdCall): Promise<Overview>;
   /**
-   * What happens from now on, or from `after` or `fromVersion` on. An event `ready` says from
-   * where on nothing is missed. A reader too slow for the bounded memory of events gets `missed`.
+   * Streams changes from now on, or from `after` or `fromVersion`. A `ready` event marks the point
+   * from which nothing is missed. A reader that falls behind the event buffer gets `missed`.
    *
-   * With `key` or `prefix` no commit is ever lost: after `missed`, and when `after` is not known
-   * any more, there is one event (`coalesced`) for every key that may have changed, with its
-   * present version. A version may then come twice, and older ones are left out.
+   * With `key` or `prefix` no commit is ever lost: after `missed`, or when `after` is no longer
+   * known, each key that may have changed gets one `coalesced` event with its current version. A
+   * version may then be reported twice, and older ones are skipped.
    * @throws invalid_observation, invalid_key, invalid_namespace, overloaded
    */
   changes(request: ChangesRequest, call?: LockdCall): Promise<ChangeStream>;

@@ -1,4 +1,4 @@
-/** The pages of a list, one after the other, until there are no more or `pagesMax` were read. */
+/** Yields the pages of a list in order, until the last one or until `pagesMax` were read. */
 export async function* pagesOf<Page extends { readonly cursor?: string | undefined }>(
   read: (cursor: string | undefined) => Promise<Page>,
   pagesMax = Number.POSITIVE_INFINITY,

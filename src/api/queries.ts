@@ -1,8 +1,8 @@
 /**
- * The query face of lockd: published documents by content, and
- * how each namespace is searched. Queries take no leases, write nothing and wait for no holder.
+ * Queries find committed documents by content; each namespace has its own search settings. Queries
+ * take no leases, write nothing and never wait for a lease holder.
  *
- * Requests are unchecked, as everywhere in `Lockd`.
+ * As everywhere in `Lockd`, the engine validates requests.
  */
 import type { BodyOut, LockdCall } from "./lockd.ts";
 
@@ -10,25 +10,25 @@ export interface QueryRequest {
   readonly namespace?: string | undefined;
   /** The JSON form of a selector; absent, null and `{}` match everything. */
   readonly selector?: unknown;
-  /** Rows of a page; <= 0 or absent: 100, more than 1000: 1000. */
+  /** Rows per page; <= 0 or absent: 100; clamped to 1000. */
   readonly limit?: number | undefined;
-  /** Of the page before; empty or absent: from the start. */
+  /** The cursor of the previous page; empty or absent: start at the beginning. */
   readonly cursor?: string | undefined;
   /** Reserved; must be a JSON object when given. */
   readonly fields?: unknown;
   /** `auto` (default), `index` or `scan`. */
   readonly engine?: string | undefined;
-  /** `wait_for`: first make findable what was committed before the call. */
+  /** `wait_for`: first wait until everything committed before the call is searchable. */
   readonly refresh?: string | undefined;
-  /** A return mode as a caller spelled it, to be refused in its turn when it is unknown. */
+  /** `keys` or `documents`; any other value is rejected. */
   readonly returnMode?: string | undefined;
 }
 
-/** What is known of a page once it is complete. */
+/** Information that is available once a page is complete. */
 export interface QueryEnd {
   /** Present when more may follow. */
   readonly cursor: string | undefined;
-  /** Sequence of the index the page was read at; undefined without one. */
+  /** Sequence number of the index when the page was read; undefined if none was used. */
   readonly indexSeq: number | undefined;
   /** Unknown names are passed through. */
   readonly metadata: Readonly<Record<string, string>>;
@@ -43,18 +43,18 @@ export interface QueryKeys extends QueryEnd {
 export interface DocumentRow {
   readonly namespace: string;
   readonly key: string;
-  /** Published version; belongs to `doc`. */
+  /** The committed version of `doc`. */
   readonly version: number;
-  /** The whole document. To be read or closed before the next row is asked for. */
+  /** The whole document. Read or close it before requesting the next row. */
   readonly doc: BodyOut;
 }
 
 /** Rows as they are found, in ascending order of keys. */
 export interface QueryDocuments extends AsyncIterable<DocumentRow> {
   readonly namespace: string;
-  /** Undefined until the last row was taken. */
+  /** Undefined until the last row has been read. */
   readonly end: QueryEnd | undefined;
-  /** Stops the walk; idempotent. */
+  /** Stops the query; idempotent. */
   close(): Promise<void>;
 }
 
@@ -70,9 +70,9 @@ export interface IndexFlushResult {
   readonly flushed: boolean;
   /** True while documents are not in the index yet. */
   readonly pending: boolean;
-  /** After a flush that was waited for. */
+  /** Sequence number of the index after a flush in `wait` mode. */
   readonly indexSeq: number | undefined;
-  /** Of the flush in the background. */
+  /** Id of the background flush in `async` mode. */
   readonly flushId: string | undefined;
 }
 
@@ -92,34 +92,34 @@ export interface NamespaceConfigRequest {
 }
 
 export interface SetNamespaceConfigRequest extends NamespaceConfigRequest {
-  /** What to change; blank and absent members stay as they are. */
+  /** The settings to change; blank and absent members keep their values. */
   readonly query?:
     | {
         readonly preferredEngine?: string | undefined;
         readonly fallbackEngine?: string | undefined;
       }
     | undefined;
-  /** Only when the stored configuration has this etag. */
+  /** Apply the change only if the stored configuration has this etag. */
   readonly ifMatch?: string | undefined;
 }
 
 export interface Queries {
   /**
-   * Keys of matching documents.
+   * Returns the keys of matching documents.
    * @throws invalid_selector, invalid_cursor, query_engine_unavailable, throttled
    */
   keys(request: QueryRequest, call?: LockdCall): Promise<QueryKeys>;
-  /** Matching documents as a stream. The request is checked when this resolves. @throws as keys */
+  /** Streams matching documents. Resolves once the request is validated. @throws as keys */
   documents(request: QueryRequest, call?: LockdCall): Promise<QueryDocuments>;
   /**
-   * Makes findable by the index what was committed so far.
+   * Brings the index up to date with everything committed so far.
    * @throws invalid_mode, index_unavailable, index_flush_busy
    */
   flushIndex(request: IndexFlushRequest, call?: LockdCall): Promise<IndexFlushResult>;
-  /** How a namespace is searched. */
+  /** Returns the search settings of a namespace. */
   namespaceConfig(request: NamespaceConfigRequest, call?: LockdCall): Promise<NamespaceConfig>;
   /**
-   * Chooses how a namespace is searched.
+   * Changes the search settings of a namespace.
    * @throws invalid_namespace_request, namespace_config_conflict
    */
   setNamespaceConfig(

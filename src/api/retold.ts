@@ -1,6 +1,6 @@
 import { apiErrorOf, type LockdApiError } from "./errors.ts";
 
-/** The same error with more known about it; the original is its cause. */
+/** A copy of the error with added details; the original becomes its cause. */
 export function retold(
   error: LockdApiError,
   more: { readonly staged?: boolean; readonly outcomeUnknown?: boolean; readonly detail?: string },

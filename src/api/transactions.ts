@@ -1,7 +1,7 @@
 /**
- * The transaction face of lockd: one fate for
- * everything that was touched under one transaction id. On one island so far; terms and backend
- * hashes are carried along for the islands to come.
+ * Everything changed under one transaction id commits or rolls back together. An "island" is one
+ * store with its servers. Transactions span only one so far; coordinator terms and backend hashes
+ * (island ids) are carried for transactions across several.
  */
 import type { Decimal, LockdCall } from "./lockd.ts";
 
@@ -11,30 +11,30 @@ export interface TxnParticipant {
   readonly namespace?: string | undefined;
   /** A key, `q/<queue>/msg/<id>` or `q/<queue>/state/<id>`; taken verbatim. */
   readonly key?: string | undefined;
-  /** Absent: this island. */
+  /** Identifies the participant's store; absent: this store. */
   readonly backendHash?: string | undefined;
 }
 
 export interface DecideRequest {
-  /** xid. */
+  /** The transaction's id, an xid. */
   readonly txnId?: string | undefined;
   /** `pending` (also `prepare`), `commit` or `rollback`; any case. */
   readonly state?: string | undefined;
-  /** Merged into what is recorded. */
+  /** Added to the recorded participants. */
   readonly participants?: readonly TxnParticipant[] | undefined;
-  /** Moves the deadline of a pending transaction out, never in. */
+  /** Extends the deadline of a pending transaction; never shortens it. */
   readonly expiresAtUnix?: number | undefined;
   readonly tcTerm?: Decimal | undefined;
 }
 
-/** A decision made elsewhere, to be applied on this island only. */
+/** A decision made elsewhere, to be applied to this store only. */
 export interface ApplyRequest extends DecideRequest {
   readonly targetBackendHash?: string | undefined;
 }
 
 export interface TxnResult {
   readonly txnId: string;
-  /** What is recorded; may differ from what was asked for when an earlier decision stands. */
+  /** The recorded state; differs from the requested one if an earlier decision stands. */
   readonly state: TxnState;
 }
 
@@ -45,7 +45,7 @@ export interface TxnParticipantStatus {
   readonly applied: boolean;
 }
 
-/** Extension: one transaction as recorded. */
+/** A transaction as it is recorded. */
 export interface TxnSummary {
   readonly txnId: string;
   readonly state: TxnState;
@@ -75,18 +75,16 @@ export interface DamagedTxn {
 
 export interface TxnListResult {
   readonly transactions: readonly TxnSummary[];
-  /**
-   * Whatever was asked for: nobody can tell what they are. They count for the limit like others.
-   */
+  /** Unreadable records, listed regardless of the filter; they count towards the limit. */
   readonly damaged: readonly DamagedTxn[];
   readonly cursor: string | undefined;
 }
 
-/** Extension: what a participant looks like now. */
+/** A participant and its current condition. */
 export interface TxnParticipantStory extends TxnParticipantStatus {
   /**
-   * What stands in its record: `staged`, `leased`, `clean`, `other transaction`, `gone`; or
-   * `elsewhere` (another island).
+   * The condition of its record: `staged`, `leased`, `clean`, `other transaction` or `gone`;
+   * `elsewhere` if it is in another store.
    */
   readonly now: string;
   readonly owner: string | undefined;
@@ -94,19 +92,19 @@ export interface TxnParticipantStory extends TxnParticipantStatus {
   readonly fencingToken: number | undefined;
 }
 
-/** Extension: the whole story of one transaction. */
+/** The detailed state of one transaction. */
 export interface TxnExplanation {
   readonly txnId: string;
   readonly state: TxnState;
-  /** `recorded`: still worked on; `finished`: only its decision is remembered. */
+  /** `recorded`: still in progress; `finished`: only its decision is kept. */
   readonly record: "recorded" | "finished";
   readonly participants: readonly TxnParticipantStory[];
   readonly createdAtUnix: number | undefined;
   readonly decidedAtUnix: number | undefined;
-  /** Deadline of a pending transaction; until when a decision is remembered otherwise. */
+  /** The deadline of a pending transaction; otherwise, until when its decision is kept. */
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
-  /** Sentences for people: what happened and what is missing. */
+  /** Human-readable sentences: what happened and what remains to be done. */
   readonly story: readonly string[];
 }
 
@@ -115,14 +113,14 @@ export interface TxnIdRequest {
 }
 
 export interface Transactions {
-  /** Records, or decides and applies. @throws txn_conflict, tc errors, the first apply error */
+  /** Registers or decides a transaction. @throws txn_conflict, tc errors, the first apply error */
   decide(request: DecideRequest, call?: LockdCall): Promise<TxnResult>;
-  /** Applies a decision on this island only. @throws txn_not_found, txn_pending, txn_conflict */
+  /** Applies a decision to this store only. @throws txn_not_found, txn_pending, txn_conflict */
   apply(state: "commit" | "rollback", request: ApplyRequest, call?: LockdCall): Promise<TxnResult>;
-  /** Drives one transaction to its end as far as it is decided or expired. @throws txn_not_found */
+  /** Finishes a transaction that is decided or has expired. @throws txn_not_found */
   replay(request: TxnIdRequest, call?: LockdCall): Promise<TxnResult>;
-  /** Extension: recorded transactions in the order of their ids. */
+  /** Lists recorded transactions in the order of their ids. */
   list(request: TxnListRequest, call?: LockdCall): Promise<TxnListResult>;
-  /** Extension: the whole story of one transaction. @throws txn_not_found */
+  /** Explains a transaction's state and participants. @throws txn_not_found */
   explain(request: TxnIdRequest, call?: LockdCall): Promise<TxnExplanation>;
 }

@@ -1,6 +1,6 @@
 /**
- * Byte order of UTF-8, which differs from the order of UTF-16 beyond the basic plane. Compares unit
- * by unit: making bytes of both would cost a listing more than everything else it does.
+ * Compares in UTF-8 byte order, which differs from UTF-16 order beyond the basic plane. Works on
+ * code units, because encoding both strings would dominate the cost of a listing.
  */
 export function byBytes(a: string, b: string): number {
   const end = Math.min(a.length, b.length);
@@ -11,7 +11,7 @@ export function byBytes(a: string, b: string): number {
   return a.length - b.length;
 }
 
-/** Surrogates stand for characters beyond all those that one unit stands for. */
+/** Surrogates encode code points above U+FFFF, so they sort after all other code units. */
 function rankOf(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x10000 : unit;
 }

@@ -1,17 +1,17 @@
-/** Bytes. Smaller pieces may share their memory with others, and are not worth the call. */
+/** Smaller buffers may share Node's pool, and are not worth freeing. */
 const freedBytesMin = 4096;
 
 /**
- * Gives memory back at once. Nobody may look at these bytes any more, also no call in progress. A
- * piece of something larger is left alone.
+ * Frees a buffer's memory at once. Nothing may use the bytes afterwards, not even a call in
+ * progress. A view of a larger buffer is left alone.
  *
- * V8 frees the memory of buffers only when some 64 MiB of them have come together: a server through
- * which a long body flows would grow by as much.
+ * V8 collects buffers only after about 64 MiB have accumulated, so a server that streams a long
+ * body would otherwise grow by that much.
  *
  * @example freeBytes(chunk); // all of it was copied
  */
 export function freeBytes({ buffer, length }: Uint8Array): void {
   if (length < freedBytesMin || buffer.byteLength !== length) return;
-  // Nothing else takes the memory from a buffer: it moves into a new one, of which none is left.
+  // Transferring to a zero-length buffer is the only way to free the memory explicitly.
   if (buffer instanceof ArrayBuffer) buffer.transfer(0);
 }

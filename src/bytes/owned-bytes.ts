@@ -1,6 +1,6 @@
 /**
- * The parts as one piece in memory of its own, for what is kept: a slice of a larger buffer would
- * keep all of that alive, also of the pool from which Node cuts small buffers.
+ * Copies the parts into a buffer of their own, for long-lived data: a slice would keep its whole
+ * parent alive, such as the pool from which Node allocates small buffers.
  */
 export function ownedBytes(parts: readonly Uint8Array[]): Uint8Array {
   const whole = new Uint8Array(parts.reduce((size, { length }) => size + length, 0));

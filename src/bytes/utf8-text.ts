@@ -1,4 +1,4 @@
-/** Bytes as text; the quickest way for the short answers of this protocol. */
+/** Decodes UTF-8; the fastest way for the short bodies of this protocol. */
 export function utf8Text(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("utf8");
 }

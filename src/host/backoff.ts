@@ -2,7 +2,7 @@ import type { AcquireBackoff } from "../api/carrier-call.ts";
 
 import type { ClientRandom } from "./client-ports.ts";
 
-/** Milliseconds. First and longest pause between two tries of an update, doubling. */
+/** First and longest pause between two attempts of an update; it doubles in between. */
 const updatePauseMsMin = 10;
 const updatePauseMsMax = 500;
 
@@ -27,12 +27,12 @@ export class AcquirePauses {
   }
 }
 
-/** Pause before retry `retry` (from 1) of an update: doubling, a hint counts up to the cap. */
+/** Pause before retry `retry` (from 1) of an update; a server's hint is honoured up to the cap. */
 export function updatePauseMs(retry: number, hintMs: number | undefined): number {
   const doublings = Math.min(retry - 1, 16);
   const pauseMs = Math.min(updatePauseMsMin * 2 ** doublings, updatePauseMsMax);
   return Math.max(pauseMs, Math.min(hintMs ?? 0, updatePauseMsMax));
 }
 
-/** Milliseconds. A server cannot ask for a longer pause; its wrong clock must not freeze us. */
+/** Cap on a server's retry hint, so that a server with a wrong clock cannot stall the client. */
 export const retryHintMsMax = 600_000;

@@ -4,12 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ReplayableBody } from "../api/replayable-body.ts";
 
-/** Bytes. One-shot bodies up to this are kept in memory for a retry, longer ones in a file. */
+/** One-shot bodies up to this size are kept in memory for a retry, longer ones in a file. */
 const bufferedBodyBytesMax = 4 * 1024 * 1024;
 
 const readBytes = 64 * 1024;
 
-/** A body that may be sent several times, and what it takes to keep it so. */
+/** A buffered body that can be sent several times. */
 export interface KeptBody {
   readonly body: Uint8Array | ReplayableBody;
   /** Frees its temporary file, if it has one. */
@@ -17,8 +17,8 @@ export interface KeptBody {
 }
 
 /**
- * Reads a one-shot body so that it can be sent again: up to 4 MiB into memory (or what `bytesMax`
- * says), more into a temporary file that has no name any more, so that no crash leaves it behind.
+ * Buffers a one-shot body so that it can be sent again: in memory up to `bytesMax` (4 MiB),
+ * otherwise in a temporary file that is unlinked at once, so that a crash leaves nothing behind.
  */
 export async function keepBody(
   source: AsyncIterable<Uint8Array>,

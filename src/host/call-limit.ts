@@ -1,7 +1,7 @@
 import type { CarrierCall } from "../api/carrier-call.ts";
 import type { ClientClock } from "./client-ports.ts";
 
-/** The time of a call that is made of several. */
+/** Shares one timeout among the several requests that make up a call. */
 export class CallLimit {
   readonly #clock: ClientClock;
   readonly #call: CarrierCall;
@@ -13,7 +13,7 @@ export class CallLimit {
     this.#endMs = clock.monotonicMs() + (call.timeoutMs ?? Number.POSITIVE_INFINITY);
   }
 
-  /** The call with what is left of its time, which is never nothing: that would be no limit. */
+  /** The call with its remaining timeout, which is never 0: that would not be a valid limit. */
   get left(): CarrierCall {
     const { timeoutMs } = this.#call;
     if (timeoutMs === undefined) return this.#call;

@@ -1,6 +1,6 @@
 import type { TraceContextSource } from "./trace-context.ts";
 
-/** Time as the client sees it; every clock of the engine fits. */
+/** The clock that a client needs; every engine clock satisfies it. */
 export interface ClientClock {
   /** Wall time in milliseconds since the epoch; used for dates only. */
   wallMs(): number;
@@ -8,7 +8,7 @@ export interface ClientClock {
   monotonicMs(): number;
   /** Calls `run` once; never keeps a process alive by itself. */
   schedule(delayMs: number, run: () => void): { cancel(): void };
-  /** How long this thread was at work so far, not waiting; absent: nobody counts. */
+  /** Milliseconds this thread has spent working rather than idle; absent if not measured. */
   busyMs?(): number;
 }
 
@@ -21,13 +21,13 @@ export interface ClientRandom {
 /** Seeded anew in every process, so that clients do not move in step. */
 export const systemClientRandom: ClientRandom = { fraction: Math.random };
 
-/** What sessions and the carrier of their calls are both told. */
+/** Options shared by sessions and the HTTP client. */
 export interface CommonOptions {
-  /** Retries after failures; negative = unlimited; 5. */
+  /** Retries after a failure; negative: unlimited. Default 5. */
   failureRetries?: number | undefined;
-  /** Limit of close and auto-release work, ms; 5 000. */
+  /** Timeout in milliseconds for closing and for automatic releases. Default 5000. */
   closeTimeoutMs?: number | undefined;
-  /** Limit of one keepalive, ms, never above closeTimeoutMs; 5 000. */
+  /** Timeout in milliseconds of one keepalive, capped at `closeTimeoutMs`. Default 5000. */
   keepAliveTimeoutMs?: number | undefined;
   /** For tests: time and randomness. */
   clock?: ClientClock | undefined;
@@ -36,22 +36,22 @@ export interface CommonOptions {
 
 /** How to reach servers. */
 export interface ServerOptions {
-  /** Comma list or array; required unless the calls go another way. */
+  /** Server addresses, comma-separated or as an array; required to connect over HTTP. */
   endpoints?: string | readonly string[] | undefined;
-  /** Random endpoint order per request; true. */
+  /** Try the endpoints in random order for each request. Default true. */
   shuffle?: boolean | undefined;
-  /** Plain http for endpoints without scheme; false. */
+  /** Use plain HTTP for endpoints without a scheme. Default false. */
   disableMtls?: boolean | undefined;
-  /** Limit of ordinary requests, ms; 15 000, or 3 000 with several endpoints. */
+  /** Timeout in milliseconds of ordinary requests. Default 15000; 3000 with several endpoints. */
   httpTimeoutMs?: number | undefined;
   /**
-   * The W3C trace context that requests carry; that of OpenTelemetry unless given, where the
-   * application has registered it.
+   * Supplies the W3C trace context of requests. Default: the active OpenTelemetry context, if the
+   * application has registered OpenTelemetry.
    */
   traceContext?: TraceContextSource | undefined;
 }
 
-/** Options with their gaps filled. */
+/** Options with all defaults applied. */
 export type Complete<Options> = {
   readonly [Name in keyof Options]-?: Exclude<Options[Name], undefined>;
 };

@@ -11,8 +11,8 @@ import type {
 import { LeaseClock } from "./lease-clock.ts";
 
 /**
- * Milliseconds of one timer at most: timers stand still while the machine sleeps, so a longer delay
- * is looked at again when this one is over.
+ * Longest single timer. Timers stop while the machine sleeps, so a longer delay is split up and the
+ * remaining time is recomputed after each part.
  */
 const timeoutMsMax = 1_000;
 
@@ -29,7 +29,7 @@ export class SystemClock implements MachineClock {
   }
 
   busyMs(): number {
-    // What is active is counted only once the event loop has turned for the first time.
+    // Not `active`, which is counted only after the first turn of the event loop.
     return performance.now() - performance.eventLoopUtilization().idle;
   }
 
@@ -57,7 +57,7 @@ export class SystemClock implements MachineClock {
   }
 }
 
-/** Containers may count the time since boot from another moment: then it is another boot. */
+/** Identifies the boot. Includes the time namespace: a container may count uptime differently. */
 function bootOfMachine(): string {
   const parts = [
     () => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim(),

@@ -1,6 +1,6 @@
 /**
- * The clock that leases are counted on: it never jumps, goes on while the machine sleeps, and reads
- * the same in every process of the machine, so that the watchdog can be told a time.
+ * The clock that times leases. It never jumps, keeps running while the machine sleeps, and reads
+ * the same in every process of the machine, so that a deadline can be passed to the watchdog.
  */
 import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
@@ -32,7 +32,7 @@ export class LeaseClock {
   readonly #wallMs: () => number;
   /** How far time since boot is ahead of the steady clock: the time slept. Only ever grows. */
   #sleptMs = 0;
-  /** How far the wall clock was when that was looked at. */
+  /** The wall clock's lead over the steady clock when `#sleptMs` was last checked. */
   #wallAheadMs = Number.NaN;
 
   constructor(raw: RawClocks = systemClocks()) {
@@ -47,12 +47,12 @@ export class LeaseClock {
     return this.read().upMs;
   }
 
-  /** The same, with the wall clock at that moment. */
+  /** `nowMs` together with the wall clock at the same moment. */
   read(): { readonly upMs: number; readonly wallMs: number } {
     const steadyMs = this.#steadyMs();
     const wallMs = this.#wallMs();
-    // After a sleep the wall clock has gained on the steady one, as when it was set. Time since
-    // boot tells which, but costs a hundred times as much to read.
+    // The wall clock gains on the steady clock after a sleep, but also when it is set. Time since
+    // boot tells the two apart, but costs a hundred times as much to read.
     if (!(Math.abs(wallMs - steadyMs - this.#wallAheadMs) < coarseMs)) {
       this.#wallAheadMs = wallMs - steadyMs;
       const aheadMs = (this.#bootMs?.() ?? steadyMs) - steadyMs;
@@ -61,12 +61,12 @@ export class LeaseClock {
     return { upMs: steadyMs + this.#sleptMs, wallMs };
   }
 
-  /** What another process has to know to read the same time; see {@link follow}. */
+  /** The offset that another process needs to read the same time; see {@link follow}. */
   get sleptMs(): number {
     return this.#sleptMs;
   }
 
-  /** Time since boot is coarse: whoever has seen more of it is right. */
+  /** Adopts another process's offset. Time since boot is coarse, so the larger offset wins. */
   follow(sleptMs: number): void {
     this.#sleptMs = Math.max(this.#sleptMs, sleptMs);
   }

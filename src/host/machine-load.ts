@@ -6,12 +6,12 @@ interface Ticks {
   readonly all: number;
 }
 
-/** How fast the usual load follows the present one. */
+/** Weight of a new sample in the moving average that is the baseline load. */
 const baselineWeight = 0.05;
 
 const windowMinutes = ["1", "5", "15"] as const;
 
-/** Samples the machine when asked; what a sample costs is one read of `/proc/meminfo`. */
+/** Samples machine load on demand; a sample costs one read of `/proc/meminfo`. */
 export class MachineLoadSampler {
   #ticks: Ticks | undefined;
   readonly #baselines = new Map<string, number>();

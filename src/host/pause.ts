@@ -1,7 +1,7 @@
 import { pause as endOfPause } from "../engine/ports/clock.ts";
 import type { ClientClock } from "./client-ports.ts";
 
-/** Milliseconds. Longest timer the platform can hold; longer waits are armed again. */
+/** The longest delay that a Node timer accepts. */
 const timerMsMax = 2_147_483_647;
 
 /**
@@ -20,7 +20,7 @@ export async function pause(
   signal?.throwIfAborted();
 }
 
-/** As `promise`, but rejects with the signal's reason as soon as it aborts. */
+/** Settles like `promise`, but rejects with the signal's reason as soon as that aborts. */
 export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return promise;
   return new Promise((resolve, reject) => {
@@ -32,12 +32,12 @@ export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undef
 }
 
 /**
- * Milliseconds that a request for a lease goes on after it was called off: a grant that is being
- * written then still reaches us, so that it can be given back, instead of running out unseen.
+ * How long a lease request keeps running after it is cancelled. A grant that is already being
+ * written then still arrives and can be released, instead of being held until it expires.
  */
 const inFlightMs = 250;
 
-/** Aborts as the signal does, a little after it. Keeps no process alive: the request does. */
+/** A signal that aborts `afterMs` after `signal`. Its timer does not keep the process alive. */
 export function abortLater(signal: AbortSignal, afterMs = inFlightMs): AbortSignal {
   const later = new AbortController();
   const onAbort = (): void => {

@@ -29,7 +29,7 @@ export function systemRandom(): Random {
 /** Bytes fetched from the system at once: one call for 256 ids instead of one each. */
 const poolBytes = 4096;
 
-/** Answers 16 bytes at each call. */
+/** Returns 16 random bytes at each call. */
 function randomPool(): () => Uint8Array {
   const bytes = Buffer.alloc(poolBytes);
   let at = poolBytes;

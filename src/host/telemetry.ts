@@ -18,7 +18,7 @@ export function parseLogLevel(text: string): LogLevel | undefined {
 
 export interface TelemetryOptions {
   readonly level: LogLevel;
-  /** `console` is for people; JSON lines otherwise (LOCKD_LOG_MODE). */
+  /** `console` is human-readable, `json` is one object a line (LOCKD_LOG_MODE). */
   readonly mode: "json" | "console";
   /** `time`, `level`, `message` in place of the short names (LOCKD_LOG_VERBOSE_FIELDS). */
   readonly verboseFields?: boolean;

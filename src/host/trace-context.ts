@@ -1,22 +1,22 @@
-/** What a request says of the trace it belongs to (W3C Trace Context and Baggage). */
+/** The trace headers of a request (W3C Trace Context and Baggage). */
 export interface TraceContext {
   readonly traceparent: string;
   readonly tracestate?: string | undefined;
   readonly baggage?: string | undefined;
 }
 
-/** Asked before every request; undefined when it belongs to no trace. */
+/** Called before every request; returns undefined if the request belongs to no trace. */
 export type TraceContextSource = () => TraceContext | undefined | Promise<TraceContext | undefined>;
 
-/** Characters of one of these headers at most; servers refuse more. */
+/** Maximum length of each of these headers; servers reject longer ones. */
 const headerLengthMax = 8_192;
 
-/** Where the API of OpenTelemetry keeps what an application registered. */
+/** The global under which the OpenTelemetry API keeps what an application registered. */
 const registryKey = Symbol.for("opentelemetry.js.api.1");
 
 /**
- * The trace that this code runs in, when the application uses OpenTelemetry. Its API is loaded only
- * then: whoever has not registered anything pays for one look at a global.
+ * The current trace, if the application uses OpenTelemetry. Its API is loaded only in that case;
+ * other applications pay for one lookup of a global.
  */
 export function activeTraceContext(): Promise<TraceContext | undefined> | undefined {
   const registered = (globalThis as Readonly<Record<symbol, unknown>>)[registryKey];
@@ -30,7 +30,7 @@ async function injectedContext(): Promise<TraceContext | undefined> {
   return checkedContext(carrier);
 }
 
-/** The trace of whoever started this process, as it tells its children (`TRACEPARENT`). */
+/** The trace that the parent process passed in the environment (`TRACEPARENT`). */
 export function inheritedTraceContext(
   env: Readonly<Record<string, string | undefined>>,
 ): TraceContextSource | undefined {
@@ -39,7 +39,7 @@ export function inheritedTraceContext(
   return inherited === undefined ? undefined : () => inherited;
 }
 
-/** Names and values of the headers, in turn. */
+/** The trace headers as a flat list of names and values. */
 export function traceHeaders(context: TraceContext | undefined): string[] {
   const { traceparent, tracestate, baggage } = context ?? { traceparent: "" };
   if (!isTraceparent(traceparent)) return [];

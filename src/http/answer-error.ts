@@ -25,7 +25,7 @@ function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | un
   return undefined;
 }
 
-/** True for the two forms of "ask another node". */
+/** True if the node is passive: a 503 with an empty body or with the code `node_passive`. */
 export function isPassiveAnswer(answer: FailedAnswer): boolean {
   if (answer.status !== 503) return false;
   return answer.body.byteLength === 0 || errorEnvelope(answer.body)?.error === "node_passive";
@@ -88,8 +88,8 @@ function integer(value: unknown): number | undefined {
   return Number.isSafeInteger(value) ? (value as number) : undefined;
 }
 
-/** The first words of a foreign body, good enough to recognise who answered. */
+/** The start of a body that is not lockd's, enough to recognise who answered. */
 function oneLine(body: string): string {
   const start = body.slice(0, 120).replaceAll(/\s+/g, " ").trim();
-  return start === "" ? "the answer has no body" : `the answer is not of lockd: ${start}`;
+  return start === "" ? "the answer has no body" : `the answer is not from lockd: ${start}`;
 }

@@ -2,7 +2,7 @@ import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
 import type { AnswerController } from "./exchange.ts";
 import type { AnswerHeaders } from "./read-answer.ts";
 
-/** Bytes of a streamed state held while the reader is slow; then the connection is paused. */
+/** Bytes buffered for a slow reader before the connection is paused. */
 const streamBufferBytesMax = 128 * 1024;
 
 /**
@@ -38,7 +38,7 @@ export class AnswerStream implements BodyOutStream {
     this.#wakeReader();
   }
 
-  /** What arrived and nobody read yet. */
+  /** Removes and returns the chunks that are buffered but unread. */
   takeArrived(): Uint8Array[] {
     this.#bytes = 0;
     return this.#chunks.splice(0);
@@ -49,7 +49,7 @@ export class AnswerStream implements BodyOutStream {
     this.#settle("complete");
   }
 
-  /** The reader gets what arrived before, then `failure`. */
+  /** The reader gets the buffered chunks first, then `failure`. */
   fail(failure: unknown): void {
     this.#settle({ failure });
   }
@@ -110,7 +110,7 @@ export class AnswerStream implements BodyOutStream {
   }
 }
 
-/** A body inside an answer. What comes behind it can be had only after `finish`. */
+/** A body embedded in a response. Call `finish` before reading what follows it. */
 export class PartStream implements BodyOutStream {
   readonly #bytes: AsyncGenerator<Uint8Array>;
   #isTaken = false;
@@ -124,7 +124,7 @@ export class PartStream implements BodyOutStream {
     if (this.#isTaken) throw new TypeError("this body was read or closed already");
     this.#isTaken = true;
     for (;;) {
-      // Not `yield*`: leaving early must not end the source, whose rest is still in the way.
+      // Not `yield*`: an early exit must not close the source, because `finish` has to drain it.
       const piece = await this.#bytes.next();
       if (this.#isPassed) throw new TypeError("what follows this body was asked for meanwhile");
       if (piece.done === true) return;

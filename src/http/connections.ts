@@ -2,16 +2,16 @@ import type { Pool } from "undici";
 import type { Endpoint } from "./endpoints.ts";
 import type { RequestDispatcher } from "./exchange.ts";
 
-/** Milliseconds to make a connection; beyond it the next endpoint is tried. */
+/** Connect timeout; after it the next endpoint is tried. */
 const connectTimeoutMsMax = 10_000;
 
 /**
- * There are two because `undici` takes half the CPU for each request, which programs make many of,
- * and `node` spares a command, which makes one or two, a quarter of its start. They behave alike.
+ * Both behave alike. `undici` needs half the CPU per request, which suits programs; `node` saves a
+ * command, which makes only one or two requests, a quarter of its startup time.
  */
 export type HttpLibrary = "undici" | "node";
 
-/** Milliseconds. An idle connection is closed after this, or as long as the server's hint says. */
+/** An idle connection is closed after this time, or after the server's keep-alive hint. */
 const idleMsDefault = 4_000;
 const idleMsMax = 300_000;
 
@@ -32,7 +32,7 @@ export class Connections {
     if (opened === undefined) {
       opened = this.#library === "node" ? this.#node(endpoint) : this.#pool(endpoint);
       this.#opened.set(endpoint.url, opened);
-      // Without its library there is nothing to close.
+      // If the library failed to load, there is nothing to close later.
       opened.catch(() => this.#opened.delete(endpoint.url));
     }
     return opened;
@@ -62,13 +62,13 @@ export class Connections {
       pipelining: 1,
       allowH2: false,
       connectTimeout: this.#connectTimeoutMs,
-      // Limits are ours and exact; the library's are coarse.
+      // lockd applies its own timeouts; undici's are too coarse.
       headersTimeout: 0,
       bodyTimeout: 0,
       keepAliveTimeout: idleMsDefault,
       keepAliveMaxTimeout: idleMsMax,
     });
-    // Its types know no async iterable as a body; the library does.
+    // undici accepts an async iterable as a body, although its types do not say so.
     return pool as RequestDispatcher;
   }
 }

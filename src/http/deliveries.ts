@@ -4,16 +4,16 @@ import type { Delivery, DeliveryStream } from "../api/queues.ts";
 import type { PairReader } from "./pair-reader.ts";
 import { jsonObject, readMembers } from "./read-answer.ts";
 
-/** What of a delivery it takes to give it back. */
+/** The members of a delivery that are needed to return it to the queue. */
 export type UnreadDelivery = Omit<Delivery, "payload">;
 
 type GiveBack = (unread: readonly UnreadDelivery[]) => Promise<void>;
 
-/** The deliveries of a subscription. Closing gives back what was sent ahead and not taken. */
+/** The deliveries of a subscription. Closing returns prefetched, unread messages to the queue. */
 export class HttpDeliveries implements DeliveryStream {
   readonly #reader: PairReader;
   readonly #giveBack: GiveBack;
-  /** Read, or being read, and not taken yet. */
+  /** The next delivery, read or being read, but not yet handed to the consumer. */
   #next: Promise<Delivery | undefined> | undefined;
   #closed: Promise<void> | undefined;
 
@@ -22,7 +22,7 @@ export class HttpDeliveries implements DeliveryStream {
     this.#giveBack = giveBack;
   }
 
-  /** Resolves with the first delivery in hand. */
+  /** Resolves once the first delivery has arrived. */
   async awaitFirst(): Promise<void> {
     this.#next = this.#read();
     try {
@@ -43,13 +43,13 @@ export class HttpDeliveries implements DeliveryStream {
       while (this.#closed === undefined) {
         this.#next ??= this.#read();
         const delivery = await this.#next;
-        // Closed meanwhile: it was counted among the unread.
+        // If the stream was closed meanwhile, `close` returns this delivery to the queue.
         if (delivery === undefined || this.#closed !== undefined) return;
         this.#next = undefined;
         yield delivery;
       }
     } catch (error) {
-      // A stream that we closed ourselves is over, however its connection took it.
+      // Connection errors after our own close are expected.
       if (this.#closed === undefined) throw error;
     } finally {
       await this.close();
@@ -65,7 +65,7 @@ export class HttpDeliveries implements DeliveryStream {
     const next = this.#next;
     const unread = this.#arrived();
     await this.#reader.close();
-    // The read under way ends with the connection; when it was done, it is the first unread one.
+    // A pending read fails with the connection; a completed one is the first unread delivery.
     const pending = await next?.catch(() => undefined);
     await this.#giveBack(pending === undefined ? unread : [pending, ...unread]);
   }
@@ -74,7 +74,7 @@ export class HttpDeliveries implements DeliveryStream {
     try {
       return this.#reader.arrived().map(deliveryFacts);
     } catch {
-      // Broken bytes: those leases end by themselves.
+      // Malformed data: those leases are left to expire.
       return [];
     }
   }

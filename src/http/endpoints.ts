@@ -85,7 +85,7 @@ function parseHostEndpoint(text: string, scheme: string, rest: string): Endpoint
   if (url.search !== "" || url.hash !== "") {
     throw invalid(`endpoint "${text}" must not have a query or a fragment`);
   }
-  // URL drops the scheme's usual port, which is not ours: look at the text itself.
+  // URL drops the scheme's default port, and lockd's default differs: read it from the text.
   const port = /:(\d+)$/.exec(authority)?.[1] ?? String(endpointPortDefault);
   if (Number(port) < 1 || Number(port) > 65_535) {
     throw invalid(`endpoint "${text}" has an impossible port`);
@@ -107,7 +107,7 @@ function parseUnixEndpoint(text: string): Endpoint {
   return socketEndpoint(path, base.replace(/\/+$/, ""));
 }
 
-/** The endpoint of a unix socket whose path is known as such. */
+/** The endpoint of a unix socket; the path is taken literally. */
 export function socketEndpoint(socketPath: string, basePath = ""): Endpoint {
   const url = basePath === "" ? `unix://${socketPath}` : `unix://${socketPath}?path=${basePath}`;
   return { url, origin: "http://unix", socketPath, basePath };

@@ -1,6 +1,6 @@
 import { LockdProtocolError } from "../api/errors.ts";
 
-/** Characters of a line of an event stream; the longest event has far fewer. */
+/** Maximum line length in an event stream; real events are far shorter. */
 const eventLineLengthMax = 64 * 1024;
 
 export interface ServerEvent {
@@ -17,7 +17,7 @@ export class EventDecoder {
   #name = "";
   #data: string[] = [];
 
-  /** The events that `chunk` completes. @throws LockdProtocolError for lines without end */
+  /** The events that `chunk` completes. @throws LockdProtocolError if a line is too long */
   push(chunk: Uint8Array): ServerEvent[] {
     const lines = (this.#line + this.#text.decode(chunk, { stream: true })).split("\n");
     this.#line = lines.pop() ?? "";

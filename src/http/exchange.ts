@@ -8,12 +8,12 @@ import { type AnswerHeaders, headerText } from "./read-answer.ts";
 export interface OutgoingRequest {
   readonly method: "GET" | "POST" | "DELETE";
   readonly path: string;
-  /** Names and values in turn. */
+  /** A flat list of names and values. */
   readonly headers: string[];
   readonly body: Uint8Array | AsyncIterable<Uint8Array> | null;
 }
 
-/** The running request, for who wants to slow or end it. */
+/** Pauses, resumes or aborts a running request. */
 export interface AnswerController {
   pause(): void;
   resume(): void;
@@ -21,9 +21,9 @@ export interface AnswerController {
   abort(reason: Error): void;
 }
 
-/** Gets the answer: start, head, bytes, then exactly one of end and error. */
+/** Callbacks in order: request start, response start, data, then exactly one of end and error. */
 export interface AnswerHandler {
-  /** The connection stands and the first byte is about to go out. */
+  /** The connection is established and the first byte is about to be sent. */
   onRequestStart(controller: AnswerController): void;
   onResponseStart(controller: AnswerController, status: number, headers: AnswerHeaders): void;
   onResponseData(controller: AnswerController, chunk: Uint8Array): void;
@@ -34,7 +34,7 @@ export interface AnswerHandler {
 
 /** Connections to one endpoint; a waiting request keeps one busy, and there is no cap. */
 export interface RequestDispatcher {
-  /** Never throws for what happens on the wire: the handler gets that as an error. */
+  /** Never throws for network failures; they go to `onResponseError`. */
   dispatch(request: OutgoingRequest, handler: AnswerHandler): unknown;
   /** Resolves when the running requests are over and every connection is closed. */
   close(): Promise<void>;
@@ -42,13 +42,13 @@ export interface RequestDispatcher {
 }
 
 export interface ExchangeLimits {
-  /** Longer answers are streamed when `mayStream`, and break the protocol otherwise. */
+  /** Longer responses are streamed with `mayStream`, and are a protocol error otherwise. */
   readonly collectBytesMax: number;
-  /** `always`: short ones too, as what arrived of a broken one is of use. */
+  /** `always`: stream short responses too, because even a truncated one is useful. */
   readonly mayStream: boolean | "always";
   readonly clock: ClientClock;
   readonly signal: AbortSignal | undefined;
-  /** Milliseconds until the answer must be there; undefined for no limit. */
+  /** Timeout for the response; undefined for none. */
   readonly limitMs: number | undefined;
   /** True when the limit also holds while a streamed body is read. */
   readonly limitCoversStream: boolean;
@@ -116,7 +116,7 @@ class RunningExchange implements AnswerHandler {
 
   onRequestStart(controller: AnswerController): void {
     this.#controller = controller;
-    // Given up while the connection was made: stop before the first byte.
+    // Aborted while connecting: stop before the first byte is sent.
     if (this.#mode.kind === "over") controller.abort(new Error("the request was given up"));
     else this.#started = true;
   }

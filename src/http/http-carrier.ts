@@ -17,11 +17,11 @@ import { headerText, readAnswer } from "./read-answer.ts";
 import { type CallProgress, firstAnswer, persist } from "./retry.ts";
 import { type CallDetails, type WireCall, wireCall } from "./wire-call.ts";
 
-/** How a call of the table is sent, and what is made of its answer. */
+/** How to send one operation and how to read its response. */
 export interface Sending<Result> extends CallDetails {
   readonly progress: CallProgress;
   readonly read: (answer: HttpAnswer) => Result;
-  /** Goes on when all endpoints failed; absent: as the table says. */
+  /** Retry after all endpoints have failed; default: as in the operation table. */
   readonly persistent?: boolean;
 }
 
@@ -38,7 +38,7 @@ export class HttpCarrier {
     this.#connections = new Connections(this.options);
   }
 
-  /** Ends waiting acquires, lets other running calls finish in closeTimeoutMs, then cuts them. */
+  /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
   close(): Promise<void> {
     this.#closed ??= this.#shutDown();
     return this.#closed;
@@ -54,7 +54,7 @@ export class HttpCarrier {
     await drained;
   }
 
-  /** Starts a call of the interface. @throws LockdConfigError */
+  /** Checks a call's options and creates its retry state. @throws LockdConfigError */
   begin(call: CarrierCall = {}, closing?: AbortController): CallProgress {
     if (this.#closed !== undefined) throw closedError();
     const correlationId = callerCorrelationId(call.correlationId);
@@ -81,7 +81,7 @@ export class HttpCarrier {
       read: (answer) => readAnswer(operation.answer, answer, request),
     });
 
-  /** Makes any call of the table, and tries again as `retry.ts` says. */
+  /** Makes any call of the table, with retries as described in `retry.ts`. */
   async send<Request, Result>(
     operation: Operation<Request, never> | Operation<Request, unknown>,
     request: Request,
@@ -100,7 +100,7 @@ export class HttpCarrier {
     progress: CallProgress,
     read: (answer: HttpAnswer) => Result,
   ): Promise<Result> {
-    // Only waits where there is something to wait for.
+    // Await the trace context only if there is one.
     const context = this.options.traceContext?.();
     const traced =
       context === undefined
@@ -120,7 +120,7 @@ export class HttpCarrier {
       return read(answer);
     } catch (error) {
       if (!(error instanceof LockdProtocolError)) throw error;
-      // The server did what it was asked to, we only cannot read what it says.
+      // The server carried out the request; only its response is unreadable.
       const outcomeUnknown = wire.changes;
       throw new LockdProtocolError("protocol", error.message, { ...details, outcomeUnknown });
     }

@@ -40,7 +40,7 @@ import { acquireWaiting, isRepeatableMutate } from "./retry.ts";
 import { collectedStateBytesMax, jsonAnswerBytesMax } from "./wire-call.ts";
 
 /**
- * lockd over HTTP. An acquire whose wait is over rejects with code `waiting`.
+ * lockd over HTTP. An acquire whose wait times out rejects with code `waiting`.
  *
  * @example const lockd = new HttpLockd({ endpoints: "unix:///run/lockd.sock" });
  */
@@ -67,7 +67,7 @@ export class HttpLockd implements Lockd {
   readonly acquire: Lockd["acquire"] = async (request, call: CarrierCall = {}) => {
     const { options, closing } = this.#carrier;
     const { blockSeconds, idempotencyKey } = request;
-    // Sent as given: the server says that a blank one proves nothing.
+    // A blank key is sent too, so that the server rejects it instead of running without one.
     const headers = idempotencyKey?.trim() === "" ? ["x-idempotency-key", ""] : [];
     const progress = this.#carrier.begin(call, blockSeconds === -1 ? undefined : closing);
     const backoff = { ...options.backoff, ...call.backoff };
@@ -127,7 +127,7 @@ export class HttpLockd implements Lockd {
   readonly describe: Lockd["describe"] = (request, call) =>
     this.#send(keyCalls.describe, request, call);
 
-  /** Falls back to describe when the server does not know the extension. */
+  /** Falls back to describe if the server has no status endpoint. */
   readonly status: Lockd["status"] = async (request, call) => {
     const progress = this.#carrier.begin(call);
     try {
@@ -140,7 +140,7 @@ export class HttpLockd implements Lockd {
     return statusOfDescription(description, this.#carrier.options.clock.wallMs());
   };
 
-  /** Ends waiting acquires, lets other running calls finish in closeTimeoutMs, then cuts them. */
+  /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
   close(): Promise<void> {
     return this.#carrier.close();
   }
@@ -159,13 +159,13 @@ export class HttpLockd implements Lockd {
   }
 }
 
-/** A waiting acquire may take its wait, and then as long as any other request. */
+/** The timeout of an acquire is its wait plus the ordinary request timeout. */
 function acquireLimitMs(blockSeconds: number, httpTimeoutMs: number): number | undefined {
   if (blockSeconds === -1) return httpTimeoutMs;
   return blockSeconds <= 0 ? undefined : blockSeconds * 1_000 + httpTimeoutMs;
 }
 
-/** Takes the state off the end of the answer when the server sent it along. */
+/** Parses a grant, splitting off the state if the server appended it to the JSON. */
 function acquireResult(answer: HttpAnswer): AcquireResult {
   const bytes = smallBody(answer);
   const returned = headerText(answer.headers, "x-lockd-returned-state");
@@ -212,7 +212,7 @@ function mutateCounters(headers: AnswerHeaders): MutateCounters {
   };
 }
 
-/** What describe lets one say about a key when the server has no status. */
+/** The best status that describe can give, for servers without a status endpoint. */
 function statusOfDescription(description: DescribeResult, wallMs: number): StatusResult {
   const { leaseId, expiresAtUnix } = description;
   const remainingMs = expiresAtUnix === undefined ? 0 : expiresAtUnix * 1_000 - wallMs;
@@ -229,7 +229,7 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
 function httpAttachments(carrier: HttpCarrier): Attachments {
   const { attach, retrieve } = attachmentCalls;
   const streamed: Pick<Attachments, "attach" | "retrieve"> = {
-    /** Goes to another endpoint only while the body can still be sent whole. */
+    /** Fails over to another endpoint only if the body can still be sent from its start. */
     attach: async (request, content, call) => {
       const body = new OutgoingBody(content);
       return await carrier.send(attach, request, {
@@ -253,11 +253,11 @@ function retrieved(
 ): RetrievedAttachment {
   const collected = body instanceof Uint8Array ? body.byteLength : undefined;
   const length = headerDecimal(headers, "content-length") ?? collected ?? -1;
-  // HTTP libraries take each byte of the name's UTF-8 for a character.
+  // The name is UTF-8, but HTTP libraries decode headers as Latin-1.
   const sentName = Buffer.from(headerText(headers, "x-attachment-name") ?? "", "latin1");
   const attachment = {
     id: headerText(headers, "x-attachment-id") ?? request.id ?? "",
-    // The header's control characters were replaced: what was asked for is nearer to the truth.
+    // Prefer the requested name: in the header, control characters were replaced.
     name: request.name?.trim() || sentName.toString("utf8"),
     size: headerDecimal(headers, "x-attachment-size") ?? length,
     sha256: headerText(headers, "x-attachment-sha256"),
@@ -276,10 +276,10 @@ function httpBackups(carrier: HttpCarrier): Backups {
         mayStream: "always",
         read: ({ body }) => {
           if (!(body instanceof Uint8Array)) return body;
-          throw new LockdProtocolError("protocol", "the answer is no backup");
+          throw new LockdProtocolError("protocol", "the answer is not a backup");
         },
       }),
-    /** Made once: a restore whose answer got lost may have begun. */
+    /** Never retried: a restore whose response was lost may have begun. */
     restore: async (request, backup, call) =>
       await carrier.send(backupCalls.restore, request, {
         ...{ progress: carrier.begin(call), body: new OutgoingBody(backup) },

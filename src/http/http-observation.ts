@@ -7,10 +7,10 @@ import { EventDecoder, type ServerEvent } from "./event-decoder.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
 import { jsonObject, readMembers } from "./read-answer.ts";
 
-/** Milliseconds without any sign of life after which a stream of changes counts as broken. */
+/** A change stream that is silent for this long, keepalives included, counts as broken. */
 const changeSilenceMsMax = 60_000;
 
-/** A server that does not know observation answers `not_found`. */
+/** Servers without the monitoring endpoints answer `not_found`. */
 export function httpObservation(carrier: HttpCarrier): Observation {
   const streamed: Pick<Observation, "changes"> = {
     changes: async (request, call) => {
@@ -31,7 +31,7 @@ export function httpObservation(carrier: HttpCarrier): Observation {
   return Object.assign(new CarriedObservation(carrier.carry), streamed);
 }
 
-/** Ends with the signal and the server's drain; a connection that fell silent is an error. */
+/** Ends normally on abort or server drain; throws if the connection falls silent. */
 async function* changesIn(
   body: BodyOut,
   clock: ClientClock,

@@ -16,7 +16,7 @@ import { SystemClock } from "../host/clock.ts";
 import type { HttpLibrary } from "./connections.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 
-/** Milliseconds for one try of an ordinary request when there is only one endpoint. */
+/** Timeout of one attempt of an ordinary request when there is only one endpoint. */
 const httpTimeoutMsDefault = 15_000;
 
 /** The same with several endpoints: the next one may answer sooner than a slow one. */
@@ -26,7 +26,7 @@ const httpTimeoutMsSeveral = 3_000;
 export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   /** Path of a unix socket, taken as it is, in place of endpoints. */
   readonly socketPath?: string | undefined;
-  /** What sends the requests; `undici`. They behave alike, their costs differ. */
+  /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
   /** Pauses of a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
@@ -34,7 +34,7 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly onDraining?: ((endpoint: string) => void) | undefined;
 }
 
-/** Complete and checked. */
+/** The options, validated and with defaults applied. */
 export interface ResolvedHttpOptions
   extends Complete<
       CommonOptions & Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs">

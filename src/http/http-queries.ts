@@ -32,7 +32,7 @@ export function httpQueries(carrier: HttpCarrier): Queries {
   return Object.assign(new CarriedQueries(carrier.carry), { keys, documents });
 }
 
-/** The mode an answer is in: by its own word, else by its type. @throws LockdProtocolError */
+/** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */
 function checkMode(headers: AnswerHeaders, asked: "keys" | "documents"): void {
   const mode = headerText(headers, "x-lockd-query-return")?.trim().toLowerCase();
   const type = headerText(headers, "content-type") ?? "";
@@ -56,7 +56,7 @@ function keysResult(answer: HttpAnswer): QueryKeys {
   };
 }
 
-/** What the headers of a keys answer or the trailers of a documents answer say. */
+/** Reads the end of a page from the headers (keys) or the trailers (documents) of a response. */
 function queryEnd(fields: AnswerHeaders): QueryEnd {
   const cursor = headerText(fields, "x-lockd-query-cursor")?.trim() || undefined;
   const indexSeq = headerDecimal(fields, "x-lockd-query-index-seq") || undefined;
@@ -72,7 +72,7 @@ function texts(members: Readonly<Record<string, unknown>>): Readonly<Record<stri
   return Object.fromEntries(known);
 }
 
-/** The rows of an answer as they arrive. Leaving them before the end cuts the connection. */
+/** The rows of a response as they arrive. Stopping early closes the connection. */
 class HttpDocuments implements QueryDocuments {
   readonly namespace: string;
   readonly #body: BodyOut;
@@ -118,9 +118,9 @@ class HttpDocuments implements QueryDocuments {
   }
 
   /**
-   * Many proxies pass no trailers, and with them the cursor would be lost: a walk would end after
-   * its first page. An answer with keys has it in its headers.
-   * @throws LockdProtocolError when the page is another one by now
+   * Many proxies drop trailers and with them the cursor, so paging would stop after the first page.
+   * Fetches the same page as keys instead, where the cursor is a header.
+   * @throws LockdProtocolError if the page has changed meanwhile
    */
   async #endAfter(lastKey: string): Promise<QueryEnd> {
     const { keys, cursor, indexSeq, metadata } = await this.#keys();

@@ -23,7 +23,7 @@ const giveBackMsMax = 5_000;
 
 export class HttpQueues extends CarriedQueues implements Queues {
   readonly #carrier: HttpCarrier;
-  /** Whether these servers know dedupe keys; undefined until one of them showed it. */
+  /** Whether the servers support dedupe keys; undefined until a response shows it. */
   #dedupes: boolean | undefined;
 
   constructor(carrier: HttpCarrier) {
@@ -31,7 +31,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     this.#carrier = carrier;
   }
 
-  /** Repeated after a lost answer only where a dedupe key that the server knows allows it. */
+  /** Retried after a lost response only with a dedupe key, and only if the server supports it. */
   async enqueue(
     given: EnqueueRequest,
     payload: BodyIn,
@@ -41,7 +41,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     const request = withRepeatKey(given, this.#dedupes === false ? undefined : call.repeatKey);
     const { enqueue } = queueCalls;
     const read = (answer: HttpAnswer): EnqueueResult => {
-      // A server says whether it knew the key; old ones say nothing.
+      // Servers that support dedupe keys always send `duplicate`; old ones never do.
       if (request.dedupeKey !== undefined) {
         this.#dedupes = "duplicate" in jsonObject(smallBody(answer));
       }
@@ -67,7 +67,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
   readonly dequeue: Queues["dequeue"] = async (request, call) => {
     const { dequeue, dequeueWithState } = queueCalls;
     const operation = request.withState === true ? dequeueWithState : dequeue;
-    // A call that waits ends with the client, one that does not is let finish.
+    // Closing the client aborts a waiting call; one that does not wait may finish.
     const closing = dequeue.waits?.(request) === true ? this.#carrier.closing : undefined;
     const reader = await this.#pairs(operation, request, this.#carrier.begin(call, closing));
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
@@ -118,7 +118,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     return await this.#carrier.send(operation, request, { ...streamedAnswer, progress, read });
   }
 
-  /** Best effort: what cannot be given back is delivered again when its lease ends. */
+  /** Best effort: a message that cannot be returned is redelivered when its lease expires. */
   async #deferAll(unread: readonly UnreadDelivery[]): Promise<void> {
     const deferring = unread.map(async (delivery) => {
       const { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag } = delivery;
@@ -135,7 +135,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     await Promise.allSettled(deferring);
   }
 
-  /** Servers that know one extension know them all. */
+  /** Probes for dedupe support: servers that can list queues also support dedupe keys. */
   async #findDedupes(): Promise<boolean> {
     if (this.#dedupes !== undefined) return this.#dedupes;
     try {
@@ -149,7 +149,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
   }
 }
 
-/** A call whose answer is deliveries, or one dead letter. */
+/** Options for calls whose response is streamed. */
 const streamedAnswer = { collectBytesMax: collectedPayloadBytesMax, mayStream: true };
 
 async function* watchEvents({ body }: HttpAnswer): AsyncGenerator<QueueWatchEvent> {
@@ -162,24 +162,24 @@ async function* watchEvents({ body }: HttpAnswer): AsyncGenerator<QueueWatchEven
   }
 }
 
-/** Servers that know no transactions of messages put them into the queue at once. */
+/** Fails if an old server ignored the transaction id and enqueued the message at once. */
 function staged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult {
   if ((txnId ?? "") === "" || result.txnId !== undefined) return result;
   const { namespace, queue, messageId } = result;
   throw new LockdProtocolError(
     "protocol",
-    `this server knows no transactions of messages: ${namespace}/${queue} has ${messageId} already`,
+    `this server cannot enqueue in a transaction: ${messageId} is already in ${namespace}/${queue}`,
   );
 }
 
-/** Bytes of a boundary: no payload contains it by chance. */
+/** Enough random bytes that no payload contains the boundary by chance. */
 const boundaryRandomBytes = 20;
 
-/** An enqueue as a form. Small payloads are one piece with what surrounds them, others streams. */
+/** The multipart body of an enqueue: one buffer if the payload is one, otherwise a stream. */
 function enqueueForm(request: EnqueueRequest, payload: BodyIn) {
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
   const meta = printJson(writeMembers(queueCalls.enqueue.request, request));
-  // For readers of raw traffic only; the metadata say what counts, and nothing may end this line.
+  // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
   const { payloadContentType: given = "" } = request;
   const partType = /^[\x20-\x7e]+$/.test(given) ? given : "application/octet-stream";
   const head = Buffer.from(

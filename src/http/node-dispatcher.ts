@@ -1,7 +1,6 @@
 /**
- * Requests over Node's own HTTP client. It takes twice the CPU a request that the pool of
- * `connections.ts` takes, but loads in a tenth of the time: right for a program that asks once and
- * ends, as commands do.
+ * Requests over Node's own HTTP client. It needs twice the CPU per request of the undici pool in
+ * `connections.ts`, but loads in a tenth of the time, which suits short-lived commands.
  */
 import { type ClientRequest, Agent as HttpAgent, type IncomingMessage, request } from "node:http";
 import type { Socket } from "node:net";
@@ -86,7 +85,7 @@ function closedError(): Error {
   return new Error("the client was closed");
 }
 
-/** With the host, and with the length of a body that is known. */
+/** Adds `Host`, and `Content-Length` if the length is known. */
 function headersOf({ headers, body, method }: OutgoingRequest, host: string): string[] {
   const all = ["host", host, ...headers];
   if (method === "GET" || all.includes("content-length")) return all;
@@ -101,7 +100,7 @@ class RunningRequest implements AnswerController {
   readonly #handler: AnswerHandler;
   #answer: IncomingMessage | undefined;
   #connecting: NodeJS.Timeout | undefined;
-  /** A streamed body that nobody has touched yet: it can still go to another endpoint. */
+  /** A streamed body is not read until connected, so that it can still go to another endpoint. */
   #source: AsyncIterable<Uint8Array> | undefined;
   #settled = false;
 
@@ -132,7 +131,7 @@ class RunningRequest implements AnswerController {
     this.#request.destroy(reason);
   }
 
-  /** Nothing is written before the connection stands: until then the request was not sent. */
+  /** Nothing is written before the connection is established; until then the request is unsent. */
   #connect(socket: Socket, connectTimeoutMs: number): void {
     if (!socket.connecting) {
       this.#connected();
@@ -166,7 +165,7 @@ class RunningRequest implements AnswerController {
     if (this.#settled) return;
     this.#settled = true;
     this.#handler.onResponseEnd(this, trailers);
-    // Answered before all of it was sent: nobody reads the rest, and the connection is of no use.
+    // The server answered before the body was fully sent, so the connection cannot be reused.
     if (!this.#request.writableFinished) this.#request.destroy();
   }
 

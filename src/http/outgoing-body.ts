@@ -1,13 +1,13 @@
 import type { BodyIn } from "../api/lockd.ts";
 import { isReplayable } from "../api/replayable-body.ts";
 
-/** A request body on its way: knows whether it was touched and whether its own source failed. */
+/** A request body that tracks whether reading has begun and whether its source failed. */
 export class OutgoingBody {
   /** True when it can be sent any number of times. */
   readonly replayable: boolean;
   /** Bytes, when known beforehand. */
   readonly size: number | undefined;
-  /** What the caller's stream threw; that is the caller's error and not one of the transport. */
+  /** The error thrown by the caller's stream; it is not a transport failure. */
   failure: { readonly cause: unknown } | undefined;
   readonly #source: BodyIn;
   #touched = false;

@@ -15,7 +15,7 @@ import { headerText } from "./read-answer.ts";
 /** Bytes of a delivery's metadata; servers bound them far below. */
 const deliveryMetaBytesMax = 1024 * 1024;
 
-/** Bytes. Payloads of a batch up to this stay in memory, longer ones go to temporary files. */
+/** Payloads of a batch up to this size stay in memory, longer ones go to temporary files. */
 const batchPayloadBytesMax = 256 * 1024;
 
 export interface Pair {
@@ -24,7 +24,7 @@ export interface Pair {
   readonly payload: BodyOut;
 }
 
-/** The parts of an answer; what is wrong with them is said as callers of the client know it. */
+/** A multipart reader that converts parse errors to the client's error classes. */
 class AnswerParts extends MultipartReader {
   override async next(): Promise<MultipartEvent> {
     try {
@@ -40,8 +40,8 @@ class AnswerParts extends MultipartReader {
 }
 
 /**
- * Reads the meta and payload pairs of a `multipart/related` answer. Payloads end by their announced
- * length, so that a complete message is never held up by what comes after it.
+ * Reads the meta and payload pairs of a `multipart/related` answer. A payload ends at its announced
+ * length, so that a complete message never waits for the bytes that follow it.
  */
 export class PairReader {
   readonly #body: BodyOut;
@@ -50,7 +50,7 @@ export class PairReader {
   /** The payload that was handed out as a stream and not read to its end yet. */
   #open: PartStream | undefined;
 
-  /** @throws LockdProtocolError when the answer is no multipart */
+  /** @throws LockdProtocolError if the response is not multipart */
   constructor({ headers, body }: HttpAnswer) {
     this.#body = body;
     const type = parseHeaderValue(headerText(headers, "content-type") ?? "");
@@ -63,7 +63,7 @@ export class PairReader {
   }
 
   /**
-   * The next pair, after the rest of the last payload was read over; undefined at the end.
+   * Skips the rest of the previous payload and returns the next pair; undefined at the end.
    * @throws LockdTransportError when the answer breaks off, LockdProtocolError
    */
   async next(): Promise<Pair | undefined> {
@@ -95,7 +95,7 @@ export class PairReader {
     if (!(this.#body instanceof Uint8Array)) await this.#body.close();
   }
 
-  /** Metadata of pairs that have arrived already and were not asked for. */
+  /** Metadata of the pairs that are buffered but unread. */
   arrived(): Uint8Array[] {
     if (!(this.#body instanceof AnswerStream)) return [];
     const metas: Buffer[] = [];
@@ -186,5 +186,5 @@ function expectPart(event: MultipartEvent, wanted: string): void {
   throw new LockdProtocolError("protocol", `the answer has ${found} where "${wanted}" belongs`);
 }
 
-/** Bytes. Payloads of deliveries up to this are read whole; longer ones are streams. */
+/** Payloads up to this size are read whole; longer ones are streamed. */
 export const collectedPayloadBytesMax = 64 * 1024;

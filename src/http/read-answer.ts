@@ -1,4 +1,4 @@
-/** What answers say, read as the operation table describes it; unknown members are ignored. */
+/** Parses responses as the operation table describes them; unknown members are ignored. */
 import { acceptedCorrelationId } from "../api/correlation-id.ts";
 import { LockdProtocolError } from "../api/errors.ts";
 import { JsonText, parseJson } from "../api/json-text.ts";
@@ -29,7 +29,7 @@ export function headerDecimal(headers: AnswerHeaders, name: string): number | un
 
 type Json = Readonly<Record<string, unknown>>;
 
-/** The body of an answer that is a document. @throws LockdProtocolError */
+/** The body of a response that must not be a stream. @throws LockdProtocolError */
 export function smallBody({ body }: HttpAnswer): Uint8Array {
   if (body instanceof Uint8Array) return body;
   throw new LockdProtocolError("protocol", "the answer is a stream where a document was expected");
@@ -38,7 +38,7 @@ export function smallBody({ body }: HttpAnswer): Uint8Array {
 /** Members whose values lockd only passes on. */
 const callersMembers = ["attributes", "last_error"];
 
-/** The one JSON object that these bytes are. @throws LockdProtocolError */
+/** Parses the bytes as one JSON object. @throws LockdProtocolError */
 export function jsonObject(bytes: Uint8Array): Json {
   let value: unknown;
   try {
@@ -50,7 +50,7 @@ export function jsonObject(bytes: Uint8Array): Json {
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
-/** What a call answered; a number whose header is missing is the request's. */
+/** Parses body and headers; a missing numeric header defaults to the request's value. */
 export function readAnswer<Answer>(
   fields: Fields<Answer>,
   answer: HttpAnswer,
@@ -63,7 +63,7 @@ export function readAnswer<Answer>(
     if (said !== undefined || !field.optional) value[name] = said;
   }
   if ("correlationId" in fields) {
-    // The header is what one client relies on; the body repeats it.
+    // Fall back to the header if the body has no correlation id.
     const header = acceptedCorrelationId(headerText(answer.headers, "x-correlation-id"));
     value.correlationId ||= header ?? "";
   }
@@ -105,7 +105,7 @@ const anyObject: Field<unknown> = { kind: "object" };
 const isInteger = { wanted: "an integer up to 2^53 - 1", is: Number.isSafeInteger };
 const isFlag = { wanted: "true or false", is: (value: unknown) => typeof value === "boolean" };
 
-/** What may stand in a member, by its kind. */
+/** The type check for each kind of member. */
 const forms: Readonly<
   Record<Field<unknown>["kind"], { readonly wanted: string; is(value: unknown): boolean }>
 > = {
@@ -161,7 +161,7 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
   }
 }
 
-/** A text that is none of the known words means `absent`, or nothing that can be relied on. */
+/** An unknown word is read as `absent` if there is one, and is a protocol error otherwise. */
 function oneOf(text: string, wire: string, { words, absent }: Field<unknown>): unknown {
   if (words?.includes(text)) return text;
   if (absent !== undefined) return absent;

@@ -9,14 +9,14 @@
  * |                    | no endpoint could be reached                      | `failureRetries`    |
  * | persistent ones    | no endpoint could be reached, or all were passive | `failureRetries`    |
  *
- * The first two rows are `firstAnswer`, then come `acquireWaiting` and `persist`; the caller gets
- * all other failures. Persistent are update, mutate, decisions about transactions, and enqueue with
- * a dedupe key. The operation table (`src/api/operations`) says which calls are `repeatable` and
+ * `firstAnswer` implements the first two rows, `acquireWaiting` and `persist` the rest; all other
+ * failures go to the caller. Update, mutate, transaction decisions and enqueue with a dedupe key
+ * persist. The operation table (`src/api/operations`) says which calls are `repeatable` and
  * `persistent`, and `src/host/backoff.ts` how long the pauses are.
  *
  * The library repeats larger steps: `src/sdk/acquire-for-update.ts` its function, `src/sdk/txn`
  * transactions, `src/sdk/queue` subscriptions. For a store on this machine,
- * `src/local/local-carrier.ts` repeats calls when a server comes to the store or leaves it.
+ * `src/local/local-carrier.ts` repeats calls when a server takes or gives up the store.
  */
 import type { AcquireBackoff, CarrierCall } from "../api/carrier-call.ts";
 import { AlreadyExistsError, LockdApiError, LockdTransportError } from "../api/errors.ts";
@@ -34,22 +34,22 @@ import type { ResolvedHttpOptions } from "./http-options.ts";
 import { isFatalTlsFailure, transportFailure } from "./transport-failure.ts";
 import type { WireCall } from "./wire-call.ts";
 
-/** What one call of the interface knows over all its attempts. */
+/** The state of one call across all its attempts. */
 export interface CallProgress {
   readonly call: CarrierCall;
   /** Aborts with the caller's signal or when the client closes. */
   readonly signal: AbortSignal | undefined;
-  /** Aborts when the client closes: what runs may end, and nothing is tried again. */
+  /** Aborts when the client closes: a running request may finish, but nothing is retried. */
   readonly closing: AbortSignal;
   /** Monotonic end of the whole call, when the caller set a limit. */
   readonly deadlineMs: number | undefined;
   /** True once a request that can change something was sent and its answer lost. */
   outcomeUnknown: boolean;
-  /** Endpoints to skip to the back of the next attempt; counts answers that said "not now". */
+  /** How far to rotate the endpoint order; grows with each 5xx response to a waiting acquire. */
   rotation: number;
 }
 
-/** Sends a call to one endpoint, within so many milliseconds. */
+/** Sends a call to one endpoint, with a timeout. */
 type Send = (
   endpoint: Endpoint,
   limitMs: number | undefined,
@@ -82,7 +82,7 @@ export async function firstAnswer(
     }
     if (wire.body?.failure !== undefined) throw wire.body.failure.cause;
     last = outcome;
-    // Who refuses a certificate has looked at no request.
+    // A refused certificate means that no request was processed, so the outcome is known.
     if (isFatalTlsFailure(outcome.cause)) break;
     if (!outcome.sent) continue;
     if (wire.changes) progress.outcomeUnknown = true;
@@ -127,10 +127,10 @@ function tryLimitMs(
 }
 
 /**
- * Tries an acquire until the lease is granted, the wait is over, or an error says that waiting is
- * pointless. When the wait is over the last error is rethrown: `waiting` when the key was held to
- * the end. `blockSeconds`: -1 none, 0 or absent for ever, > 0 so long, < -1 the server's limit;
- * `attempt` gets what is left of it to send.
+ * Retries an acquire until the lease is granted, the wait times out, or an error makes waiting
+ * pointless. On timeout the last error is rethrown: `waiting` if the key was held to the end.
+ * `blockSeconds`: -1 no wait, 0 or absent for ever, > 0 that long, < -1 the server's limit;
+ * `attempt` is passed the remaining seconds.
  */
 export async function acquireWaiting<T>(
   { clock, random }: ResolvedHttpOptions,
@@ -165,7 +165,7 @@ export async function acquireWaiting<T>(
   }
 }
 
-/** Held by others, shed load and trouble of the server pass; everything else does not. */
+/** A held key, throttling and server errors are transient; all other errors are final. */
 function worthWaiting(error: LockdApiError): boolean {
   if (error instanceof AlreadyExistsError || error.code === "idempotency_conflict") return false;
   return error.status === 409 || error.status === 429 || error.status >= 500;
@@ -206,9 +206,9 @@ function hintOf(failure: unknown): number | undefined {
 }
 
 /**
- * True when a mutate may be sent again although the first one may have taken effect: no step would
- * add twice, or a condition refuses the second one. One that also commits is never sent again: its
- * lease is gone with the first.
+ * True if a mutate may be resent although the first attempt may have taken effect: it has no
+ * increment or decrement, or a condition would reject the second attempt. A mutate that also
+ * commits is never resent, because the first attempt ends its lease.
  */
 export function isRepeatableMutate({
   release,
@@ -221,7 +221,7 @@ export function isRepeatableMutate({
   try {
     return !hasStep(parseMutations(mutations, { now: new Date(), files: "allow" }));
   } catch {
-    // It will be refused, however often it is sent; if not, better once than twice.
+    // The server should reject it too; in case it does not, never risk applying it twice.
     return false;
   }
 }
@@ -229,7 +229,7 @@ export function isRepeatableMutate({
 /** Seconds a server remembers the key of an enqueue that may be repeated. */
 const repeatWindowSeconds = 120;
 
-/** An enqueue under the key that makes it safe to repeat, unless it has one of its own. */
+/** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
 export function withRepeatKey(
   request: EnqueueRequest,
   repeatKey: string | undefined,

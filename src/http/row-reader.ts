@@ -2,7 +2,7 @@ import { LockdProtocolError, LockdTransportError } from "../api/errors.ts";
 import type { DocumentRow } from "../api/queries.ts";
 import { PartStream } from "./answer-stream.ts";
 
-/** Bytes of a row of a documents answer that is read whole; longer documents are streamed. */
+/** Rows up to this size are read whole; longer documents are streamed. */
 export const collectedRowBytesMax = 64 * 1024;
 
 const newline = 0x0a;
@@ -10,7 +10,7 @@ const closingBrace = 0x7d;
 const docMember = Buffer.from('"doc":');
 const nothing = new Uint8Array(0);
 
-/** Takes rows off a stream of bytes: short ones whole, the documents of longer ones as streams. */
+/** Parses rows from a byte stream: short ones whole, the documents of longer ones as streams. */
 export class RowReader {
   readonly #chunks: AsyncIterator<Uint8Array>;
   /** Bytes that arrived and are not taken yet. */
@@ -22,7 +22,7 @@ export class RowReader {
     this.#chunks = source[Symbol.asyncIterator]();
   }
 
-  /** The next row, after what is left of the one before; undefined at the end of the rows. */
+  /** Skips the rest of the previous row and returns the next; undefined at the end. */
   async next(): Promise<DocumentRow | undefined> {
     await this.#open?.finish();
     this.#open = undefined;
@@ -73,7 +73,7 @@ export class RowReader {
     }
   }
 
-  /** Reads on; false at the end of the stream. */
+  /** Reads one more chunk; false at the end of the stream. */
   async #more(): Promise<boolean> {
     const { done, value } = await this.#chunks.next();
     if (done === true) {
@@ -85,7 +85,7 @@ export class RowReader {
   }
 }
 
-/** What stands in front of the document. */
+/** Parses the members that precede the document. */
 function rowHead(line: Uint8Array): Omit<DocumentRow, "doc"> & { readonly docAt: number } {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const at = bytes.indexOf(docMember);
@@ -106,7 +106,7 @@ function parsedHead(text: string): { ns?: unknown; key?: unknown; ver?: unknown 
 }
 
 function notARow(): LockdProtocolError {
-  return new LockdProtocolError("protocol", "the answer has a line that is no row of a query");
+  return new LockdProtocolError("protocol", "the answer has a line that is not a query row");
 }
 
 function broken(): LockdTransportError {

@@ -1,8 +1,8 @@
-/** Why there was no answer, as callers get it. */
+/** Turns a failure to get any response into the error that callers see. */
 import { LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import type { ExchangeFault } from "./exchange.ts";
 
-/** Codes that no other endpoint and no retry can mend: somebody's certificate is wrong. */
+/** Certificate errors, which neither a retry nor another endpoint can fix. */
 const fatalCodes = new Set([
   "CERT_CHAIN_TOO_LONG",
   "CERT_HAS_EXPIRED",
@@ -26,7 +26,7 @@ const fatalCodes = new Set([
 /** The other side's alerts about our certificate. */
 const fatalAlert = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|HANDSHAKE_FAILURE)/;
 
-/** What TLS says of an answer that is no TLS. */
+/** TLS error codes for a peer that does not speak TLS. */
 const noTls =
   /^(ERR_SSL_WRONG_VERSION_NUMBER|ERR_SSL_HTTP_REQUEST|ERR_SSL_PACKET_LENGTH_TOO_LONG)$/;
 
@@ -35,21 +35,21 @@ export function isFatalTlsFailure(cause: unknown): boolean {
   return hasCode(cause, (code) => fatalCodes.has(code) || fatalAlert.test(code));
 }
 
-/** True when what answered does not speak TLS, as a server for plain HTTP does not. */
+/** True if the peer does not speak TLS, such as a plain HTTP server. */
 function isAnsweredWithoutTls(cause: unknown): boolean {
   return hasCode(cause, (code, message) => {
     return noTls.test(code) || (code === "EPROTO" && message.includes("wrong version"));
   });
 }
 
-/** Looks at an error and its causes. */
+/** Tests an error and its chain of causes. */
 function hasCode(cause: unknown, test: (code: string, message: string) => boolean): boolean {
   if (!(cause instanceof Error)) return false;
   const code = "code" in cause ? String(cause.code) : "";
   return test(code, cause.message) || hasCode(cause.cause, test);
 }
 
-/** What was tried of a call. */
+/** The attempts that a call made. */
 interface Tried {
   readonly operation: string;
   readonly endpoints: readonly string[];
@@ -57,7 +57,7 @@ interface Tried {
   readonly correlationId: string | undefined;
 }
 
-/** Without a fault the time of the call was over before it began. */
+/** `fault` is undefined if the call timed out before its first attempt. */
 export function transportFailure(
   { operation, endpoints, outcomeUnknown, correlationId }: Tried,
   fault: ExchangeFault | undefined,
@@ -90,7 +90,7 @@ export function transportFailure(
   return new LockdTransportError(code, `${at}: ${what} (${why})`, details);
 }
 
-/** The innermost plain words of a failure; AggregateErrors of a dual-stack connect say nothing. */
+/** The message of a failure. The AggregateError of a dual-stack connect has none, so unwrap it. */
 function reasonText(cause: unknown): string {
   if (cause instanceof AggregateError && cause.errors.length > 0) {
     return reasonText(cause.errors.at(-1));

@@ -1,4 +1,4 @@
-// The pool alone loads in a third of the time of the whole library, which has no typed path to it.
+// The pool alone loads in a third of the time of all of undici, but this path has no types.
 declare module "undici/lib/dispatcher/pool.js" {
   import type { Pool } from "undici";
 

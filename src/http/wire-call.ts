@@ -21,25 +21,25 @@ export interface WireCall
   readonly tryLimitMs: number | undefined;
 }
 
-/** What the table does not say of a call, or says otherwise. */
+/** Additions to, and overrides of, the operation table for one call. */
 export interface CallDetails extends Partial<Omit<WireCall, "body">> {
-  /** Beside those of the request. */
+  /** Added to the headers of the request. */
   readonly headers?: string[];
   /** Bytes in place of the request's JSON. */
   readonly body?: OutgoingBody | undefined;
-  /** Of those bytes, where the table does not say it. */
+  /** The type of `body`, if the table does not give it. */
   readonly contentType?: string;
 }
 
-/** Bytes. Answers up to this length are read whole at once; longer states are streamed. */
+/** States up to this size are read whole; longer ones are streamed. */
 export const collectedStateBytesMax = 64 * 1024;
 
-/** Bytes. Longest JSON answer; every documented one is far below it. */
+/** Default limit of a JSON response; ordinary ones are far below it. */
 export const jsonAnswerBytesMax = 1024 * 1024;
 
 const jsonType = "application/json";
 
-/** The wire form of a request, members as given, unchecked. */
+/** The wire form of a request; members are not validated. */
 export function wireCall<Request>(
   operation: Operation<Request, never> | Operation<Request, unknown>,
   request: Request,
@@ -70,7 +70,7 @@ export function wireCall<Request>(
   };
 }
 
-/** What of a request goes where. */
+/** Distributes the members of a request over headers, query string and JSON body. */
 function spread<Request>(
   { method, request: fields }: Pick<Operation<Request, never>, "method" | "request">,
   request: Request,
@@ -91,7 +91,7 @@ function spread<Request>(
       continue;
     }
     json ??= {};
-    // A flag as its caller spelled it, which only a header can carry.
+    // A flag that is given as text can be sent only in a header, not in the JSON.
     const isText = typeof member === "string";
     if (field.orHeader !== undefined && isText) addHeader(headers, field.orHeader, member);
     json[wire] = field.kind === "boolean" && isText ? undefined : member;
@@ -99,13 +99,13 @@ function spread<Request>(
   return { headers, query, json };
 }
 
-/** Flags with a word of their own are said by it, or not at all. */
+/** A flag with `words` is sent as its first word if true, and omitted otherwise. */
 function headerValue({ field: { kind, words } }: Row, value: unknown): unknown {
   if (kind !== "boolean" || words === undefined) return value;
   return value === true ? words[0] : undefined;
 }
 
-/** Adds a header; an absent or blank value is left out, as the contract reads both alike. */
+/** Adds a header unless its value is absent or blank; servers treat both alike. */
 function addHeader(headers: string[], name: string, value: unknown): void {
   if (value === undefined) return;
   const text = String(value).trim();
@@ -120,7 +120,7 @@ function addHeader(headers: string[], name: string, value: unknown): void {
 /** Characters that need no escaping in a query; nearly every key consists of these. */
 const plainText = /^[A-Za-z0-9._/-]*$/;
 
-/** `name=value` with the sign before it; nothing for what is absent or false. */
+/** `?name=value` or `&name=value`; empty if the value is absent or false. */
 function parameter(before: string, name: string, value: unknown): string {
   if (value === undefined || value === false) return "";
   const text = value === true ? "1" : String(value);

@@ -1,7 +1,7 @@
 /**
  * xids: 12 bytes as 20 characters of lower-case base32hex. Seconds (4 bytes, big-endian), machine
  * (3), process (2), counter (3); an id sorts after all earlier ones of its process. Why lockd mints
- * them itself is told in docs/decisions/0001-own-xid.md.
+ * them itself is explained in docs/decisions/0001-own-xid.md.
  */
 
 const alphabet = "0123456789abcdefghijklmnopqrstuv";

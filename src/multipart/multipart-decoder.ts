@@ -3,13 +3,13 @@ import { MalformedMultipart, PartHeaders, TruncatedMultipart } from "./part-head
 /** Bytes of one part's headers; real ones have about a hundred. */
 export const partHeaderBytesMax = 16 * 1024;
 
-/** Bytes before the first delimiter, which nobody needs. */
+/** Limit of the preamble, the ignored bytes before the first delimiter. */
 export const preambleBytesMax = 4 * 1024;
 
 /** Spaces and tabs between a delimiter and its line end. */
 const paddingBytesMax = 128;
 
-/** What stands in a multipart body, in order. */
+/** The elements of a multipart body, in order. */
 export type MultipartEvent =
   | { readonly kind: "part"; readonly headers: PartHeaders }
   | { readonly kind: "data"; readonly bytes: Buffer }
@@ -17,8 +17,8 @@ export type MultipartEvent =
   | { readonly kind: "end" };
 
 /**
- * Where the decoder stands: before the first delimiter, right behind a delimiter, in the headers
- * of a part, in a body that a delimiter ends, in one that its length ends, behind such a one.
+ * The decoder's position: before the first delimiter, just after a delimiter, in a part's headers,
+ * in a body that ends at a delimiter, in a body of known length, after such a body, or at the end.
  */
 type Mode = "preamble" | "delimiter" | "headers" | "body" | "counted" | "counted-end" | "over";
 
@@ -30,12 +30,12 @@ const lf = 10;
 const dash = 45;
 
 /**
- * Decodes a multipart body from chunks that may be cut anywhere: the events say the same whatever
- * the cuts. Holds no more than one chunk and one part's headers; data are views into the chunks.
- * When it needs more bytes it holds nothing of the chunks before.
+ * Decodes a multipart body from chunks that may be split anywhere. Holds no more than one chunk and
+ * one part's headers; data events are views into the chunks. By the time it asks for more bytes, it
+ * keeps no reference to earlier chunks.
  *
- * With `counted` a part that announces its length ends by it, so that the last byte of a payload is
- * seen before anything of the next delimiter has come.
+ * With `counted` a part with a Content-Length ends after that many bytes, so that a payload is
+ * complete before the next delimiter arrives.
  *
  * @example
  *   decoder.push(chunk);
@@ -45,12 +45,12 @@ export class MultipartDecoder {
   readonly #delimiter: Buffer;
   readonly #counted: boolean;
   #mode: Mode = "preamble";
-  /** What is looked at; a line end stands before the first byte, see below. */
+  /** The bytes being parsed. Starts with a CRLF; see the constructor. */
   #window: Buffer = Buffer.from("\r\n");
   #at = 0;
-  /** The window is a part of a chunk and no copy. */
+  /** True while the window is a view of a chunk rather than a copy. */
   #isView = false;
-  /** How far a search has looked already. */
+  /** Where the search for the end of the headers resumes. */
   #searched = 0;
   #preamble = 0;
   #left = 0;
@@ -61,7 +61,7 @@ export class MultipartDecoder {
     this.#counted = options.counted ?? false;
   }
 
-  /** Takes one more chunk, after `next` has answered every event of those before. */
+  /** Adds a chunk. Call it only after `next` has returned undefined. */
   push(chunk: Uint8Array): void {
     if (this.#mode === "over") return;
     const next = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.byteLength);
@@ -87,7 +87,7 @@ export class MultipartDecoder {
     if (this.#mode !== "over") throw new TruncatedMultipart("the multipart body breaks off");
   }
 
-  /** Keeps a copy of what is left of a chunk, whose memory may be used again from now on. */
+  /** Copies the unread rest of the chunk, so that the source may reuse its memory. */
   #letGo(): void {
     this.#window = Buffer.from(this.#window.subarray(this.#at));
     this.#searched = Math.max(0, this.#searched - this.#at);
@@ -136,7 +136,7 @@ export class MultipartDecoder {
     return true;
   }
 
-  /** Behind a delimiter comes `--` at the end of all, else padding and a line end. */
+  /** A delimiter is followed by `--` at the end of the body, otherwise by padding and CRLF. */
   #passDelimiter(): "more" | "part" | "end" {
     const window = this.#window;
     let at = this.#at;
@@ -226,7 +226,7 @@ export class MultipartDecoder {
   #heldBack(): number {
     const { length } = this.#window;
     const from = Math.max(this.#at, length - this.#delimiter.length + 1);
-    // Its only carriage return is its first byte, so only the last one in the window can begin it.
+    // A delimiter's only CR is its first byte, so only the window's last CR can begin one.
     const at = this.#window.lastIndexOf(cr);
     if (at < from) return 0;
     const held = length - at;
@@ -235,5 +235,5 @@ export class MultipartDecoder {
 }
 
 function strayBytes(): MalformedMultipart {
-  return new MalformedMultipart("a delimiter is followed by something else than a line end");
+  return new MalformedMultipart("a delimiter is not followed by a line end");
 }

@@ -1,9 +1,9 @@
 import type { MultipartDecoder, MultipartEvent } from "./multipart-decoder.ts";
 
 /**
- * Reads a multipart body from a source, as fast as its events are taken. The source may use the
- * memory of a chunk again when it is asked for the next one: the bytes of an event are valid until
- * the next event is asked for.
+ * Reads a multipart body from a source, on demand. The source may reuse a chunk's memory when the
+ * next chunk is requested, so the bytes of an event are valid only until the next event is
+ * requested.
  */
 export class MultipartReader {
   readonly #source: AsyncIterator<Uint8Array>;
@@ -28,7 +28,7 @@ export class MultipartReader {
     }
   }
 
-  /** A copy of the rest of the current part: `whole`, or its beginning beyond `bytesMax`. */
+  /** Copies the rest of the current part; stops with `whole` false once it exceeds `bytesMax`. */
   async collect(bytesMax: number): Promise<{ readonly whole: boolean; readonly bytes: Buffer }> {
     const parts: Buffer[] = [];
     let bytes = 0;
@@ -50,7 +50,7 @@ export class MultipartReader {
     }
   }
 
-  /** Reads over the rest of the current part. */
+  /** Discards the rest of the current part. */
   async skip(): Promise<void> {
     while ((await this.next()).kind === "data");
   }

@@ -1,9 +1,9 @@
-/** The bytes are no multipart body. Carriers turn it into errors of their own. */
+/** The bytes are not valid multipart. Client and server convert this to their own errors. */
 export class MalformedMultipart extends Error {
   override readonly name: string = "MalformedMultipart";
 }
 
-/** It ended before its last delimiter. */
+/** The body ended before its closing delimiter. */
 export class TruncatedMultipart extends MalformedMultipart {
   override readonly name = "TruncatedMultipart";
 }
@@ -12,7 +12,7 @@ export class TruncatedMultipart extends MalformedMultipart {
 interface HeaderValue {
   /** Trimmed and in lower case. */
   readonly main: string;
-  /** Names in lower case; the first of equal ones wins. */
+  /** Names in lower case; of duplicates, the first wins. */
   readonly parameters: ReadonlyMap<string, string>;
 }
 
@@ -33,21 +33,21 @@ export function parseHeaderValue(text: string): HeaderValue | undefined {
     const value = quoted === undefined ? plain : quoted.replace(/\\(.)/g, "$1");
     if (!parameters.has(name.toLowerCase())) parameters.set(name.toLowerCase(), value);
   }
-  // A semicolon with nothing behind it is common and harmless.
+  // A trailing semicolon is common and harmless.
   return /^[;\s]*$/.test(text.slice(end)) ? { main, parameters } : undefined;
 }
 
 export class PartHeaders {
   readonly #fields: ReadonlyMap<string, string>;
 
-  /** @throws MalformedMultipart when a line is no header */
+  /** @throws MalformedMultipart if a line is not a header */
   constructor(block: string) {
     const fields = new Map<string, string>();
-    // A line that starts with white space goes on with the one before.
+    // A line that starts with white space continues the previous one.
     const lines = block === "" ? [] : block.replace(/\r\n[ \t]+/g, " ").split("\r\n");
     for (const line of lines) {
       const colon = line.indexOf(":");
-      if (colon <= 0) throw new MalformedMultipart("a part has a line that is no header");
+      if (colon <= 0) throw new MalformedMultipart("a part has a malformed header line");
       const name = line.slice(0, colon).trim().toLowerCase();
       if (!fields.has(name)) fields.set(name, line.slice(colon + 1).trim());
     }
@@ -69,6 +69,6 @@ export class PartHeaders {
     if (text === undefined) return undefined;
     const length = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
     if (Number.isSafeInteger(length)) return length;
-    throw new MalformedMultipart(`a part's length "${text.slice(0, 40)}" is no number`);
+    throw new MalformedMultipart(`a part's length "${text.slice(0, 40)}" is not a number`);
   }
 }

@@ -7,7 +7,7 @@ export function isExpected(error: unknown): error is LockdError {
   return error instanceof LockdError;
 }
 
-/** What the client learns of a failure: `headers` is a flat list of names and values. */
+/** The response for a failure; `headers` is a flat list of names and values. */
 export function errorAnswer(error: unknown) {
   const body: Record<string, string | number> = {};
   const headers: string[] = [];
@@ -37,7 +37,7 @@ function present(value: string | number | undefined): boolean {
 /** Answers a failure; a stream that has begun is cut instead. */
 export function sendError(exchange: Exchange, error: unknown) {
   const answer = errorAnswer(error);
-  // A failure that is about a message carries the message's id.
+  // A failure that concerns a message carries that message's correlation id.
   if (isExpected(error) && error.correlationId !== undefined) {
     exchange.answeredId = error.correlationId;
   }

@@ -1,13 +1,13 @@
 import type { Exchange } from "./exchange.ts";
 
 /**
- * An answer of server-sent events; its head goes out at once, with `more` behind the usual headers.
- * Waits for a slow client before it takes the next event, so that nothing is queued beyond one
- * socket buffer. Every so often a comment tells both sides that the other is still there.
+ * A response of server-sent events. Headers, including `more`, are sent at once. `send` waits for a
+ * slow client, so that no more than one socket buffer is queued. A periodic keepalive comment lets
+ * both sides detect a dead connection.
  */
 export function eventStream(exchange: Exchange, keepAliveMs: number, more: readonly string[] = []) {
   const { response, request } = exchange;
-  // The stream may be silent as long as it likes, whatever limit its request had.
+  // The idle timeout of the request body does not apply to the stream.
   request.socket.setTimeout(0);
   const headers = ["Content-Type", "text/event-stream", "Cache-Control", "no-cache"];
   headers.push("X-Accel-Buffering", "no", ...more);
@@ -24,7 +24,7 @@ export function eventStream(exchange: Exchange, keepAliveMs: number, more: reado
       clearInterval(keepAlive);
       response.end();
     },
-    /** No more signs of life. */
+    /** Stops the keepalives without ending the response. */
     stop: (): void => clearInterval(keepAlive),
   };
 }

@@ -1,13 +1,13 @@
 /** Bounds that several parts of the server share. */
 
-/** Bytes. A body announced as at most this large is read whole before the engine is called. */
+/** A body announced as at most this large is read whole before the engine is called. */
 export const collectedBodyBytesMax = 64 * 1024;
 
-/** Bytes of a request's header block; the contract asks for at least 64 KiB. */
+/** Limit of a request's header block; clients rely on at least 64 KiB. */
 export const headerBytesMax = 1024 * 1024;
 
 /** Milliseconds for a header block to be complete once its first byte arrived. */
 export const headersTimeoutMs = 10_000;
 
-/** Bytes. JSON bodies of queue calls and the meta part of enqueue: names, attributes, an error. */
+/** Limit of the JSON body of a queue call, and of the meta part of an enqueue. */
 export const queueBodyBytesMax = 1024 * 1024;

@@ -1,4 +1,4 @@
-/** Opens one listening socket and closes it again. */
+/** Opens one listening socket. */
 import { chmodSync, lstatSync, unlinkSync } from "node:fs";
 import type { Server } from "node:http";
 import { type AddressInfo, connect } from "node:net";
@@ -15,12 +15,12 @@ export type ListenerAddress =
     }
   | { readonly proto: "unix"; readonly path: string };
 
-/** Where a listener can be reached, as an endpoint text. */
+/** Starts listening and returns the endpoint URL. */
 export async function listen(server: Server, address: ListenerAddress): Promise<string> {
   if (address.proto === "unix") await removeStaleSocket(address.path);
   await new Promise<void>((resolve, reject) => {
     server.once("error", (error) => reject(bindError(address, error)));
-    // A socket is made before this returns, and may be nobody else's for a moment either.
+    // `listen` creates the socket file synchronously; it must be private from the first moment.
     const umask = process.umask(0o077);
     try {
       server.listen(listenOptions(address), resolve);

@@ -1,27 +1,27 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
-/** Bytes of the body of such a one; Node stops reading a connection at several times of it. */
+/** Limit of a pipelined request's body; Node stops reading a connection at a few times this. */
 const pipelinedBodyBytesMax = 16 * 1024;
 
-/** Requests of one connection that may stand behind an unanswered one; usual clients send none. */
+/** Limit of requests pipelined behind an unanswered one; ordinary clients pipeline none. */
 const pipelinedRequestsMax = 1_000;
 
 /**
- * Lets the requests of one connection run one after the other, as their answers go out anyway.
+ * Runs the requests of one connection one at a time, in the order in which they must be answered.
  *
- * The race it exists to win: were they run at once, answers that pile up behind one that waits
- * would make Node stop reading the connection; then its end goes unseen, and a waiter that has long
- * gone is granted a lease.
+ * If they ran concurrently, responses would pile up behind one that waits, and Node would stop
+ * reading the connection. A disconnect would then go unnoticed, and a waiter that is long gone
+ * could be granted a lease.
  */
 export class Pipelines {
   readonly #waiting = new WeakMap<Socket, number>();
   readonly #newest = new WeakMap<Socket, ServerResponse>();
 
   /**
-   * Runs a request once the answers before its own are out; never, when the connection ends first.
-   * A connection with too many unanswered requests is cut, and one whose next body is too long to
-   * be held meanwhile: it could not be read on, and its end would go unseen.
+   * Runs a request once all earlier responses are sent, unless the connection ends first. Cuts a
+   * connection with too many unanswered requests, or with a pipelined body too long to buffer:
+   * reading would stop, and a disconnect would go unnoticed.
    */
   inTurn(response: ServerResponse, run: () => void): void {
     this.#newest.set(response.req.socket, response);
@@ -49,8 +49,8 @@ export class Pipelines {
   }
 
   /**
-   * True when what is written to the socket now would be taken for the answer to what was received
-   * last: nothing is owed, or only the answer to the very request that is still coming in.
+   * True if the client would read bytes written now as the response to its latest request: no
+   * response is outstanding, or only the one to the request that is still arriving.
    */
   isFree(socket: Socket): boolean {
     const newest = this.#newest.get(socket);

@@ -1,7 +1,7 @@
 /**
- * Answers to what never became a request: broken HTTP, headers without end, CONNECT. They carry
- * the same envelope as every other error, because clients read nothing else; then the connection
- * is closed, as nobody knows where on it the next request would begin.
+ * Responses to input that never became a request: malformed HTTP, oversized headers, CONNECT. They
+ * use the usual error envelope, because clients parse nothing else. The connection is then closed,
+ * because the start of the next request cannot be found.
  */
 import { type IncomingMessage, type Server, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
@@ -11,11 +11,11 @@ import { headerBytesMax, headersTimeoutMs } from "./limits.ts";
 import type { Pipelines } from "./pipelines.ts";
 import type { Router } from "./router.ts";
 
-/** Milliseconds a refused connection may take to read why; then it is cut. */
+/** Time that a refused client gets to read the error before the connection is cut. */
 const refusalLingerMs = 1_000;
 
 export function answerRefusals(server: Server, router: Router, pipelines: Pipelines): void {
-  // Behind an error the parser reports every further piece that arrives; one answer is enough.
+  // After an error the parser reports every further chunk too; answer only once.
   const refused = new WeakSet<Socket>();
   server.on("clientError", (error: NodeJS.ErrnoException, stream) => {
     const socket = stream as Socket;
@@ -25,8 +25,8 @@ export function answerRefusals(server: Server, router: Router, pipelines: Pipeli
     if (nobodyAsked || !socket.writable || !pipelines.isFree(socket)) socket.destroy(error);
     else refuse(socket, router, { error: refusalOf(error) });
   });
-  // Behind an `Upgrade` header the parser keeps quiet about a body that breaks off: what follows
-  // might be another protocol. The request would wait for the rest for ever, and keep its socket.
+  // After an `Upgrade` header the parser does not report a truncated body, because another protocol
+  // might follow. The request would wait for the rest for ever and keep its socket.
   server.on("connection", (socket) => {
     socket.once("end", () => {
       if (pipelines.isComplete(socket)) return;
@@ -36,16 +36,16 @@ export function answerRefusals(server: Server, router: Router, pipelines: Pipeli
     });
   });
   server.on("connect", ({ headers }: IncomingMessage, stream) => {
-    const error = failure("method_not_allowed", "CONNECT is not allowed: this is no proxy");
+    const error = failure("method_not_allowed", "CONNECT is not allowed: this is not a proxy");
     const allow = ["Allow", "GET, POST, PUT, DELETE"];
     const socket = stream as Socket;
-    // Node has taken its own listeners off; a peer that resets must not end the process.
+    // Node has removed its own listeners; a connection reset must not crash the process.
     socket.on("error", () => socket.destroy());
     refuse(socket, router, { error, headers: allow, request: headers });
   });
   server.on("checkExpectation", (request, response) => {
     const expected = (request.headers.expect ?? "").slice(0, 40);
-    const error = failure("expectation_failed", `nothing is known of "${expected}"`);
+    const error = failure("expectation_failed", `unknown expectation "${expected}"`);
     pipelines.inTurn(response, () => router.refuse(request, response, error));
   });
 }
@@ -55,7 +55,7 @@ function refusalOf(error: NodeJS.ErrnoException & { readonly reason?: string }):
     case "HPE_HEADER_OVERFLOW":
       return failure("headers_too_large", `the headers are longer than ${headerBytesMax} bytes`);
     case "HPE_CHUNK_EXTENSIONS_OVERFLOW":
-      return failure("chunk_extensions_too_large", "the chunks have too long extensions");
+      return failure("chunk_extensions_too_large", "the chunk extensions are too long");
     case "ERR_HTTP_REQUEST_TIMEOUT":
       return failure("request_timeout", `no complete headers within ${headersTimeoutMs} ms`);
     case "HPE_INVALID_EOF_STATE":
@@ -67,7 +67,7 @@ function refusalOf(error: NodeJS.ErrnoException & { readonly reason?: string }):
   }
 }
 
-/** Writes the answer as bytes, since there is no response to write it with. */
+/** Writes the response directly to the socket, since there is no `ServerResponse`. */
 function refuse(
   socket: Socket,
   router: Router,
@@ -88,8 +88,8 @@ function refuse(
   ];
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}\r\n`;
   for (let at = 0; at < headers.length; at += 2) head += `${headers[at]}: ${headers[at + 1]}\r\n`;
-  // Closed in one go, what the client is still sending would reset the connection, and with it
-  // the answer on its way. So only our half is closed, and the rest is read for a moment.
+  // After a full close, data that the client is still sending would reset the connection and
+  // discard the response. So close only our half, and keep reading for a moment.
   const cut = setTimeout(() => socket.destroy(), refusalLingerMs);
   socket.once("close", () => clearTimeout(cut));
   socket.end(Buffer.concat([Buffer.from(`${head}\r\n`), json]));

@@ -34,7 +34,7 @@ export function collect(
   return new Promise((resolve, reject) => {
     const parts: Buffer[] = [];
     let size = 0;
-    // Let go at the end: a caller may wait for hours now, and all of this would wait with it.
+    // Remove the listeners when done: the request may wait for hours and would retain the chunks.
     const letGo = (): void => {
       request.off("data", take);
       request.off("end", end);

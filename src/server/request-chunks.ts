@@ -2,18 +2,18 @@ import type { IncomingMessage } from "node:http";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { ClientGone } from "./exchange.ts";
 
-/** Bytes of a longer body that may have come before they are asked for; then reading stops. */
+/** Read-ahead limit of a streamed body; the request is paused beyond it. */
 const bodyAheadBytesMax = 128 * 1024;
 
 /**
- * The body of a request as it comes, however long, read on only as fast as it is taken. It fails
- * when the client breaks off, so that a short body never passes for a complete one.
+ * Streams a request body of any length, with backpressure. Fails if the client disconnects, so that
+ * a truncated body never passes for a complete one.
  *
- * A chunk is the reader's until it asks for the next one; then its memory is freed. Who stops
- * before the end leaves the connection as it is: the answer still has to go out on it.
+ * A chunk is valid until the next one is requested; then its memory is freed. Stopping early leaves
+ * the connection open, because the response still has to be sent on it.
  *
- * Chunks are taken by `data` events, because `read` would join what has come meanwhile into new
- * buffers, and leave the old ones to the garbage collector.
+ * Uses `data` events, because `read` would concatenate buffered chunks into new buffers and leave
+ * the old ones to the garbage collector.
  */
 export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
   readonly #request: IncomingMessage;
@@ -57,7 +57,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
   #begin(): void {
     const request = this.#request;
     this.#state = "reading";
-    // Who refused it meanwhile has let it run: what is left would pass for all of it.
+    // If the request was rejected and drained meanwhile, its rest must not pass for the whole.
     if (request.destroyed || request.readableFlowing !== null) this.#close();
     else {
       request.on("end", this.#end);
@@ -100,7 +100,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
     request.off("data", this.#take);
     request.off("end", this.#end);
     request.off("close", this.#close);
-    // Not "error": one that is under way already would be an exception without a listener.
+    // The "error" listener stays: an error that is already pending would be unhandled without it.
     this.#awake();
   }
 
@@ -111,8 +111,8 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
 }
 
 /**
- * Reads over what is left of a body nobody wants: the connection's next request comes behind it.
- * Whoever read it before has to have stopped, or gets it, too.
+ * Drains the rest of an unwanted body, so that the connection's next request can be read. An
+ * earlier reader that has not stopped receives these chunks too.
  */
 export function discardBody(request: IncomingMessage): void {
   if (!request.complete) {

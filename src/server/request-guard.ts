@@ -1,7 +1,7 @@
 /**
- * What no endpoint is to see. Any web page in a browser on this machine may send requests to a
- * server on its loopback address: it does not get to read the answers, but what they changed would
- * be changed. And links, previews and preflights ask with methods that must not change anything.
+ * Rejects cross-site and unsafe requests before they reach an endpoint. Any web page in a local
+ * browser can send requests to a loopback server; it cannot read the responses, but the requests
+ * would take effect. And links, previews and preflights use methods that must change nothing.
  */
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
@@ -10,7 +10,7 @@ import { queueCalls } from "../api/operations/queues.ts";
 import type { Exchange } from "./exchange.ts";
 import { methodNotAllowed } from "./route.ts";
 
-/** Their queue, owner and the like may stand in the address: a link would do to take a message. */
+/** Paths that change a queue. They accept URL parameters, so a mere link could take a message. */
 const changingQueues = new Set(
   Object.values(queueCalls).flatMap(({ path, changes }) => (changes ? [path] : [])),
 );
@@ -27,32 +27,32 @@ export function mayPass(exchange: Exchange, path: string): boolean {
   return false;
 }
 
-/** The first two are in everything that can change something; what only reads may lack them. */
+/** Browsers send the first two headers with all that can change something; reads may lack them. */
 function isFromBrowser({ headers }: IncomingMessage): boolean {
   const { origin, "sec-fetch-site": site, "user-agent": agent } = headers;
   return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
 }
 
-/** Why the page that sent it is none of this server's; undefined when it is. */
+/** Why the request counts as cross-origin; undefined if it does not. */
 function foreignness({ headers, httpVersion, socket }: IncomingMessage): string | undefined {
   const { origin, host = "", "sec-fetch-site": site } = headers;
   if (site !== undefined && site !== "same-origin" && site !== "none") {
     return `the browser sent this for a page of another origin (Sec-Fetch-Site: ${shown(site)})`;
   }
-  // No browser speaks HTTP/1.0, but proxies do: what they ask for came to their own address.
+  // HTTP/1.0 comes from a proxy, not a browser, so Host may not be the one the browser used.
   if (httpVersion === "1.0") return undefined;
   if (site === undefined && (origin?.replace(/^https?:\/\//, "") ?? host) !== host) {
     return `the page's origin "${shown(origin)}" is not this server, "${shown(host)}"`;
   }
-  // A page can have its own name resolve to the loopback address, and is of the same origin then.
+  // DNS rebinding: a page whose name resolves to the loopback address counts as same-origin.
   const isLoopback = /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
   if (isLoopback && isDomain(host)) {
-    return `"${shown(host)}" is no name of this machine's loopback address`;
+    return `"${shown(host)}" is not a name of this machine's loopback address`;
   }
   return undefined;
 }
 
-/** A name that anybody may own; `localhost` and the names of proxies' upstreams have no dot. */
+/** True for a name that anybody could register; `localhost` and proxy upstreams have no dot. */
 function isDomain(host: string): boolean {
   const name = host.toLowerCase().replace(/\.?(:\d*)?$/, "");
   const isAddress = name.startsWith("[") || isIP(name) !== 0;

@@ -7,17 +7,17 @@ import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts"
 type Json = Record<string, unknown>;
 
 export interface Manner {
-  /** The code of its mistakes; absent: `invalid_body`. */
+  /** The error code for a bad body; default `invalid_body`. */
   readonly code?: "invalid_body" | "invalid_metadata";
-  /** Members that the table does not know are left aside. */
+  /** Ignore members that are not in the table. */
   readonly ignoresUnknown?: boolean;
-  /** For coordinators of other versions: the same, and what follows the first value is ignored. */
+  /** For coordinators of other versions: ignore unknown members and data after the first value. */
   readonly lenient?: boolean;
 }
 
 /**
- * The members of the one JSON object that a body is, by their wire names; null counts as absent.
- * @throws `code` with the field and the right form
+ * Parses a body as one JSON object and returns its members by wire name; null counts as absent.
+ * @throws `code`, naming the field and the expected form
  */
 export function decodeBody(text: string, fields: AnyFields, manner: Manner = {}): Json {
   const { code = "invalid_body", lenient = false } = manner;
@@ -27,12 +27,12 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   const members = checkedMembers(value, fields, manner);
   const free = Object.keys(members).filter((name) => isFree(bodyFields(fields).get(name)));
   if (free.length === 0) return members;
-  // What is inside free values is the caller's, and stays as it was written.
+  // Pass-through values belong to the caller and keep their original text.
   let kept: Json;
   try {
     kept = parseJson(text, free) as Json;
   } catch (error) {
-    // Only when a name is there twice, once with escapes.
+    // Happens only if a name occurs twice, once spelled with escapes.
     throw failure(code, "a member of the body is there twice", { cause: error });
   }
   for (const name of free) members[name] = kept[name] ?? undefined;
@@ -41,7 +41,7 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
 
 const tables = new WeakMap<AnyFields, ReadonlyMap<string, Field<unknown>>>();
 
-/** What may stand in the body, by wire name; worked out once for each table. */
+/** The fields allowed in the body, by wire name; cached for each table. */
 function bodyFields(fields: AnyFields): ReadonlyMap<string, Field<unknown>> {
   let table = tables.get(fields);
   if (table === undefined) {
@@ -75,7 +75,7 @@ function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
   return values;
 }
 
-/** Whatever it is, it is only passed on. */
+/** True for a field whose value is passed through without being interpreted. */
 function isFree(field: Field<unknown> | undefined): boolean {
   return field?.kind === "any" || (field?.kind === "object" && field.of === undefined);
 }
@@ -130,7 +130,7 @@ function wrongValue(
   return failure(code, `field "${name}" must be ${right}`);
 }
 
-/** A number in the text that is not a short plain integer: then every literal is looked at. */
+/** Matches a possible fraction, exponent or long integer; then every number literal is checked. */
 const suspiciousNumber = /\d[.eE]|\d{16}/;
 
 /** Stands for a number that was not written as an integer literal. */
@@ -149,7 +149,7 @@ function onlyValue(text: string, code: NonNullable<Manner["code"]>): unknown {
   }
 }
 
-/** `5.0` and `1e1` parse to integers but are no integer literals. */
+/** `5.0` and `1e1` parse to integers but are not integer literals. */
 function integerLiterals(
   _name: string,
   value: unknown,
@@ -161,7 +161,7 @@ function integerLiterals(
   return Number.isSafeInteger(value) || isInt64(literal) ? value : notAnInt64;
 }
 
-/** Strings whole, so that their braces do not count; and the braces that do. */
+/** Matches braces, and whole strings so that braces inside them are skipped. */
 const bracesAndStrings = /"(?:[^"\\]|\\.)*"|[{}]/gsu;
 
 function firstValue(text: string, fields: AnyFields): unknown {
@@ -178,7 +178,7 @@ function firstValue(text: string, fields: AnyFields): unknown {
   }
 }
 
-/** Where the object ends that the text starts with; undefined when it starts with none. */
+/** The end of the object at the start of the text; undefined if there is none. */
 function objectEnd(text: string): number | undefined {
   if (!/^\s*\{/.test(text)) return undefined;
   let depth = 0;

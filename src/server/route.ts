@@ -3,16 +3,16 @@ import type { AnyOperation } from "../api/operations/operation.ts";
 import { errorAnswer } from "./error-answer.ts";
 import type { Exchange } from "./exchange.ts";
 
-/** How the server does a call of the operation table. */
+/** The handler of one call of the operation table. */
 export interface Route {
   readonly operation: AnyOperation;
-  /** Gets the engine from {@link Exchange.lockdFor}, which asks the call's access rule. */
+  /** Gets the engine from {@link Exchange.lockdFor}, which checks the call's access rule. */
   readonly run: (exchange: Exchange) => Promise<void>;
 }
 
 /** A path of the server: exact, no prefix, no trailing slash. */
 export interface Endpoint {
-  /** In logs, metrics and traces; the calls of one path share it. */
+  /** The name in logs, metrics and traces; the calls of one path share it. */
   readonly name: string;
   readonly run: Route["run"];
 }

@@ -2,15 +2,15 @@ import type { DocumentRow } from "../api/queries.ts";
 import type { Exchange } from "./exchange.ts";
 import { lentChunks } from "./send-stream.ts";
 
-/** Rows, and bytes of small rows, put together into one write. */
+/** Limits for batching small rows into one write. */
 const joinedRowsMax = 16;
 const joinedRowsBytesMax = 64 * 1024;
 
 const rowEnd = Buffer.from("}\n");
 
 /**
- * Writes rows of documents as lines: small ones that are found one right after the other go out
- * together, large ones as they are read. No row waits for one that has yet to be found.
+ * Writes document rows as lines. Small rows that are found back to back are batched, large ones are
+ * streamed. A row is never held back to wait for one that is not found yet.
  */
 export function rowWriter(exchange: Exchange) {
   let parts: Uint8Array[] = [];
@@ -33,10 +33,10 @@ export function rowWriter(exchange: Exchange) {
   const flush = async (): Promise<void> => {
     if (parts.length > 0) await exchange.write(take());
   };
-  /** The walk gave others their turn: it may be long until the next row. */
+  /** Flushes when the query yields to the event loop: the next row may take long. */
   const sendMeanwhile = (): void => {
     const joined = take();
-    // Should the client be slow, the next row finds out and waits.
+    // Backpressure is applied when the next row is written.
     if (!exchange.response.destroyed) exchange.response.write(joined);
   };
   return {
@@ -45,7 +45,7 @@ export function rowWriter(exchange: Exchange) {
     abandon: (): void => void take(),
     /** Resolves when the next row may come. */
     async write({ namespace, key, version, doc }: DocumentRow): Promise<void> {
-      // The order of members is part of the contract; namespaces and keys need no escaping.
+      // Clients rely on this order of members; namespaces and keys need no escaping.
       const ver = version === 0 ? "" : `"ver":${version},`;
       add(Buffer.from(`{"ns":"${namespace}","key":"${key}",${ver}"doc":`));
       const isSmall = doc instanceof Uint8Array;

@@ -4,7 +4,7 @@ import { ClientGone, type Exchange } from "./exchange.ts";
 
 /**
  * A 200 with a body of `size` bytes: in one piece, or as fast as the client reads. `headers` is a
- * flat list of names and values. A failure on the way cuts the connection.
+ * flat list of names and values. A failure in mid-stream cuts the connection.
  */
 export async function sendBody(
   exchange: Exchange,
@@ -30,9 +30,9 @@ async function sendChunks(exchange: Exchange, body: BodyOutStream, size: number)
   let left = size;
   for await (const chunk of lentChunks(body)) {
     left -= chunk.length;
-    // Not behind the loop: the client would have all of it, and no word that it is over here.
+    // End with the last chunk: after the loop, the client could already have sent its next request.
     if (left === 0) {
-      // Awaited here: closing the source takes time, and nobody would hear of a failure meanwhile.
+      // Awaited here: closing the source takes time, and a rejection meanwhile would be unhandled.
       await exchange.end(chunk);
       return;
     }
@@ -44,8 +44,8 @@ async function sendChunks(exchange: Exchange, body: BodyOutStream, size: number)
 }
 
 /**
- * The chunks of a body that is only passed on: each is valid until the next one is asked for. Where
- * the body is a stream of the store, they share memory, which spares the garbage of long ones.
+ * The chunks of a body that is only forwarded; each is valid until the next one is requested.
+ * Streams from the store reuse one buffer, which avoids garbage for long bodies.
  */
 export function lentChunks(body: BodyOutStream): AsyncIterable<Uint8Array> {
   return (body as BodyStream).lent?.() ?? body;

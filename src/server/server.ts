@@ -7,10 +7,10 @@ import { Pipelines } from "./pipelines.ts";
 import { answerRefusals } from "./refusals.ts";
 import { Router, type RouterParts } from "./router.ts";
 
-/** Milliseconds between two looks for connections that became idle while closing. */
+/** While closing, the interval at which connections that became idle are closed. */
 const closePollMs = 20;
 
-/** Milliseconds at least for the graceful close of connections. */
+/** Minimum time for closing connections gracefully. */
 const closeMsMin = 10;
 
 /** Part of the shutdown budget that leases may use to drain; the rest closes connections. */
@@ -22,10 +22,10 @@ const drainPollMs = 250;
 /** Milliseconds of TCP keep-alive, so that vanished peers are noticed. */
 const tcpKeepAliveMs = 15_000;
 
-/** Milliseconds an idle connection is kept; the contract asks for at least 5 minutes. */
+/** How long an idle connection is kept; clients rely on at least 5 minutes. */
 const keepAliveTimeoutMs = 6 * 60_000;
 
-/** Lines of a header block: as many as 64 KiB can hold of the shortest useful ones. */
+/** Limit of header lines: enough for 64 KiB of the shortest useful headers. */
 const headerLinesMax = 16 * 1024;
 
 export interface ServerOptions extends RouterParts {
@@ -51,7 +51,7 @@ export interface RunningServer {
   readonly endpoints: readonly string[];
   /** Milliseconds since the last request that was not a health check. */
   idleMs(): number;
-  /** The open requests a failure may come from that nobody waited for: method, path, id. */
+  /** Open requests that may have caused an uncaught error: method, path and correlation id. */
   suspects(): readonly string[];
   /** Drains, then closes the listeners and cuts what is left; idempotent. Leases stay. */
   stop(): Promise<void>;
@@ -99,13 +99,13 @@ function newHttpServer(router: Router, options: ServerOptions): Server {
     {
       maxHeaderSize: headerBytesMax,
       headersTimeout: headersTimeoutMs,
-      // The contract forbids limits on a request's total time: acquires wait, uploads take long.
+      // No limit on a request's total time: acquires wait, and uploads can take long.
       requestTimeout: 0,
       keepAliveTimeout: keepAliveTimeoutMs,
       keepAlive: true,
       keepAliveInitialDelay: tcpKeepAliveMs,
       noDelay: true,
-      // Any Host is accepted, none too: unix socket clients say what they like.
+      // Host is optional, and any value is accepted: unix socket clients send arbitrary ones.
       requireHostHeader: false,
       connectionsCheckingInterval: 1_000,
     },
@@ -120,8 +120,8 @@ function newHttpServer(router: Router, options: ServerOptions): Server {
   server.timeout = 0;
   server.maxRequestsPerSocket = 0;
   server.maxHeadersCount = headerLinesMax;
-  // Clients may stop sending and wait for their answer (`nc -N`). Node has the switch and no type
-  // for it; without it the answer in the making is thrown away.
+  // Clients may half-close and wait for their response (`nc -N`). Without this untyped Node option,
+  // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
   answerRefusals(server, router, pipelines);
   return server;
@@ -138,11 +138,11 @@ function limitStalls(router: Router, response: ServerResponse, idleMs: number): 
     response.once("finish", stalled);
     router.refuse(request, response, failure("request_timeout", detail));
   });
-  // The limit is the body's: waits and streams that follow may be idle as long as they like.
+  // The timeout covers only the body: waits and streams that follow may idle indefinitely.
   request.once("end", () => request.socket.setTimeout(0));
 }
 
-/** Refuses what is new, and gives what runs its time. */
+/** Rejects new acquires, lets active leases drain, then closes the connections. */
 async function stopServer(
   options: ServerOptions,
   router: Router,

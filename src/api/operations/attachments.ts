@@ -1,4 +1,4 @@
-/** Files beside the state of a key. Uploads and downloads are bytes, the rest is JSON. */
+/** The attachment calls. Uploads and downloads are raw bytes, the rest is JSON. */
 import type * as api from "../attachments.ts";
 import type { LeaseAddress } from "../lockd.ts";
 import * as is from "./fields.ts";
@@ -23,7 +23,7 @@ const listing: is.Fields<api.ListAttachmentsRequest> = { ...lease, public: is.op
 
 const version = { ...is.count, omitEmpty: true, orHeader: "X-Key-Version" } as const;
 
-/** What calls that change something have in common. */
+/** Common to the calls that change attachments. */
 const changing = { access: "write", load: "lock", changes: true, bare: true } as const;
 
 const plainCalls = {
@@ -37,7 +37,7 @@ const plainCalls = {
     load: "lock",
     changes: false,
     bare: true,
-    // A thousand names of a thousand bytes, each spelled out.
+    // Room for 1000 names of 1 KiB with every byte escaped.
     answerBytesMax: 16 * 1024 * 1024,
     request: listing,
     answer: { namespace: is.text, key: is.text, attachments: is.listOf(attachmentInfo) },
@@ -122,7 +122,7 @@ export const attachmentCalls = {
   /** The body is the attachment. */
   attach,
   deleteAll: plainCalls.deleteAll,
-  /** Answered as the bytes of the attachment. */
+  /** The response body is the attachment. */
   retrieve,
   delete: plainCalls.delete,
 } satisfies Record<keyof api.Attachments, AnyOperation>;

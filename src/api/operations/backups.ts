@@ -1,4 +1,4 @@
-/** Backups and restores. Both are bytes of any length. */
+/** The backup and restore calls. Both stream bytes of any length. */
 import type { BackupCounts, BackupRequest, Backups, RestoreResult } from "../backups.ts";
 import * as is from "./fields.ts";
 import { type AnyOperation, everywhere, type Operation } from "./operation.ts";
@@ -43,8 +43,8 @@ const restore: Operation<Record<never, never>, RestoreResult> = {
 };
 
 export const backupCalls = {
-  /** Answered as the bytes of the backup; without its last part it is none. */
+  /** The response body is the backup file. */
   save,
-  /** The body is the backup. */
+  /** The request body is the backup file. */
   restore,
 } satisfies Record<keyof Backups, AnyOperation>;

@@ -1,12 +1,12 @@
 /**
- * Leases, states and what is known of a key. But for the last, endpoints and client methods are
- * written by hand: the lease stands in headers, and states are bytes.
+ * The calls for leases, states and key information. Except for describe and status, endpoints and
+ * client methods are written by hand: the lease is sent in headers, and states are raw bytes.
  */
 import type * as api from "../lockd.ts";
 import * as is from "./fields.ts";
 import { type AnyOperation, type Operation, type Permission, plain } from "./operation.ts";
 
-/** The address of a key as it stands in queries. */
+/** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {
   key: { kind: "string", must: true, absent: "", inQuery: true },
   namespace: { kind: "string", omitEmpty: true, inQuery: true },
@@ -14,7 +14,7 @@ export const key: is.Fields<api.KeyAddress> = {
 
 const tokenHeader = { header: "X-Fencing-Token" } as const;
 
-/** A held lease: its key in the query, its proof in headers. */
+/** A held lease: its key in the query string, its ids and token in headers. */
 export const lease: is.Fields<api.LeaseAddress> = {
   ...key,
   leaseId: is.inHeader("X-Lease-ID"),
@@ -22,7 +22,7 @@ export const lease: is.Fields<api.LeaseAddress> = {
   fencingToken: { kind: "decimal", ...tokenHeader },
 };
 
-/** The same in a body, but for its transaction. */
+/** A held lease addressed in the body, without its transaction id. */
 const leaseInBody: is.Fields<Omit<api.LeaseAddress, "txnId">> = {
   namespace: is.textOrQuery,
   key: is.textOrQuery,
@@ -54,7 +54,7 @@ const updated: is.Fields<api.UpdateResult> = {
   released: { kind: "boolean", header: "X-Lockd-Released", words: ["commit"] },
 };
 
-/** With a lease whoever may do anything there; the committed state is for readers. */
+/** A public read needs read access; a read under a lease needs any access to the namespace. */
 export function readAccess(request: api.GetRequest): readonly Permission[] {
   const { namespace, leaseId = "" } = request;
   const isPublic = request.public === true && leaseId.trim() === "";
@@ -108,7 +108,7 @@ const plainCalls = {
   }),
 };
 
-/** What the calls below have in common. */
+/** Common to the calls that take, renew, end or write under a lease. */
 const leasing = { load: "lock", changes: true, bare: true } as const;
 
 const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> = {
@@ -262,9 +262,9 @@ export const keyCalls = {
   acquire,
   keepAlive,
   release,
-  /** Answered as the bytes of the state, or by 204 where there is none. */
+  /** The response body is the state; the status is 204 if there is none. */
   get,
-  /** The body is the state. */
+  /** The request body is the state. */
   update,
   mutate,
   remove,

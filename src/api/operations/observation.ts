@@ -1,4 +1,4 @@
-/** Looking at a lockd from outside: overview, names, and a stream of what happens. */
+/** The monitoring calls: overview, names and the stream of changes. */
 
 import type * as api from "../observation.ts";
 import { changeKinds } from "../observation.ts";
@@ -39,7 +39,7 @@ const lease: is.Fields<api.OverviewLease> = {
   staged: is.flag,
 };
 
-/** Here nothing is left out when it is empty. */
+/** Unlike in `txnSummary`, empty members are written too. */
 const transaction: is.Fields<TxnSummary> = {
   ...txnSummary,
   participants: is.listOf<TxnParticipantStatus>({
@@ -51,14 +51,14 @@ const transaction: is.Fields<TxnSummary> = {
   tcTerm: is.count,
 };
 
-/** Reading each namespace that is named, or all of them. */
+/** Read access to each named namespace, or to all if none is named. */
 function readingOf(namespaces: readonly (string | undefined)[]): readonly Permission[] {
   const named = namespaces.filter((one) => (one ?? "").trim() !== "");
   if (named.length === 0) return [{ access: "read", namespace: everywhere }];
   return named.map((namespace) => ({ access: "read", namespace }));
 }
 
-/** Bytes of an overview; 200 leases, 100 queues and 100 transactions stay far below. */
+/** Limit of a response; 200 leases, 100 queues and 100 transactions stay far below it. */
 const answerBytesMax = 8 * 1024 * 1024;
 
 const plainCalls = {
@@ -144,7 +144,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
     prefix: is.optionalText,
     queue: is.optionalText,
     txnId: { ...is.optionalText, wire: "txn" },
-    // A browser's EventSource sends the header when it connects again; then it is the newer one.
+    // A browser's EventSource sends this header when it reconnects; it overrides the parameter.
     after: { ...is.optionalText, orHeader: "Last-Event-ID" },
     fromVersion: is.decimal,
   },
@@ -170,6 +170,6 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
 
 export const observationCalls = {
   ...plainCalls,
-  /** Answered as events of this JSON, each with an id. */
+  /** The response is a stream of server-sent events with this JSON, each with an id. */
   changes,
 } satisfies Record<keyof api.Observation, AnyOperation>;

@@ -1,4 +1,4 @@
-/** Documents by their content, the index, and how namespaces are searched. */
+/** The calls for queries, the index and the search settings of namespaces. */
 import type * as api from "../queries.ts";
 import * as is from "./fields.ts";
 import { type AnyOperation, carried, type Operation, plain } from "./operation.ts";
@@ -20,7 +20,7 @@ const plainCalls = {
     path: "/v1/index/flush",
     methods: ["POST"],
     access: "read and write",
-    // Nothing that a caller could see.
+    // A flush changes nothing that a caller could observe.
     changes: false,
     bare: true,
     mayBeEmpty: true,
@@ -105,7 +105,7 @@ const keys: Operation<api.QueryRequest, api.QueryKeys> = {
 
 export const queryCalls = {
   keys,
-  /** The same route: answered as a line of JSON for each document. */
+  /** The same route; the response has one line of JSON for each document. */
   documents: keys,
   ...plainCalls,
 } satisfies Record<keyof api.Queries, AnyOperation>;

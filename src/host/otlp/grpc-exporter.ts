@@ -9,7 +9,7 @@ import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
 
 const exportPath = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
-/** A gRPC message stands behind one byte of flags and four of length. */
+/** A gRPC message is prefixed by one byte of flags and four of length. */
 const frameHeadBytes = 5;
 
 export class GrpcSpanExporter implements SpanExporter {
@@ -61,7 +61,7 @@ export class GrpcSpanExporter implements SpanExporter {
         if (String(status) === "0") resolve();
         else reject(new Error(`the collector refused: gRPC status ${status} ${text ?? ""}`));
       });
-      // Whatever ends a stream closes it, so no export stays unsettled.
+      // Every stream emits "close" in the end, so no export stays unsettled.
       stream.on("close", () => reject(new Error("the collector closed the stream unanswered")));
       stream.resume();
       stream.end(frame);
@@ -73,7 +73,7 @@ export class GrpcSpanExporter implements SpanExporter {
       return this.#session;
     }
     const session = connect(this.#url);
-    // Streams are told of it; without a listener it would end the process.
+    // The streams get the error too; without a listener here it would crash the process.
     session.on("error", () => {});
     session.unref();
     this.#session = session;

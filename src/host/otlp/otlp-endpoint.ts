@@ -23,7 +23,7 @@ export function parseOtlpEndpoint(text: string): OtlpEndpoint | undefined {
 function httpEndpoint(text: string): OtlpEndpoint | undefined {
   const url = URL.parse(text);
   if (url === null || url.hostname === "") return undefined;
-  // A port that is the scheme's own is not told apart from none: look at the text.
+  // URL drops the scheme's default port, so check the text for an explicit one.
   if (!/^https?:\/\/(?:\[[^\]]*\]|[^/:?#]*):\d/i.test(text)) url.port = httpPort;
   if (url.pathname === "/") url.pathname = "/v1/traces";
   return { protocol: "http", url: url.href };

@@ -1,4 +1,4 @@
-/** Spans to an OTLP collector. Loaded only when one was named. */
+/** Exports spans to an OTLP collector. Loaded only if one is configured. */
 import {
   type Attributes,
   type Context,
@@ -27,7 +27,7 @@ import type { OtlpEndpoint } from "./otlp-endpoint.ts";
 
 const exportTimeoutMs = 10_000;
 
-/** Milliseconds for what is left when the server ends; a dead collector must not hold it up. */
+/** Time for flushing spans at shutdown; a dead collector must not delay it further. */
 const stopMsMax = 5_000;
 
 /** Milliseconds between two batches, unless one is full before. */
@@ -142,7 +142,7 @@ function exporterOf({ protocol, url }: OtlpEndpoint): SpanExporter {
   return new OTLPTraceExporter({ url, timeoutMillis: exportTimeoutMs });
 }
 
-/** Failures are told and otherwise without effect; a collector that is not there is no surprise. */
+/** Export failures are only logged; an unreachable collector just at debug level. */
 function toldExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporter {
   const tell = (error: Error | undefined, spans: number): void => {
     const sys = "observability.telemetry.exporter";

@@ -1,4 +1,4 @@
-/** Uploads and downloads are bytes; lists and deletions follow from the table. */
+/** Upload and download endpoints; list and delete are derived from the operation table. */
 import type { AttachmentInfo } from "../../api/attachments.ts";
 import { attachmentCalls } from "../../api/operations/attachments.ts";
 import type { Exchange } from "../exchange.ts";
@@ -13,7 +13,7 @@ async function upload(exchange: Exchange): Promise<void> {
   const request = { ...head, contentType: head.contentType || exchange.header("content-type") };
   const lockd = exchange.lockdFor(attachmentCalls.attach, request);
   const result = await lockd.attachments.attach(request, body, exchange);
-  // Of a no-op the body is not wanted, but the connection's next request comes behind it.
+  // A no-op leaves the body unread; drain it so that the connection can be reused.
   discardBody(exchange.request);
   const { attachment, noop, version, fencingToken } = result;
   const headers = ["X-Attachment-ID", attachment.id];
@@ -42,7 +42,7 @@ function infoHeaders(info: AttachmentInfo): string[] {
     String(info.updatedAtUnix),
   ];
   const name = headerBytes(info.name);
-  // A header value is never empty; a name of control characters alone would be.
+  // Never send an empty header, which a name of only control characters would give.
   if (name.trim() !== "") headers.push("X-Attachment-Name", name);
   if (info.size > 0) headers.push("X-Attachment-Size", String(info.size));
   if (info.sha256 !== undefined) headers.push("X-Attachment-SHA256", info.sha256);

@@ -1,11 +1,11 @@
-/** Backups out of the store and into it, as fast as both sides can. */
+/** Backup and restore endpoints; both stream with backpressure. */
 import { backupCalls } from "../../api/operations/backups.ts";
 import { ClientGone, type Exchange } from "../exchange.ts";
 import { readHead, routesOf, sendResult } from "../operation-endpoint.ts";
 import { stateBody } from "../request-body.ts";
 import { discardBody } from "../request-chunks.ts";
 
-/** A failure on the way reaches the router, which cuts the connection. */
+/** A failure in mid-stream reaches the router, which cuts the connection. */
 async function save(exchange: Exchange): Promise<void> {
   exchange.request.resume();
   const request = readHead(backupCalls.save, exchange);

@@ -7,7 +7,7 @@ import { bodyReader, jsonOf, sendResult } from "../operation-endpoint.ts";
 import { collectText } from "../request-body.ts";
 import type { Route } from "../route.ts";
 
-/** Bytes. The JSON bodies of lease calls; far above any real one, far below json-max. */
+/** Limit of the JSON body of a lease call; far above any real one, far below json-max. */
 const leaseBodyBytesMax = 1024 * 1024;
 
 const readAcquire = bodyReader(keyCalls.acquire);
@@ -63,7 +63,7 @@ async function release(exchange: Exchange): Promise<void> {
   exchange.json(200, lost === true ? '{"released":true,"lost":true}' : '{"released":true}', []);
 }
 
-/** The request; a bad body is reported only when the token, which comes first, is right. */
+/** Reads the request. A missing or malformed fencing token is reported before a bad body. */
 async function leaseRequest<Request>(
   exchange: Exchange,
   read: (text: string, exchange: Exchange) => Request,

@@ -11,7 +11,7 @@ import {
   sendResult,
 } from "../operation-endpoint.ts";
 
-/** Milliseconds between two signs of life on a stream of changes; proxies cut after a minute. */
+/** Interval of keepalive comments on a change stream; proxies cut idle ones after a minute. */
 const changeKeepAliveMs = 15_000;
 
 const readOverview = requestReader(observationCalls.overview);
@@ -31,11 +31,11 @@ function checkLimit({ query }: Exchange): void {
   throw failure("invalid_observation", `the limit "${text.slice(0, 40)}" is not a whole number`);
 }
 
-/** The stream ends when the client goes or stops sending, and when the server drains. */
+/** The stream ends when the client disconnects or half-closes, and when the server drains. */
 async function changes(exchange: Exchange): Promise<void> {
   exchange.request.resume();
   const head = readHead(observationCalls.changes, exchange);
-  // A browser's EventSource sends the header when it reconnects, and then it is the newer one.
+  // A browser's EventSource sends this header when it reconnects; it is newer than the URL.
   const request = { ...head, after: exchange.header("last-event-id") ?? head.after };
   const { observation } = exchange.lockdFor(observationCalls.changes, request);
   const stream = await observation.changes(request, exchange.endless);

@@ -22,8 +22,8 @@ async function query(exchange: Exchange): Promise<void> {
 }
 
 /**
- * The head goes out with the first row, so that a failure before it is an ordinary answer. A
- * failure after it reaches the router, which cuts the connection: no short page passes for a whole.
+ * Headers are sent with the first row, so an earlier failure is an ordinary error response. After
+ * that the router cuts the connection, so that a truncated page cannot pass for a complete one.
  */
 async function answerDocuments(exchange: Exchange, documents: QueryDocuments): Promise<void> {
   const { response } = exchange;
@@ -32,8 +32,8 @@ async function answerDocuments(exchange: Exchange, documents: QueryDocuments): P
   try {
     let row = await rows.next();
     const headers = ["Content-Type", "application/x-ndjson", "X-Lockd-Query-Return", "documents"];
-    // HTTP/1.0 knows no trailers; its clients get the rows, and the end of the connection behind.
-    // An answer to HEAD has nothing that trailers could stand behind.
+    // HTTP/1.0 has no trailers: its clients get the rows, and then the connection closes. A
+    // response to HEAD has no body for trailers to follow.
     const { httpVersion, method } = exchange.request;
     const hasTrailers = httpVersion !== "1.0" && method !== "HEAD";
     if (hasTrailers) headers.push("Trailer", trailerNames);
@@ -76,7 +76,7 @@ export const queryRoutes = routesOf(queryCalls, [
   { operation: queryCalls.keys, run: query },
   { operation: queryCalls.flushIndex, run: flush },
   plainRoute(queryCalls.setNamespaceConfig, {
-    // Looked at before the body, although the body wins: only whether it is well formed.
+    // The namespace in the URL is validated first, even though one in the body overrides it.
     first: ({ query }) => void normalizeNamespace(query.get("namespace"), "default"),
   }),
 ]);

@@ -1,4 +1,4 @@
-/** What a query asks for, out of URL and body. */
+/** Parses a query request from its URL and body. */
 import { failure } from "../../api/errors.ts";
 import type { QueryRequest } from "../../api/queries.ts";
 import { parseReturnMode } from "../../api/query-words.ts";
@@ -9,14 +9,15 @@ import type { Query } from "../query-string.ts";
 import { collectText } from "../request-body.ts";
 
 /**
- * Bytes. Body of a query. Far above any real selector; the contract's JSON limit would let a few
- * callers fill the memory.
+ * Limit of a query's body. Far above any real selector; with json-max as the limit, a few callers
+ * could exhaust the memory.
  */
 const queryBodyBytesMax = 16 * 1024 * 1024;
 
 /**
- * The request, and what is to be returned as far as the mode is known: an unknown one is refused by
- * the engine in its turn. @throws invalid_body, invalid_return, invalid_selector
+ * The request and its return mode. An unknown mode in the URL is passed on, so that the engine
+ * rejects it in its usual order of checks.
+ * @throws invalid_body, invalid_return, invalid_selector
  */
 export async function askedQuery(exchange: Exchange) {
   const { query } = exchange;
@@ -80,7 +81,7 @@ function integerOf(name: string, value: unknown): number | undefined {
   throw failure("invalid_body", `field "${name}" must be an integer literal`);
 }
 
-/** The parameter, else the body's, else what is spread over the parameters. */
+/** The `selector` parameter, else the body's selector, else one built from other parameters. */
 function selectorOf(query: Query, selector: unknown): unknown {
   const parameter = nonBlank(query.get("selector"));
   if (parameter !== undefined) {
@@ -101,7 +102,7 @@ function isEmpty(selector: unknown): boolean {
   return isObject && Object.keys(selector).length === 0;
 }
 
-/** What is not JSON is passed on as the text that it is: no object, and refused as such. */
+/** Invalid JSON is passed on as a string, which the engine rejects as not being an object. */
 function fieldsOf(text: string | undefined): unknown {
   const given = nonBlank(text);
   if (given === undefined) return undefined;

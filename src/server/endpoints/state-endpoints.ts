@@ -1,4 +1,4 @@
-/** States are bytes; what is known of a key is JSON. */
+/** Endpoints for the state and metadata of a key. */
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../exchange.ts";
@@ -15,7 +15,7 @@ import { decodeBody } from "../request-json.ts";
 import { sendBody } from "../send-stream.ts";
 import { leaseRoutes } from "./lease-endpoints.ts";
 
-/** Bytes of the body of a mutate; the contract names json-max (100 MiB). */
+/** Limit of a mutate's body; the same as the default of json-max. */
 const mutateBodyBytesMax = 100 * 1024 * 1024;
 
 const metadataBodyBytesMax = 4096;
@@ -44,7 +44,7 @@ const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
   const text = await collectText(exchange, mutateBodyBytesMax, "invalid_body");
-  // A missing key is the first mistake to tell, before anything about the body.
+  // A missing key is reported before any error in the body.
   const hasKey = (exchange.query.get("key") ?? "").trim() !== "";
   const { mutations = [], ...rest } = readMutate(hasKey ? text : "{}", exchange);
   const request = { ...rest, mutations };
@@ -85,8 +85,8 @@ async function metadata(exchange: Exchange): Promise<void> {
 }
 
 /**
- * Header over body. A bad body is handed on as a bad value: the engine, which checks key, lease and
- * token first, then refuses it with the same code at the right place of the order.
+ * The header overrides the body. A bad body is passed on as a bad value, so that the engine rejects
+ * it with the same code, but only after it has checked key, lease and token.
  */
 async function queryHiddenOf(exchange: Exchange): Promise<boolean | string | undefined> {
   const header = exchange.header("x-lockd-meta-query-hidden")?.trim();

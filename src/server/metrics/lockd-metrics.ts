@@ -1,6 +1,6 @@
 /**
- * The metrics of a server in a registry of their own. Loaded only when somebody listens for them.
- * What is there to be looked at is looked at when they are scraped.
+ * A server's metrics, in their own registry. Loaded only if a metrics listener is configured.
+ * Gauges of current state are sampled at each scrape.
  */
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
 import {
@@ -55,7 +55,7 @@ export class LockdMetrics implements IndexMeasures {
     return this.#metrics.get(name) as Gauge;
   }
 
-  /** The label values of a namespace as a caller gave it. */
+  /** The label value for a namespace as a caller spelled it. */
   namespaceLabel(namespace: string | undefined): string {
     return this.#namespaces.of(namespace, this.defaultNamespace);
   }
@@ -66,8 +66,8 @@ export class LockdMetrics implements IndexMeasures {
   }
 
   /**
-   * The page of a scrape; `look` sets the gauges before it is made. One at a time: the format is a
-   * property of the registry.
+   * Renders a scrape after `look` has set the gauges. Scrapes run one at a time, because the output
+   * format is a property of the registry.
    */
   text(openMetrics: boolean, look: () => Promise<unknown>) {
     const scrape = this.#scrapes.then(async () => {
@@ -76,7 +76,7 @@ export class LockdMetrics implements IndexMeasures {
         ? Registry.OPENMETRICS_CONTENT_TYPE
         : Registry.PROMETHEUS_CONTENT_TYPE;
       this.registry.setContentType(type as typeof Registry.PROMETHEUS_CONTENT_TYPE);
-      // In the open format the library takes the `_total` off the names of counters, for good.
+      // For OpenMetrics, prom-client permanently strips `_total` from counter names: restore them.
       const named = this.registry.getMetricsAsArray() as unknown as { name: string }[];
       const names = named.map(({ name }) => name);
       try {
@@ -89,7 +89,7 @@ export class LockdMetrics implements IndexMeasures {
     return scrape;
   }
 
-  /** Namespaces come from callers, through the engine too. */
+  /** Bounds the namespace label, whose values come from callers even in the engine's metrics. */
   #bounded(labels: MeasureLabels): MeasureLabels {
     const { lockd_namespace: namespace } = labels;
     if (namespace === undefined) return labels;
@@ -105,10 +105,10 @@ function declared(name: string, row: MetricRow, registers: Registry[]) {
   return new Histogram({ ...shared, buckets: [...buckets] });
 }
 
-/** Values of one label at most; a client that invents names must not fill the memory. */
+/** Maximum number of values of one label; a client that invents names must not fill the memory. */
 const valuesMax = 1_000;
 
-/** Keeps the number of values of a label bounded: those too many share one. */
+/** Bounds the cardinality of a label: values beyond the limit are reported as `_other`. */
 export class LabelValues {
   readonly #known = new Set<string>();
 

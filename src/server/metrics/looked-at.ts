@@ -1,11 +1,11 @@
-/** Gauges of what is there now, set when somebody scrapes. */
+/** Gauges of current state, sampled at each scrape. */
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
 import type { MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
-/** What an index has still to take in, of one namespace. */
+/** The commits of one namespace that are not indexed yet. */
 export interface IndexBacklog {
   readonly namespace: string;
   readonly depth: number;
@@ -17,9 +17,9 @@ export interface MachineSample {
   readonly memoryPercent: number;
   readonly swapBytes: number;
   readonly swapPercent: number;
-  /** Of all cores together since the sample before; 0 in the first. */
+  /** Across all cores, since the previous sample; 0 in the first. */
   readonly cpuPercent: number;
-  /** By window in minutes: the load, the usual load, and their ratio. */
+  /** For each window in minutes: the load average, its baseline, and their ratio. */
   readonly windows: readonly {
     readonly minutes: string;
     readonly load: number;
@@ -40,7 +40,7 @@ export interface LookedAt {
 }
 
 export async function lookAtAll(metrics: LockdMetrics, at: LookedAt): Promise<void> {
-  // A server that coordinates for its own store only, and paces nobody, so far.
+  // Constants for now: a server coordinates only its own store and throttles nobody.
   metrics.gauge("lockd.ha.active").set(1);
   metrics.gauge("lockd.tc.leader").set(1);
   metrics.gauge("lockd.tc.term").set(0);
@@ -52,7 +52,7 @@ export async function lookAtAll(metrics: LockdMetrics, at: LookedAt): Promise<vo
   ]);
 }
 
-/** A gauge whose part could not be read keeps its value: what is not known is not nought. */
+/** A gauge whose source could not be read keeps its last value: unknown is not zero. */
 async function lookAtLockd(metrics: LockdMetrics, lockd: MeteredEngine): Promise<void> {
   const overview = await lockd.observation.overview({ limit: 0 });
   const { counts, queues, transactions, trouble } = overview;
@@ -76,7 +76,7 @@ async function lookAtLockd(metrics: LockdMetrics, lockd: MeteredEngine): Promise
   metrics.gauge("lockd.txn.stuck").set(transactions.filter(({ inDoubt }) => inDoubt).length);
 }
 
-/** Consumers wait where nothing lies, so at queues that the overview does not show. */
+/** Consumers wait at empty queues, which the overview omits, so they are counted separately. */
 function lookAtConsumers(
   metrics: LockdMetrics,
   shown: readonly QueueSummary[],
@@ -85,7 +85,7 @@ function lookAtConsumers(
   const gauge = metrics.gauge("lockd.queue.waiters");
   gauge.reset();
   for (const { namespace, queue } of shown) gauge.set(metrics.queueLabels(namespace, queue), 0);
-  // Those beyond the bound of the labels share one series.
+  // `inc`, because queues beyond the label limit share one series.
   for (const { namespace, queue, waiting } of consumers.queues) {
     gauge.inc(metrics.queueLabels(namespace, queue), waiting);
   }

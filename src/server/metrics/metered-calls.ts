@@ -28,7 +28,7 @@ type Meter = (request: unknown, answer: unknown, ms: number) => void;
 
 type Call = (...args: readonly unknown[]) => unknown;
 
-/** The same lockd, counted; without a metrics listener nobody makes one of these. */
+/** Wraps a lockd so that its calls are measured; used only with a metrics listener. */
 export function meteredLockd(lockd: ServedLockd, metrics: LockdMetrics): ServedLockd {
   const { queues, attachments, queries } = lockd;
   const queueMethods = metered(metrics, queues, queueCalls, queueMeters(metrics));
@@ -48,7 +48,7 @@ export function meteredLockd(lockd: ServedLockd, metrics: LockdMetrics): ServedL
   });
 }
 
-/** The target with other members in the place of some; all else goes through untouched. */
+/** A proxy of `target` in which `members` override its own; everything else passes through. */
 function replacing<Target extends object>(target: Target, members: object): Target {
   return new Proxy(target, {
     get(_target, name) {
@@ -59,7 +59,7 @@ function replacing<Target extends object>(target: Target, members: object): Targ
   });
 }
 
-/** The calls that have a meter, or a gauge of those that run. */
+/** Wrappers for the calls that have a meter or an in-flight gauge. */
 function metered(
   metrics: LockdMetrics,
   target: object,
@@ -69,14 +69,14 @@ function metered(
   const methods = Object.entries(calls).flatMap(([name, { load }]): [string, Call][] => {
     const meter = meters[name];
     const call: unknown = Reflect.get(target, name);
-    // Some calls are another way to say one of these.
+    // Some table entries, such as dequeueWithState, have no method of their own.
     if ((meter ?? load) === undefined || typeof call !== "function") return [];
     return [[name, timed(call.bind(target) as Call, meter, inflightOf(metrics, load))]];
   });
   return Object.fromEntries(methods);
 }
 
-/** The gauge of what a call counts as while it runs. */
+/** The in-flight gauge of a load class. */
 function inflightOf(metrics: LockdMetrics, load: AnyOperation["load"]) {
   if (load === undefined) return undefined;
   if (load === "lock" || load === "query") return metrics.gauge(`lockd.lsf.${load}.inflight`);
@@ -222,7 +222,7 @@ function attachmentMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>
   };
 }
 
-/** Counts requests by their operation: there are as many as routes. `outer` goes around it. */
+/** Counts requests by operation, a bounded label. `outer` wraps this observer. */
 export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver): RequestObserver {
   const inflight = metrics.gauge("lockd.http.inflight");
   return {
@@ -243,7 +243,7 @@ export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver):
   };
 }
 
-/** Counts and times calls of the store by verb; a plan also by what became of it. */
+/** Counts and times store calls by verb; an `apply` is labelled with its outcome. */
 export function meteredStoreCalls(metrics: LockdMetrics) {
   return async <T>({ verb }: { readonly verb: string }, run: () => Promise<T>): Promise<T> => {
     const operation = { lockd_storage_operation: verb };

@@ -9,7 +9,7 @@ export interface MetricRow {
   /** Label names as Prometheus has them. */
   readonly labels: readonly string[];
   readonly help: string;
-  /** Upper bounds, where those of the engine, for milliseconds, make no sense. */
+  /** Bucket bounds, if the default ones for milliseconds do not fit. */
   readonly buckets?: readonly number[];
 }
 
@@ -19,7 +19,7 @@ const countBuckets = [0, 1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 10_000]
 /** Bytes, a power of four apart. */
 const byteBuckets = [1, 4, 16, 64, 256, 1024, 4096, 16_384, 65_536].map((kib) => kib * 1024);
 
-/** Seconds of a drain, which is 10 unless told otherwise. */
+/** Seconds; a drain takes up to 10 by default. */
 const drainBuckets = [0.1, 0.25, 0.5, 1, 2, 5, 8, 10, 30, 60];
 
 const lease = ["lockd_namespace", "lockd_lease_result", "lockd_lease_kind"];
@@ -48,7 +48,7 @@ export const metricTable = {
   "lockd.lease.acquire.duration_ms": ms(lease, "time of an acquire, its wait included"),
   "lockd.lease.keepalive.duration_ms": ms(lease, "time of a renewal"),
   "lockd.lease.release.duration_ms": ms(lease, "time of a release"),
-  "lockd.lease.active": gauge(["lockd_lease_kind"], "leases that run"),
+  "lockd.lease.active": gauge(["lockd_lease_kind"], "active leases"),
 
   "lockd.queue.enqueue": counter(queue, "messages taken in"),
   "lockd.queue.enqueue.bytes": bytes(queue, "bytes of payloads taken in"),
@@ -85,7 +85,7 @@ export const metricTable = {
   },
   "lockd.index.queue.depth": gauge(["lockd_namespace"], "commits the index has not seen yet"),
   "lockd.index.queue.lag_ms": {
-    ...gauge(["lockd_namespace"], "age of the oldest of them"),
+    ...gauge(["lockd_namespace"], "age of the oldest commit not yet indexed"),
     unit: "ms",
   },
 
@@ -95,7 +95,7 @@ export const metricTable = {
   "lockd.lsf.sample": counter([], "samples taken; one a scrape"),
   "lockd.lsf.queue.inflight": gauge(["lockd_queue_kind"], "queue calls that run or wait"),
   "lockd.lsf.lock.inflight": gauge([], "calls about keys that run or wait"),
-  "lockd.lsf.query.inflight": gauge([], "queries that run"),
+  "lockd.lsf.query.inflight": gauge([], "queries in flight"),
   "lockd.lsf.goroutines": gauge([], "active resources of the event loop"),
   "lockd.lsf.rss.bytes": { ...gauge([], "resident memory of the process"), unit: "By" },
   "lockd.lsf.swap.bytes": { ...gauge([], "swap in use on this machine"), unit: "By" },
@@ -104,7 +104,7 @@ export const metricTable = {
   "lockd.lsf.cpu.percent": gauge([], "CPU in use on this machine since the last sample"),
   "lockd.lsf.load": gauge(["lockd_load_window"], "load of this machine"),
   "lockd.lsf.load.baseline": gauge(["lockd_load_window"], "the usual load"),
-  "lockd.lsf.load.multiplier": gauge(["lockd_load_window"], "load by the usual load"),
+  "lockd.lsf.load.multiplier": gauge(["lockd_load_window"], "load divided by its baseline"),
   "lockd.qrf.state": gauge([], "0 disengaged, 1 soft_arm, 2 engaged, 3 recovery"),
   "lockd.qrf.decision": counter(
     ["lockd_qrf_kind", "lockd_qrf_state", "lockd_qrf_throttle"],
@@ -121,12 +121,12 @@ export const metricTable = {
   "lockd.ha.active": gauge([], "1 while this server serves"),
   "lockd.tc.leader": gauge([], "1 while this server coordinates its transactions"),
   "lockd.tc.term": gauge([], "term of the coordinator; 0 without islands"),
-  "lockd.storage.retries": counter(["lockd_storage_operation"], "calls of the store made again"),
+  "lockd.storage.retries": counter(["lockd_storage_operation"], "retried store calls"),
 
-  // Not in the contract.
+  // HTTP requests and store calls.
   "lockd.http.requests": counter(http, "requests answered, by operation and status"),
   "lockd.http.duration_ms": ms(["lockd_operation"], "time of a request until its answer is out"),
-  "lockd.http.inflight": gauge([], "requests that run"),
+  "lockd.http.inflight": gauge([], "requests in flight"),
   "lockd.storage.operations": counter(storage, "calls of the store"),
   "lockd.storage.duration_ms": ms(["lockd_storage_operation"], "time of a call of the store"),
 } satisfies Readonly<Record<string, MetricRow>>;
@@ -135,7 +135,7 @@ export type MetricName = keyof typeof metricTable;
 
 const unitSuffixes = { ms: "_milliseconds", By: "_bytes" } as const;
 
-/** The contract's rule: dots to `_`, the unit unless it is last already, `_total` for counters. */
+/** Dots become `_`; the unit is appended unless present, then `_total` for counters. */
 export function prometheusName(
   name: string,
   { kind, unit }: Pick<MetricRow, "kind" | "unit">,

@@ -108,8 +108,8 @@ function addCounter(registry: Registry, meter: MeterReader, name: EngineCounter)
 }
 
 /**
- * A histogram that is kept elsewhere: the engine counts from its start, also what nobody asks. For
- * the registry it is whatever has a name and answers `get`.
+ * Exposes a histogram that the engine keeps, and fills from its start even if nobody scrapes. The
+ * registry accepts any object with a name and a `get` method.
  */
 function addHistogram(registry: Registry, meter: MeterReader, name: EngineHistogram): void {
   const { labels, help } = engineHistograms[name];

@@ -9,15 +9,15 @@ import type { Delivery } from "../../api/queues.ts";
 import type { Exchange } from "../exchange.ts";
 import { lentChunks } from "../send-stream.ts";
 
-/** Bytes of a delivery that are put together into one write; larger payloads follow in pieces. */
+/** Deliveries up to this size are sent in one write; larger payloads follow in chunks. */
 export const joinedDeliveryBytesMax = 64 * 1024;
 
-/** A boundary of an answer of its own: 32 hex digits, 122 random bits. */
+/** A fresh boundary for one response: 32 hex digits, 122 random bits. */
 export function newBoundary(): string {
   return randomUUID().replaceAll("-", "");
 }
 
-/** JSON of the meta part. Never more members: one client refuses more than 4096 bytes. */
+/** JSON of the meta part. Add no members: an existing client rejects more than 4096 bytes. */
 export function deliveryMeta(delivery: Delivery): string {
   const message = writeMembers(queueCalls.dequeue.answer, delivery);
   const { state } = delivery;
@@ -25,7 +25,7 @@ export function deliveryMeta(delivery: Delivery): string {
   return `${printJson({ message })}\n`;
 }
 
-/** What of a payload its part's headers tell. */
+/** The values in the headers of a payload part. */
 interface PayloadHead {
   readonly payloadBytes: number;
   readonly payloadContentType: string;
@@ -59,9 +59,9 @@ interface WrittenDelivery extends PayloadHead {
 }
 
 /**
- * Writes meta and payload pairs into an answer as fast as the client reads. Behind every payload
- * comes the beginning of the next delimiter at once, so that a client which scans for it sees the
- * payload's end before there is a next message.
+ * Writes meta and payload pairs as fast as the client reads. Each payload is followed at once by
+ * the start of the next delimiter, so that a client that scans for it sees the end of the payload
+ * without waiting for the next message.
  */
 export class DeliveryWriter {
   readonly #exchange: Exchange;
@@ -72,7 +72,7 @@ export class DeliveryWriter {
     this.#exchange = exchange;
   }
 
-  /** True when the answer's head is out: from then on there is no error answer. */
+  /** True once the headers are sent; an error response is no longer possible then. */
   get begun(): boolean {
     return this.#exchange.response.headersSent;
   }
@@ -102,7 +102,7 @@ export class DeliveryWriter {
     }
   }
 
-  /** The closing delimiter and nothing more; in the middle of a payload the connection is cut. */
+  /** Completes the closing delimiter, or cuts the connection if a payload is incomplete. */
   end(): void {
     const { response } = this.#exchange;
     if (response.destroyed) return;
@@ -115,13 +115,13 @@ export class DeliveryWriter {
     const { response } = this.#exchange;
     if (response.headersSent) return "";
     const type = `multipart/related; boundary=${this.#boundary}`;
-    // A proxy that collects answers first would keep messages from their consumers.
+    // A buffering proxy would withhold messages from their consumers.
     const headers = ["Content-Type", type, "X-Accel-Buffering", "no"];
     if (!response.destroyed) response.writeHead(200, this.#exchange.head(headers, undefined));
     return `--${this.#boundary}`;
   }
 
-  /** Counted: one byte too few or too many would be taken for the next delimiter. */
+  /** Checks the length: one byte too few or too many would corrupt the framing. */
   async #stream(payload: BodyOut, announced: number): Promise<void> {
     let left = announced;
     const chunks = payload instanceof Uint8Array ? [payload] : lentChunks(payload);

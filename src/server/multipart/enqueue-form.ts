@@ -5,13 +5,13 @@ import { MultipartReader } from "../../multipart/multipart-reader.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../multipart/part-headers.ts";
 import { collectedBodyBytesMax, queueBodyBytesMax } from "../limits.ts";
 
-/** Parts of an enqueue before its payload; the contract has one, strangers may add a few. */
+/** Limit of parts before the payload; only `meta` is used, but other clients may add a few. */
 const enqueuePartsMax = 100;
 
 /** Characters of a boundary (RFC 2046). */
 const boundaryLengthMax = 70;
 
-/** The body of an enqueue as far as it had to be read. */
+/** The body of an enqueue, read up to the start of its payload. */
 export interface EnqueueForm {
   /** JSON text of the part `meta`; undefined when there was none before the payload. */
   readonly meta: string | undefined;
@@ -40,7 +40,7 @@ export function boundaryOf(contentType: string | undefined): string {
 }
 
 /**
- * Reads up to the payload; whatever follows the payload is of no interest.
+ * Reads up to the payload; anything after the payload is ignored.
  * @throws multipart_error, invalid_body
  */
 export async function readEnqueueForm(
@@ -74,7 +74,7 @@ async function metaOf(reader: MultipartReader): Promise<string> {
   throw failure("invalid_body", `the meta part is larger than ${queueBodyBytesMax} bytes`);
 }
 
-/** A small payload whole, so that it is known to be complete; others as they come. */
+/** Reads a small payload whole, so that it is known to be complete; streams a larger one. */
 async function payloadOf(reader: MultipartReader): Promise<BodyIn> {
   const { whole, bytes } = await reader.collect(collectedBodyBytesMax);
   return whole ? bytes : following(bytes, reader);

@@ -1,20 +1,20 @@
-/** A request as those see it who count or trace it. */
+/** A request as metrics and tracing see it. */
 export interface ObservedRequest {
-  /** The verb of its route, `unknown` for none. */
+  /** The name of its endpoint; `unknown` if there is none. */
   readonly operation: string;
   readonly method: string;
   /** Without the query. */
   readonly path: string;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly correlationId: string;
-  /** Of the answer, as far as there is one. */
+  /** The response status so far. */
   status(): number;
 }
 
-/** Goes around requests; a server that nobody observes has none. */
+/** Middleware for metrics and tracing; absent if neither is enabled. */
 export interface RequestObserver {
-  /** Around everything, the answer of a failure included; `run` never rejects. */
+  /** Wraps the whole request, including any error response; `run` never rejects. */
   request(request: ObservedRequest, run: () => Promise<void>): Promise<void>;
-  /** Around what the route does; passes on what it throws. */
+  /** Wraps the route's handler and rethrows its errors. */
   operation(request: ObservedRequest, run: () => Promise<void>): Promise<void>;
 }

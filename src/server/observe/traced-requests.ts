@@ -4,7 +4,7 @@ import type { RunningSpan, Tracing } from "../../engine/ports/tracing.ts";
 import { ClientGone } from "../exchange.ts";
 import type { RequestObserver } from "./request-observer.ts";
 
-/** The contract's attributes that say who asked: this version knows no identities. */
+/** Span attributes about the caller's identity; constant, as there is no authentication yet. */
 const identity = { "lockd.enforce_identity": false, "lockd.has_client_identity": false };
 
 export function tracedRequests(tracing: Tracing): RequestObserver {
