@@ -14,7 +14,7 @@ test("docs/errors.md is fresh (npm run docs)", () => {
   expect(isFresh()).toBe(true);
 });
 
-test("every code stands on the page, under its exit code", () => {
+test("every code is on the page, under its exit code", () => {
   const page = errorsPage();
   for (const [code, { exit }] of Object.entries(errorRegistry)) {
     const [, section = ""] = page.split(`### Exit code ${exit}\n`);
@@ -32,7 +32,7 @@ test("every code says what it means and what to do, without a full stop", () => 
   }
 });
 
-test("exit codes follow the contract's table", () => {
+test("errors keep the exit codes that scripts rely on", () => {
   const exits: Partial<Record<ErrorCode, number>> = {
     internal_error: 1,
     usage: 2,

@@ -1,4 +1,4 @@
-/** JSON that is only passed on comes out as it went in. */
+/** Pass-through JSON comes out exactly as it went in. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
@@ -24,7 +24,7 @@ describe("one value", () => {
     expect(plainJson(keptJson(text))).toEqual(JSON.parse(text));
   });
 
-  test("what JavaScript keeps is plain; a text is one however it is escaped", () => {
+  test("values that JavaScript preserves stay plain, and so do all strings", () => {
     expect(keptJson(' { "a" : [ 1, "x y" ] } ')).toEqual({ a: [1, "x y"] });
     expect(keptJson('"M\\u00fcller"')).toBe("Müller");
     expect(() => keptJson("{")).toThrow(SyntaxError);
@@ -48,7 +48,7 @@ describe("members of a larger value", () => {
     ),
   }));
 
-  test("those that are named keep their spelling, whatever stands around them", () => {
+  test("named members keep their spelling, whatever surrounds them", () => {
     fc.assert(
       fc.property(tree, tree, tree, (free, e, other) => {
         const text = `{"list":[{"free": ${free} ,"n":1}],"other":"free\\":1","e":${e}}`;
@@ -62,21 +62,21 @@ describe("members of a larger value", () => {
     );
   });
 
-  test("only what JavaScript would change is text", () => {
+  test("only values that JavaScript would change become JsonText", () => {
     const parsed = parseJson('{"free":{"a":1},"e":1.0}', names);
     expect(parsed).toEqual({ free: { a: 1 }, e: new JsonText("1.0") });
   });
 });
 
-describe("half characters", () => {
-  test("are printed as U+FFFD, whole ones and backslashes as they are", () => {
+describe("lone surrogates", () => {
+  test("are printed as U+FFFD; pairs and backslashes stay as they are", () => {
     expect(printJson({ "\ud83e": "a🤖\ud83e" })).toBe('{"\ufffd":"a🤖\ufffd"}');
     expect(printJson("\\ud83e")).toBe('"\\\\ud83e"');
     const escaped = '{"n":1.0,"a":"\\ud83e\\udd16 \\udd16"}';
     expect(printJson(keptJson(escaped))).toBe('{"n":1.0,"a":"\\ud83e\\udd16 \ufffd"}');
   });
 
-  test("strings are changed where they stand, numbers are not", () => {
+  test("mapStrings changes strings in place and leaves numbers alone", () => {
     const json = '{"a":1.10,"b\\"":["x","\\\\"]}';
     expect(mapStrings(json, (text) => `${text}!`)).toBe('{"a!":1.10,"b\\"!":["x!","\\\\!"]}');
   });

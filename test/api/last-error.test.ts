@@ -1,4 +1,4 @@
-/** Whatever a handler throws, its message can keep it. */
+/** Whatever a handler throws can be stored as the last error of its message. */
 import { describe, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import { printJson } from "../../src/api/json-text.ts";
@@ -7,7 +7,7 @@ import { beginningOf, errorFacts, lastErrorOf } from "../../src/api/last-error.t
 const bytesMax = 16 * 1024;
 const sizeOf = (value: unknown): number => Buffer.byteLength(printJson(value));
 
-test("what is short stays as it is; nothing is no error", () => {
+test("a short error is kept as it is; null and undefined are no error", () => {
   const given = { message: "no", list: [1, { a: null }] };
   expect(lastErrorOf(given)).toBe(given);
   expect(lastErrorOf("no")).toBe("no");
@@ -16,8 +16,8 @@ test("what is short stays as it is; nothing is no error", () => {
   expect(lastErrorOf(failure("cas_mismatch", "no"))).toMatchObject({ code: "cas_mismatch" });
 });
 
-describe("what is long is cut and says so", () => {
-  test("its texts, at the end of a character, and nothing else", () => {
+describe("a long error is truncated and marked", () => {
+  test("only its strings are cut, at character boundaries", () => {
     const cut = lastErrorOf({ detail: `x${"🤖".repeat(20_000)}`, status: 502 });
     expect(cut).toEqual({
       detail: expect.stringMatching(/^x(🤖)+… \(cut from 40001 characters\)$/u),
@@ -39,7 +39,7 @@ describe("what is long is cut and says so", () => {
   });
 });
 
-describe("what cannot be printed", () => {
+describe("an error that cannot be serialized", () => {
   const circle: Record<string, unknown> = {};
   circle.self = circle;
   const deep = JSON.parse(`${"[".repeat(100_000)}${"]".repeat(100_000)}`) as unknown;
@@ -58,13 +58,13 @@ describe("what cannot be printed", () => {
     ["a symbol", Symbol("s")],
     ["no prototype", Object.assign(Object.create(null), { n: 1n })],
     ["an error whose message throws", angry],
-  ])("%s has a text all the same", (_what, given) => {
+  ])("%s still gets a message", (_what, given) => {
     expect(lastErrorOf(given)).toEqual({ message: expect.any(String) });
     expect(errorFacts(given)).toEqual({ message: expect.any(String) });
   });
 });
 
-test("the beginning of a text has no half emoji at its end", () => {
+test("a truncated text never ends in half an emoji", () => {
   expect([beginningOf("a🤖b", 2), beginningOf("a🤖b", 3), beginningOf("a", 2)]).toEqual([
     ...["a", "a🤖", "a"],
   ]);

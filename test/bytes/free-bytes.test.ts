@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { freeBytes } from "../../src/bytes/free-bytes.ts";
 
-test("what is a buffer of its own is gone at once", () => {
+test("a buffer that owns its memory is freed at once", () => {
   const before = process.memoryUsage().arrayBuffers;
   const bytes = Buffer.alloc(50_000_000);
   expect(process.memoryUsage().arrayBuffers - before).toBeGreaterThan(40_000_000);

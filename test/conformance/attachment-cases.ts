@@ -94,7 +94,9 @@ export function uploadCases(story: Story): void {
     expect(described).toMatchObject({ version: 1, stateEtag: undefined });
   });
 
-  test("uncommitted, it is the holder's alone, and the key has no state", async ({ expect }) => {
+  test("before the commit only the holder sees it, and the key has no state", async ({
+    expect,
+  }) => {
     const lease = await files.held();
     await files.put(lease, "draft");
     expect(await files.names(lease)).toEqual(["draft"]);
@@ -105,7 +107,7 @@ export function uploadCases(story: Story): void {
     expect(await files.text(lease, { name: "draft" })).toBe("draft");
   });
 
-  test("overwritten by name it keeps its identity; or is not overwritten", async () => {
+  test("overwriting keeps the id; preventOverwrite keeps the attachment", async () => {
     const lease = await files.held();
     const first = await files.put(lease, "f", "one", { contentType: "text/plain" });
     const second = await files.put(lease, "f", "two!");
@@ -218,7 +220,7 @@ export function uploadCases(story: Story): void {
     expect(await files.names(lease)).toEqual([...names].sort(order));
   });
 
-  test("what cannot be kept is refused before its bytes are read", async ({ expect }) => {
+  test("an invalid attachment is rejected before its bytes are read", async ({ expect }) => {
     const lease = await files.held();
     const long = files.put(lease, "ü".repeat(513), "x");
     await expect(long).rejects.toMatchObject({ code: "invalid_attachment" });
@@ -231,7 +233,9 @@ export function uploadCases(story: Story): void {
 export function attachmentCases(story: Story): void {
   const files = new Files(story);
 
-  test("deleting what is not there; deleting all", async ({ expect }) => {
+  test("deleting a missing attachment is a no-op; deleteAll removes every one", async ({
+    expect,
+  }) => {
     const lease = await files.held();
     await expect(files.remove(lease, "f")).resolves.toMatchObject({ deleted: false, version: 0 });
     await files.put(lease, "a");
@@ -250,7 +254,9 @@ export function attachmentCases(story: Story): void {
     expect((await story.lockd.describe({ key: lease.key })).version).toBe(3);
   });
 
-  test("a staged upload and what was committed under its name go together", async ({ expect }) => {
+  test("a delete removes both the staged and the committed attachment of a name", async ({
+    expect,
+  }) => {
     const key = await files.committed("f", "g");
     const lease = await files.held(key);
     await files.put(lease, "f", "newer");
@@ -262,7 +268,7 @@ export function attachmentCases(story: Story): void {
     expect(await files.publicText(key, "f")).toBe("back");
   });
 
-  test("what is uploaded after deleting all remains, under the old identity", async () => {
+  test("an upload after deleteAll remains, under the old id", async () => {
     const key = await files.committed("f", "g");
     const before = await story.lockd.attachments.list({ key, public: true });
     const lease = await files.held(key);
@@ -287,7 +293,7 @@ export function attachmentCases(story: Story): void {
     expect((await story.lockd.describe({ key })).version).toBe(1);
   });
 
-  test("by id, by name, or by both when they agree", async ({ expect }) => {
+  test("attachments are selected by id, by name, or by both if they agree", async ({ expect }) => {
     const key = await files.committed("f", "g");
     const { attachments } = await story.lockd.attachments.list({ key, public: true });
     const [f, g] = attachments.map(({ id }) => id);
@@ -358,7 +364,7 @@ export function attachmentCases(story: Story): void {
     expect(await files.publicNames(lease.key)).toEqual(["f"]);
   });
 
-  test("what is missing or wrong is named", async ({ expect }) => {
+  test("missing and invalid arguments have their error codes", async ({ expect }) => {
     const lease = await files.held();
     await files.put(lease, "f");
     const code = (change: object, expected: string) =>

@@ -21,7 +21,7 @@ export async function keepsAtWork({ namespace, lockd }: Shelf): Promise<void> {
       stateLeaseId: state.leaseId,
       stateFencingToken: state.fencingToken,
     });
-    // It is there for who asks for it by name, and for nobody else.
+    // The state can be read by its key, but no query finds it.
     const kept = await lockd.get({ namespace, key, public: true });
     if (queue === "alive") expect(kept.exists).toBe(true);
   }

@@ -53,7 +53,7 @@ export function indexCases(story: Story): void {
     const writer = (async () => {
       for (let n = 1; writing.on; n += 1) {
         await shelf.commit("k", { n });
-        // In memory a commit is microtasks only: without a turn nobody else would ever get one.
+        // In memory a commit uses only microtasks: yield, or nothing else would ever run.
         await setImmediate();
       }
     })();

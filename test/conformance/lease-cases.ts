@@ -80,7 +80,7 @@ export function acquireCases(story: Story): void {
     leaving.abort(new Error("went away"));
     await expect(waiter).rejects.toThrow("went away");
     await story.waiters(held.key, 0);
-    // Where nobody can know: this goes the same way behind the last try of the one who left.
+    // If waiters cannot be counted, this call queues behind the aborted waiter's last attempt.
     await expect(story.acquire({ key: held.key })).rejects.toMatchObject({ code: "waiting" });
     await story.lockd.release(addressOf(held));
     await expect(story.acquire({ key: held.key })).resolves.toMatchObject({ fencingToken: 2 });
@@ -97,7 +97,7 @@ export function acquireCases(story: Story): void {
   test("create-only refuses a released key at once", async ({ expect }) => {
     const held = await story.acquire();
     await story.lockd.release(addressOf(held));
-    // Who may wait without end is answered only if there is no wait.
+    // With an unlimited wait, getting an answer at all proves that the call did not wait.
     const refused = story.acquire({ key: held.key, ifNotExists: true, blockSeconds: 0 });
     await expect(refused).rejects.toMatchObject({ code: "already_exists" });
   });
@@ -170,7 +170,7 @@ export function acquireCases(story: Story): void {
 }
 
 export function holdingCases(story: Story): void {
-  test("keepalive moves the end", async () => {
+  test("keepalive extends the lease", async () => {
     const lease = addressOf(await story.acquire());
     const from = Date.now();
     const kept = await story.lockd.keepAlive({ ...lease, ttlSeconds: 60 });
@@ -191,7 +191,9 @@ export function holdingCases(story: Story): void {
     await expect(keep({ key: freshKey() })).rejects.toMatchObject({ code: "lease_required" });
   });
 
-  test("an expired lease loses what it staged and is told so once", async ({ expect }) => {
+  test("an expired lease loses its staged changes and reports lease_expired once", async ({
+    expect,
+  }) => {
     const key = freshKey();
     await story.commit(key, { n: 1 });
     const lease = addressOf(await story.acquire({ key }));
@@ -205,7 +207,7 @@ export function holdingCases(story: Story): void {
     expect(await story.leasedText(addressOf(next))).toBe('{"n":1}');
   });
 
-  test("the state of a queue message is not kept alive by itself", async ({ expect }) => {
+  test("the lease of a message's state cannot be renewed separately", async ({ expect }) => {
     const key = `q/${freshKey("x").replace("/", "-")}/state/${freshKey("y").replace("/", "-")}`;
     const lease = addressOf(await story.acquire({ key }));
     await expect(story.lockd.keepAlive(lease)).rejects.toMatchObject({
@@ -223,7 +225,9 @@ export function holdingCases(story: Story): void {
     expect((await story.lockd.describe({ key })).version).toBe(1);
   });
 
-  test("release is idempotent and careful", async ({ expect }) => {
+  test("release is idempotent, and a wrong token or transaction releases nothing", async ({
+    expect,
+  }) => {
     const lease = addressOf(await story.acquire());
     const release = (change: object) => story.lockd.release({ ...lease, ...change });
     await expect(release({ fencingToken: 9 })).resolves.toEqual({ released: true });

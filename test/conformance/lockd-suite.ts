@@ -1,6 +1,6 @@
 /**
- * The contract's cases that speak about behaviour: one suite for every
- * carrier and store. Each case works on keys of its own, so they run side by side.
+ * The behavioural cases: one suite for every carrier and store. Each case uses its own keys, so
+ * they run concurrently.
  */
 import { createHash, randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -50,8 +50,8 @@ export async function refusal(call: Promise<unknown>): Promise<string> {
 }
 
 /**
- * Whether something that was granted between a moment and now ends so many seconds after its grant,
- * however long the call took. Ends are whole seconds of the engine's own clock.
+ * True if a lease granted between `fromMs` and now expires `seconds` after its grant, however long
+ * the call took. Expiry times are whole seconds on the engine's clock.
  */
 export function lasts(seconds: number, endsAtUnix: number, fromMs: number): boolean {
   const grantedAtMs = (endsAtUnix - seconds) * 1_000;
@@ -59,14 +59,14 @@ export function lasts(seconds: number, endsAtUnix: number, fromMs: number): bool
 }
 
 /**
- * What has to be done before a short lease ends; done anew under a longer one where the machine was
- * too slow for that, whatever came of it.
+ * Runs work that must finish within a short lease. If the machine was too slow, discards the
+ * outcome and repeats the work with a longer lease.
  */
 export async function inTime<T>(work: (ttlSeconds: number) => Promise<T>): Promise<T> {
   for (let ttlSeconds = 2; ; ttlSeconds *= 2) {
     const from = performance.now();
     const [done] = await Promise.allSettled([work(ttlSeconds)]);
-    // Leases end on whole seconds: one of them may be missing.
+    // Leases expire on whole seconds, so one may be up to a second shorter.
     const isInTime = performance.now() - from < (ttlSeconds - 1) * 1_000;
     if (!isInTime && ttlSeconds < 120) continue;
     if (done.status === "rejected") throw done.reason;
@@ -87,13 +87,13 @@ export class Story {
     });
   }
 
-  /** Ends a lease that was long enough for all that a case did under it, by its time. */
+  /** Shortens a long lease so that it expires. */
   async expire(lease: LeaseAddress & { readonly key: string }): Promise<void> {
     await this.lockd.keepAlive({ ...lease, ttlSeconds: 1 });
     await until(async () => !(await this.lockd.status(lease)).held);
   }
 
-  /** Resolves when so many callers wait for the key, where the answering side can know. */
+  /** Resolves when this many callers wait for the key, if the carrier can report that. */
   async waiters(key: string, count: number): Promise<void> {
     await until(async () => {
       const { waiters = count } = await this.lockd.status({ key });

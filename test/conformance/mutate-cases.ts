@@ -86,7 +86,7 @@ export function mutateCases(story: Story): void {
     expect((await story.lockd.status({ key: fresh.key })).staged).toBe(false);
   });
 
-  test.each(["[1,2]", "5", '"x"', "null"])("a state %s is no object", async (document) => {
+  test.each(["[1,2]", "5", '"x"', "null"])("a non-object state %s fails", async (document) => {
     const lease = await holding(story, document);
     const refused = story.lockd.mutate({ ...lease, mutations: ["/a=1"] });
     expect(await refusal(refused)).toBe("invalid_body");
@@ -102,7 +102,7 @@ export function mutateCases(story: Story): void {
     expect(Math.abs(Date.parse(t) - Date.now())).toBeLessThan(60_000);
   });
 
-  test("what changes nothing is a new version all the same", async () => {
+  test("a mutation that changes nothing still makes a new version", async () => {
     const key = freshKey();
     await story.commit(key, { a: 1 });
     const lease = addressOf(await story.acquire({ key }));
@@ -134,7 +134,7 @@ export function mutateCases(story: Story): void {
     await refused({ fencingToken: 99, mutations: ["/a/b++", "/a++"] }, "fencing_mismatch");
   });
 
-  test("conditions, after the evaluation", async ({ expect }) => {
+  test("conditions are checked after the evaluation", async ({ expect }) => {
     const key = freshKey();
     await story.commit(key, { n: "x" });
     const lease = addressOf(await story.acquire({ key }));
@@ -190,7 +190,7 @@ export function mutateRaceCases(story: Story): void {
     await expect(story.lockd.mutate(request)).rejects.toMatchObject({ code: "lease_required" });
   });
 
-  test("many at once under one lease: every step counts", async () => {
+  test("concurrent increments under one lease all count", async () => {
     const lease = await holding(story, '{"n":0}');
     const steps = Array.from({ length: 60 }, () =>
       story.lockd.mutate({ ...lease, mutations: ["/n++"] }),

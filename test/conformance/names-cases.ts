@@ -5,7 +5,7 @@ export function namesCases(story: Story): void {
   const names = async (request: Parameters<Story["lockd"]["observation"]["names"]>[0]) =>
     await story.lockd.observation.names(request);
 
-  test("names: keys that start with a text, whole while they fit", async () => {
+  test("names: keys with a prefix are listed in full while they fit the limit", async () => {
     const namespace = freshKey("ns").replace("/", "-");
     for (const key of ["jobs/1", "jobs/2/a", "jobs/2/b", "jobs", "other"]) {
       await story.acquire({ namespace, key });

@@ -71,12 +71,12 @@ export function overviewCases(story: Story): void {
       staged: true,
     });
     const row = overview.leases[0];
-    // Only who saw the grant knows, once something was staged since.
+    // Once something is staged, only a process that saw the grant knows the TTL.
     expect([600_000, 601_000, undefined]).toContain(row?.ttlMs);
     await story.lockd.keepAlive({ ...addressOf(lease), ttlSeconds: 900 });
     const bare = await story.acquire({ ttlSeconds: 45 });
     const others = await story.lockd.observation.overview({ filter: bare.key });
-    // To the whole second on which it ends.
+    // The expiry is rounded up to a whole second.
     expect([45_000, 46_000]).toContain(others.leases[0]?.ttlMs);
     await story.lockd.release(addressOf(bare));
     expect(row?.remainingMs).toBeGreaterThan(500_000);
@@ -98,7 +98,7 @@ export function overviewCases(story: Story): void {
     expect(leases.map(({ key }) => key)).toEqual([lease.key]);
   });
 
-  test("overview: windows follow each other without a gap, by expiry and by name", async () => {
+  test("overview: pages follow each other without a gap, by expiry and by name", async () => {
     const namespace = freshKey("ns").replace("/", "-");
     const expected = [];
     for (const [key, ttlSeconds] of [
@@ -184,7 +184,7 @@ export function changeCases(story: Story): void {
     await reader.stop();
   });
 
-  test("changes: a lease that runs out untouched is told", async () => {
+  test("changes: the expiry of an untouched lease is reported", async () => {
     const key = freshKey();
     const reader = await Reader.ready(story, { key });
     const lease = await story.acquire({ key });
@@ -193,7 +193,7 @@ export function changeCases(story: Story): void {
     await reader.until(has("lease_expired"));
     expect(reader.kinds).toEqual(["ready", "lease_granted", "lease_renewed", "lease_expired"]);
     expect(reader.events[3]).toMatchObject({ leaseId: lease.leaseId });
-    // The write that clears it, or grants the key again, says it no second time.
+    // The write that clears the lease, or grants the key again, does not report it again.
     await story.acquire({ key });
     await reader.until(has("lease_granted", 2));
     expect(reader.kinds.filter((kind) => kind === "lease_expired")).toHaveLength(1);
@@ -232,7 +232,7 @@ export function changeCases(story: Story): void {
     await reader.stop();
   });
 
-  test("changes: an unknown place says so and then tells all that is newer", async () => {
+  test("changes: an unknown event id falls back to the committed state", async () => {
     const key = freshKey();
     await story.commit(key, { n: 1 });
     const after = "00000000000000000000.7";
@@ -262,7 +262,7 @@ export function queueChangeCases(story: Story): void {
     const { messageId } = await queues.enqueue({ queue, maxAttempts: 1 }, json("a"));
     const take = { queue, owner: "me", waitSeconds: 10 };
     const [first] = await queues.dequeue(take);
-    // An extension is nothing anybody watches for.
+    // Extending a lease produces no event.
     await queues.extend({ ...first, extendBySeconds: 60 });
     await reader.until(has("queue_delivered"));
     expect(reader.events.slice(1)).toMatchObject([
@@ -282,7 +282,7 @@ export function queueChangeCases(story: Story): void {
     await queues.nack({ ...first, intent: "defer" });
     const [second] = await queues.dequeue(take);
     await queues.nack({ ...second, intent: "failure" });
-    // Whoever looks for it next finds it used up.
+    // The next dequeue finds that it has no attempts left.
     await queues.dequeue({ ...take, waitSeconds: -1 }).catch(() => {});
     await queues.enqueue({ queue }, json("b"));
     const [third] = await queues.dequeue(take);

@@ -98,7 +98,7 @@ export function queryCases(story: Story): void {
     expect(await shelf.keys("/key=a")).toEqual(["a"]);
   });
 
-  test("no matching document is a stream that only ends", async () => {
+  test("no match gives an empty stream of documents", async () => {
     const shelf = await Shelf.scanned(story);
     await shelf.commit("k", { n: 1 });
     const { rows, end } = await shelf.rows("/n=2");
@@ -194,7 +194,7 @@ export function queryCases(story: Story): void {
     await endsWithLastMatch(shelf);
   });
 
-  test("cursors that are damaged or of another engine", async ({ expect }) => {
+  test("cursors that are damaged or from another engine are rejected", async ({ expect }) => {
     const shelf = await Shelf.scanned(story);
     for (const cursor of [
       "garbage",
@@ -209,7 +209,7 @@ export function queryCases(story: Story): void {
     await expect(shelf.query("", { cursor: "scanv1:YQ" })).resolves.toMatchObject({ keys: [] });
   });
 
-  test("what is wrong is named, in the order of the contract", async ({ expect }) => {
+  test("mistakes are reported in a fixed order", async ({ expect }) => {
     const { namespace } = await Shelf.scanned(story);
     const ask = (request: QueryRequest) => story.lockd.queries.keys({ namespace, ...request });
     const wrong: QueryRequest = {
@@ -247,7 +247,7 @@ export function queryCases(story: Story): void {
     await expect(ask(request)).resolves.toMatchObject({ keys: [] });
   });
 
-  test("engines that the namespace does not allow", async ({ expect }) => {
+  test("engines that the namespace does not allow are rejected", async ({ expect }) => {
     const shelf = await Shelf.scanned(story);
     const unavailable = { code: "query_engine_unavailable", status: 400 };
     await expect(shelf.query("", { engine: "index" })).rejects.toMatchObject(unavailable);
@@ -299,7 +299,7 @@ export function namespaceCases(story: Story): void {
     expect(results.filter(({ status }) => status === "fulfilled")).toHaveLength(1);
   });
 
-  test("what cannot be a configuration", async ({ expect }) => {
+  test("invalid configurations are rejected", async ({ expect }) => {
     const { queries } = story.lockd;
     const namespace = fresh();
     const invalid = { code: "invalid_namespace_request", status: 400 };
@@ -333,7 +333,7 @@ export function namespaceCases(story: Story): void {
   });
 }
 
-/** Matches, others between and behind them; also a document too large to be in its record. */
+/** Matches with other documents between and after them; one is too large to be stored inline. */
 export async function endsWithLastMatch(shelf: Shelf): Promise<void> {
   for (const key of ["a", "c"]) await shelf.commit(key, { wanted: true });
   await shelf.commit("e", { wanted: true, long: "x".repeat(20_000) });

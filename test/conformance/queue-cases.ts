@@ -1,4 +1,4 @@
-/** All cases of queues that speak about behaviour, not about framing. */
+/** All queue cases about behaviour rather than framing. */
 import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
 import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
 import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";

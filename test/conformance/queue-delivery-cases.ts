@@ -42,7 +42,7 @@ export function enqueueCases(story: Story): void {
     expect(await textOf(await queue.take({ queue: longest }))).toBe("long");
   });
 
-  test("an empty payload is one", async () => {
+  test("an empty payload is valid", async () => {
     const queue = new QueueStory(story);
     await queue.put("");
     const delivery = await queue.take();
@@ -67,7 +67,7 @@ export function enqueueCases(story: Story): void {
     const generated = await queue.queues
       .enqueue(request, Buffer.from("x"), tooLong)
       .catch((error: unknown) => error);
-    // A client refuses it before it is sent; an engine takes one of its own.
+    // A client rejects an invalid id before sending; an engine generates its own instead.
     if (generated instanceof LockdConfigError) return;
     expect(generated).toMatchObject({ correlationId: expect.stringMatching(uuid7) });
   });
@@ -115,7 +115,7 @@ export function enqueueCases(story: Story): void {
       { request: { payloadContentType: "a\nb" }, code: "invalid_body" },
       { request: { attributes: { big: "x".repeat(3000) } }, code: "invalid_body" },
       { request: { priority: 101 }, code: "invalid_queue_option" },
-      // On the wire a fraction is no integer to begin with.
+      // Over HTTP a fraction is already rejected as not being an integer.
       { request: { priority: 0.5 }, code: expect.stringMatching(/^invalid_(queue_option|body)$/) },
       { request: { group: "g".repeat(129) }, code: "invalid_queue_option" },
       { request: { dedupeKey: "k".repeat(257) }, code: "invalid_queue_option" },
@@ -150,7 +150,7 @@ export function dequeueCases(story: Story): void {
     expect((await waiting).messageId).toBe(messageId);
   });
 
-  test("who went away while waiting gets nothing", async ({ expect }) => {
+  test("a consumer that aborts its wait gets nothing", async ({ expect }) => {
     const queue = new QueueStory(story);
     const leaving = new AbortController();
     const request = { queue: queue.queue, owner: "gone", waitSeconds: 0 };
@@ -163,7 +163,7 @@ export function dequeueCases(story: Story): void {
     expect((await queue.take()).attempts).toBe(1);
   });
 
-  test("a delivery says all there is to say", async () => {
+  test("a delivery has all its fields", async () => {
     const queue = new QueueStory(story);
     const { messageId } = await queue.put("x");
     const delivery = await queue.take();
@@ -184,7 +184,7 @@ export function dequeueCases(story: Story): void {
     expect(await queue.page({ pageSize: 100 })).toHaveLength(64);
   });
 
-  test("who asks for a visibility gets it, then the message's, then the server's", async () => {
+  test("visibility is the consumer's, else the message's, else the server's", async () => {
     const queue = new QueueStory(story);
     const lengthOf = async (own: number, asked: number): Promise<number> => {
       await queue.put("x", { visibilityTimeoutSeconds: own });
@@ -277,7 +277,7 @@ export function dequeueCases(story: Story): void {
 }
 
 export function observerCases(story: Story): void {
-  test("statistics see the head, count who waits, and change nothing", async () => {
+  test("stats show the head, count waiting consumers, and change nothing", async () => {
     const queue = new QueueStory(story);
     const address = { queue: queue.queue };
     const nothing = await queue.queues.stats(address);
@@ -298,7 +298,7 @@ export function observerCases(story: Story): void {
     expect(delivery).toMatchObject({ messageId: first.messageId, attempts: 1 });
   });
 
-  test("a watch tells the present and every change of the head", async () => {
+  test("a watch reports the current head and every change of it", async () => {
     const queue = new QueueStory(story);
     const ending = new AbortController();
     const events: { available: boolean; headMessageId: string | undefined }[] = [];
@@ -335,7 +335,7 @@ export function observerCases(story: Story): void {
     await queue.put("ready", there);
     await queue.put("later", { ...there, delaySeconds: 60 });
     await queue.put("x", { ...there, queue: `${queue.queue}-b` });
-    // Ages go on between two looks.
+    // Ages grow between two calls.
     const listed = async (request: object) => {
       const { queues, ...rest } = await queue.queues.list({ namespace, ...request });
       return { queues: queues.map((one) => ({ ...one, oldestAgeSeconds: undefined })), ...rest };

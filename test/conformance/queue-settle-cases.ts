@@ -8,7 +8,7 @@ import { identityOf, QueueStory, textOf } from "./queue-story.ts";
 const mismatch = { code: "queue_message_lease_mismatch" };
 
 export function settleCases(story: Story): void {
-  test("an ack removes the message, once, with as little as a lease", async ({ expect }) => {
+  test("an ack needs only the lease and removes the message once", async ({ expect }) => {
     const queue = new QueueStory(story);
     await queue.put("x");
     const delivery = await queue.take();
@@ -53,7 +53,7 @@ export function settleCases(story: Story): void {
     await queue.queues.ack(identity);
   });
 
-  test("late calls fail the same way until the redelivery, then another", async ({ expect }) => {
+  test("late calls get lease_expired, and a mismatch after redelivery", async ({ expect }) => {
     const queue = new QueueStory(story);
     await queue.put("x");
     const first = await queue.take();
@@ -71,7 +71,7 @@ export function settleCases(story: Story): void {
     await expect(queue.queues.ack(late)).rejects.toMatchObject({ code: "not_found" });
   });
 
-  test("what is missing or malformed is named", async ({ expect }) => {
+  test("missing and malformed fields have their error codes", async ({ expect }) => {
     const queue = new QueueStory(story);
     await queue.put("x");
     const identity = identityOf(await queue.take());
@@ -125,7 +125,7 @@ export function settleCases(story: Story): void {
     expect(second.visibilityTimeoutSeconds).toBe(600);
   });
 
-  test("an extension counts from now, by what is asked or by the same again", async () => {
+  test("extend counts from now, by the given time or the visibility timeout", async () => {
     const queue = new QueueStory(story);
     await queue.put("x", { visibilityTimeoutSeconds: 300 });
     const delivery = await queue.take();
@@ -144,14 +144,16 @@ export function settleCases(story: Story): void {
 }
 
 export function deadLetterCases(story: Story): void {
-  test("a spent budget ends in the dead letters and holds nobody up", async ({ expect }) => {
+  test("a message out of attempts becomes a dead letter and blocks no other", async ({
+    expect,
+  }) => {
     const queue = new QueueStory(story);
     const { messageId } = await queue.put("poison", { maxAttempts: 2 });
     await queue.put("good");
     for (let at = 0; at < 2; at += 1) {
       const delivery = await queue.take();
       expect(delivery.messageId).toBe(messageId);
-      // Into another millisecond, so that it goes back behind the other one.
+      // Wait for the next millisecond, so that it is requeued behind the other message.
       await sleep(5);
       const answer = await queue.queues.nack({ ...identityOf(delivery), lastError: { at } });
       expect(answer.metaEtag).not.toBe("");
@@ -186,7 +188,7 @@ export function deadLetterCases(story: Story): void {
     await queue.take();
     const dead = { messageId, lastError: { reason: "max_deliveries_exceeded" } };
     await until(async () => {
-      // It dies when somebody asks for it once more.
+      // It becomes a dead letter at the next dequeue.
       await queue.expectEmpty();
       const { letters } = await queue.queues.deadLetters({ queue: queue.queue });
       expect(letters).toMatchObject([dead]);
@@ -232,7 +234,7 @@ export function deadLetterCases(story: Story): void {
     const half = await queue.queues.redrive({ ...address, all: true, limit: 2 });
     expect(half).toEqual({ changed: 2, damaged: [], more: true, cursor: ids[1] });
     expect((await queue.queues.list(address)).queues).toMatchObject([{ ...address, dead: 1 }]);
-    // One of them dies again, ahead of the one that is left: it is not met a second time.
+    // One dies again, ahead of the remaining letter; it must not be redriven a second time.
     await queue.queues.nack(identityOf(await queue.take()));
     expect((await queue.queues.list(address)).queues).toMatchObject([{ ...address, dead: 2 }]);
     const others = { ...address, all: true, limit: 2, cursor: half.cursor };

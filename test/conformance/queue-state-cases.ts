@@ -14,7 +14,7 @@ export function subscribeCases(story: Story): void {
     await expect(atOnce).rejects.toMatchObject({ code: "waiting" });
   });
 
-  test("who does not wait gets what there is and the end", async () => {
+  test("a subscription that does not wait gets the ready messages and ends", async () => {
     const queue = new QueueStory(story);
     for (const text of ["a", "b", "c"]) await queue.put(text);
     const request = { queue: queue.queue, owner: "s", waitSeconds: -1 };
@@ -26,7 +26,7 @@ export function subscribeCases(story: Story): void {
     expect(texts).toEqual(["a", "b", "c"]);
   });
 
-  test("the end does not wait for what was delivered to be settled", async () => {
+  test("a subscription ends without waiting for its deliveries to be settled", async () => {
     const queue = new QueueStory(story);
     await queue.put("only");
     const request = { queue: queue.queue, owner: "s", waitSeconds: -1 };
@@ -76,12 +76,12 @@ export function subscribeCases(story: Story): void {
     await queue.queues.nack({ ...identityOf(second), delaySeconds: 600 });
     const third = await taken(deliveries);
     expect(third.messageId).toBe(ids[2]);
-    // Nothing is done about the third: its lease ends, and it is behind the fourth by then.
+    // The third is not settled: its lease expires, and it is requeued behind the fourth.
     expect((await taken(deliveries)).messageId).toBe(ids[3]);
     await stream.close();
   });
 
-  test("what was not read when a stream closes is ready at once, nobody waits", async () => {
+  test("unread messages of a closed stream are ready again at once", async () => {
     const queue = new QueueStory(story);
     await queue.put("x");
     const request = { queue: queue.queue, owner: "s", waitSeconds: 0 };
@@ -160,7 +160,7 @@ export function stateCases(story: Story): void {
     expect(hidden.metadata.queryHidden).toBe(true);
   });
 
-  test("a lapsed lease loses it", async () => {
+  test("an expired lease loses the staged state", async () => {
     const queue = new QueueStory(story);
     await queue.put("x");
     const first = await queue.take({ withState: true });

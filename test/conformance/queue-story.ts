@@ -14,7 +14,7 @@ export function freshQueue(): string {
   return `q-${randomBytes(6).toString("hex")}`;
 }
 
-/** A delivery as ack, nack and extend want it, the state's lease included. */
+/** A delivery's address for ack, nack and extend, including the state's lease. */
 export function identityOf(delivery: Delivery): AckRequest & { metaEtag: string } {
   const { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag, state } = delivery;
   return {
@@ -48,7 +48,7 @@ export class QueueStory {
     return this.#story.lockd.queues;
   }
 
-  /** Leases of it are long, unless a case says otherwise. */
+  /** Enqueues a message; its leases are long unless a case says otherwise. */
   put(text = "", request: EnqueueRequest = {}): Promise<EnqueueResult> {
     const whole = { queue: this.queue, visibilityTimeoutSeconds: 600, ...request };
     return this.queues.enqueue(whole, Buffer.from(text));
@@ -73,12 +73,12 @@ export class QueueStory {
     await this.queues.ack(identityOf(delivery));
   }
 
-  /** Lets a lease that was long enough for all that a case did under it end in a second. */
+  /** Shortens a delivery's long lease so that it expires in a second. */
   async shorten(delivery: Delivery): Promise<void> {
     await this.queues.extend({ ...identityOf(delivery), extendBySeconds: 1 });
   }
 
-  /** Resolves when so many consumers wait. */
+  /** Resolves when this many consumers are waiting. */
   async consumers(count: number): Promise<void> {
     await until(async () => {
       const { waitingConsumers } = await this.queues.stats({ queue: this.queue });

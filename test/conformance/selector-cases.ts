@@ -1,7 +1,4 @@
-/**
- * What matches what, asked of stored documents: the engine of
- * a namespace must not make a difference.
- */
+/** Selector semantics on stored documents: the results must not depend on the query engine. */
 import type { QueryRequest } from "../../src/api/queries.ts";
 import { documentD, matchingCases, tableOfD } from "../lql/matching-tables.ts";
 import { expect, type Story, test } from "./lockd-suite.ts";
@@ -17,7 +14,7 @@ const documents = [...new Set(questions.map(({ document }) => document)), "[1,2]
 const both = { eq: { field: "/a", value: 1 }, or: [{ exists: "/b" }, { exists: "/nowhere" }] };
 const blue = { icontains: { field: "/tags[]", value: "BLU", ignoreCase: false } };
 
-/** Asks one shelf everything; the first question brings an index up to date. */
+/** Runs every selector against one shelf; the first query brings an index up to date. */
 async function askAll(shelf: Shelf, first: QueryRequest): Promise<void> {
   const hour = 3_600_000;
   for (const [at, document] of documents.entries()) await shelf.commit(`d${at}`, document);

@@ -77,7 +77,7 @@ export function stagedMessageCases(story: Story): void {
     }
   });
 
-  test("an enqueue behind the commit is refused, and leaves nothing", async ({ expect }) => {
+  test("an enqueue after the commit is refused, and leaves nothing", async ({ expect }) => {
     for (const state of ["commit", "rollback"] as const) {
       const queue = new QueueStory(story);
       const txn = new Txn(story);
@@ -146,7 +146,7 @@ export function stagedMessageCases(story: Story): void {
     expect(await drained(queue)).toEqual(["between", ...texts]);
   });
 
-  test("sent side by side, all of them appear", async () => {
+  test("messages enqueued concurrently all appear", async () => {
     const queue = new QueueStory(story);
     const txn = new Txn(story);
     const texts = Array.from({ length: 20 }, (_, at) => `m${at}`);
@@ -198,7 +198,7 @@ export function stagedMessageCases(story: Story): void {
     expect((await textOf(await queue.take())) === text).toBe(true);
   });
 
-  test("a commit wakes who waits, and tells who watches", async () => {
+  test("a commit wakes waiting consumers and notifies watchers", async () => {
     const queue = new QueueStory(story);
     const txn = new Txn(story);
     const ended = new AbortController();
@@ -253,7 +253,7 @@ export function stagedMessageCases(story: Story): void {
     expect(await drained(queue)).toEqual([]);
   });
 
-  test("a second message with a key of the same transaction is the first", async () => {
+  test("a dedupe key repeated within a transaction returns the first message", async () => {
     const queue = new QueueStory(story);
     const txn = new Txn(story);
     const first = await txn.send(queue, "first", { dedupeKey: "k" });

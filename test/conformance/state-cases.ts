@@ -49,7 +49,7 @@ export function updateCases(story: Story): void {
     expect(await story.leasedText(lease)).toBe(text);
   });
 
-  test("what is no JSON value is refused, any value is accepted", async ({ expect }) => {
+  test("invalid JSON is refused, any JSON value is accepted", async ({ expect }) => {
     const lease = addressOf(await story.acquire());
     for (const bad of ["", "  ", "{", "{}{}", "01", "nul", '{"a":1,}', "\uFEFF{}"]) {
       const refused = story.lockd.update(lease, Buffer.from(bad));
@@ -66,7 +66,7 @@ export function updateCases(story: Story): void {
     }
   });
 
-  test("conditions", async ({ expect }) => {
+  test("version and etag conditions guard an update", async ({ expect }) => {
     const key = freshKey();
     await story.commit(key, { n: 1 });
     const lease = addressOf(await story.acquire({ key }));
@@ -107,7 +107,7 @@ export function updateCases(story: Story): void {
     });
   });
 
-  test("what is missing is named", async ({ expect }) => {
+  test("missing arguments have their error codes", async ({ expect }) => {
     const lease = addressOf(await story.acquire());
     const update = (change: object) => story.lockd.update({ ...lease, ...change }, json({}));
     await expect(update({ leaseId: undefined })).rejects.toMatchObject({ code: "missing_lease" });
@@ -181,7 +181,9 @@ export function removalCases(story: Story): void {
     await expect(again).rejects.toMatchObject({ code: "already_exists" });
   });
 
-  test("removing nothing is nothing; a later update cancels a removal", async ({ expect }) => {
+  test("removing a missing state is a no-op; a later update cancels a removal", async ({
+    expect,
+  }) => {
     const lease = addressOf(await story.acquire());
     await expect(story.lockd.remove(lease)).resolves.toMatchObject({ removed: false });
     const key = freshKey();
@@ -202,7 +204,7 @@ export function removalCases(story: Story): void {
     await story.lockd.update(lease, json({ n: 2 }));
     const stale = story.lockd.remove({ ...lease, ifVersion: 0 });
     await expect(stale).rejects.toMatchObject({ code: "version_conflict", currentVersion: 2 });
-    // Whoever describes the key is told the committed version; an update must know more.
+    // describe reports the committed version; an update must name the staged one.
     const blind = story.lockd.update({ ...lease, ifVersion: 1 }, json({ n: 3 }));
     await expect(blind).rejects.toMatchObject({ code: "version_conflict", currentVersion: 2 });
     for (const ifVersion of [1, 3]) {

@@ -82,7 +82,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       expect((await store.get(key))?.tag).toBe(tag);
     });
 
-    test("many at once are what each of them is alone, in the order asked for", async () => {
+    test("getMany returns the same as single gets, in the requested order", async () => {
       const [quoted, plain, gone, never] = [`${fresh()}"\\é\u{1f512}`, fresh(), fresh(), fresh()];
       await store.apply([put(quoted, "q"), put(plain, randomBytes(20_000)), put(gone, "x")]);
       await store.apply([{ kind: "delete", name: gone, when: any }]);
@@ -197,14 +197,14 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       await store.deleteStream(key);
     });
 
-    test("streams: the memory of chunks is used again, where it may be", async () => {
+    test("streams: chunk memory is reused only where that is allowed", async () => {
       const key = fresh();
       const bytes = randomBytes(2_500_001);
       await store.putStream(key, reusing(bytes));
       expect((await streamBytes(store, key))?.equals(bytes)).toBe(true);
       const kept: Uint8Array[] = [];
       for await (const chunk of (await store.getStream(key))?.body ?? []) kept.push(chunk);
-      // Whoever iterates the body itself may keep the chunks.
+      // A caller that iterates the body directly may keep the chunks.
       expect(Buffer.concat(kept).equals(bytes)).toBe(true);
       const lent = (await store.getStream(key))?.body.lent?.() ?? [bytes];
       const copies: Uint8Array[] = [];
@@ -264,7 +264,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       }
     });
 
-    test("a scan's page ends at its bytes, but never empty", async () => {
+    test("a scan's page ends at its byte limit, but is never empty", async () => {
       const prefix = `${fresh()}/`;
       const large = "x".repeat(scanBytesMax - 100_000);
       for (const name of ["a", "b", "c"]) await tagAfter(store, put(prefix + name, large));

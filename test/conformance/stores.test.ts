@@ -1,4 +1,4 @@
-/** One line an adapter. */
+/** Runs the store suite; one line for each adapter. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";

@@ -1,6 +1,6 @@
 /**
- * Decisions as the coordinator of a cluster sends them, and joining too late
- * (28), on every carrier and store.
+ * Decisions as a cluster's coordinator sends them, and joining a transaction too late, on every
+ * carrier and store.
  */
 import { systemRandom } from "../../src/host/random.ts";
 import { addressOf, expect, freshKey, json, refusal, type Story, test } from "./lockd-suite.ts";
@@ -19,7 +19,7 @@ async function staged(story: Story) {
 }
 
 export function txnApplyCases(story: Story): void {
-  test("a term that was seen is asked for, older ones are refused", async () => {
+  test("once a term was seen a term is required, and older ones are refused", async () => {
     const { txnId, lease, participants } = await staged(story);
     const { transactions } = story.lockd;
     const applied = { txnId, participants, tcTerm: 5 };
@@ -37,7 +37,7 @@ export function txnApplyCases(story: Story): void {
     expect((await story.lockd.describe({ key: lease.key })).version).toBe(1);
   });
 
-  test("what is meant for another island is not applied here", async () => {
+  test("a decision meant for another store is not applied", async () => {
     const { txnId, lease, participants, backendHash } = await staged(story);
     const { transactions } = story.lockd;
     const foreign = { txnId, participants, tcTerm: 1, targetBackendHash: "f".repeat(64) };
@@ -53,7 +53,7 @@ export function txnApplyCases(story: Story): void {
     const { txnId } = await staged(story);
     const late = await story.acquire({ key: freshKey("late"), txnId });
     const { transactions } = story.lockd;
-    // Somebody elsewhere cannot be told: the record stays, decided and not finished.
+    // A participant in another store is unreachable, so the record stays decided but unfinished.
     const elsewhere = { namespace: "default", key: "elsewhere", backendHash: "0".repeat(64) };
     const commit = { txnId, state: "commit", participants: [elsewhere] };
     expect(await refusal(transactions.decide(commit))).toBe("txn_fanout_failed");
@@ -61,7 +61,7 @@ export function txnApplyCases(story: Story): void {
     expect(before).toMatchObject({ state: "commit", record: "recorded" });
     expect(await refusal(story.lockd.update(addressOf(late), json({})))).toBe("txn_conflict");
     const pending = { txnId, state: "pending", participants: [{ ...elsewhere, key: "more" }] };
-    // Without terms the caller is told what is recorded.
+    // Without a term, the recorded decision is returned.
     expect(await transactions.decide(pending)).toEqual({ txnId, state: "commit" });
     const names = (told: typeof before) => told.participants.map(({ key }) => key);
     expect(names(await transactions.explain({ txnId }))).toEqual(names(before));

@@ -1,6 +1,4 @@
-/**
- * Transactions of several keys on one island, on every carrier and store.
- */
+/** Transactions of several keys in one store, on every carrier and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AcquireResult } from "../../src/api/lockd.ts";
 import { systemRandom } from "../../src/host/random.ts";
@@ -65,7 +63,7 @@ export function txnCommitCases(story: Story): void {
     await story.lockd.release({ ...addressOf(lease), rollback: true });
   });
 
-  test("a transaction id that is no xid is refused", async () => {
+  test("a transaction id that is not an xid is refused", async () => {
     expect(await refusal(story.acquire({ txnId: "nope" }))).toBe("invalid_txn");
   });
 
@@ -108,7 +106,7 @@ export function txnCommitCases(story: Story): void {
     expect(await story.publicText(a.key)).toBeDefined();
   });
 
-  test("keys of different namespaces share a fate", async () => {
+  test("keys of different namespaces commit together", async () => {
     const txnId = freshTxn();
     const a = await staged(story, txnId);
     const b = await held(story, txnId, "elsewhere");
@@ -237,7 +235,7 @@ export function txnDecisionCases(story: Story): void {
     expect(await refusal(transactions.list({ limit: 0 }))).toBe("invalid_body");
   });
 
-  test("applying what is not decided, and asking for what is not known", async () => {
+  test("unknown and undecided transactions cannot be applied", async () => {
     const txnId = freshTxn();
     const { transactions } = story.lockd;
     expect(await refusal(transactions.apply("commit", { txnId }))).toBe("txn_not_found");
@@ -278,7 +276,7 @@ export function txnDecisionCases(story: Story): void {
     expect(await story.publicText(lease.key)).toBe('{"n":1}');
   });
 
-  test("who takes a key over whose lease ran out ends its whole transaction", async () => {
+  test("taking over a key whose lease expired ends its whole transaction", async () => {
     const { a, b } = await inTime(async (ttlSeconds) => {
       const short = await story.acquire({ txnId: freshTxn(), ttlSeconds });
       await story.lockd.update(addressOf(short), json({ n: 1 }));
@@ -328,7 +326,7 @@ export function txnDecisionCases(story: Story): void {
 export function idempotencyCases(story: Story): void {
   const freshProof = (): string => `proof-${random.xid()}`;
 
-  test("the same request again gets the same lease; others are others", async () => {
+  test("a repeated request gets the same lease; a different one does not", async () => {
     const key = freshKey("idem");
     const request = { key, ttlSeconds: 600, idempotencyKey: freshProof() };
     const first = await story.acquire(request);
@@ -343,7 +341,7 @@ export function idempotencyCases(story: Story): void {
     );
   });
 
-  test("two at once get the one lease, in a line too", async () => {
+  test("two identical requests that wait together get the same lease", async () => {
     const key = freshKey("idem");
     const held = await story.acquire({ key });
     const request = { key, blockSeconds: 0, idempotencyKey: freshProof() };
@@ -355,7 +353,7 @@ export function idempotencyCases(story: Story): void {
     expect(one?.fencingToken).toBe(2);
   });
 
-  test("create-only, repeated", async () => {
+  test("a repeated create-only acquire gets the same lease", async () => {
     const request = { key: freshKey("idem"), ifNotExists: true, idempotencyKey: freshProof() };
     const first = await story.acquire(request);
     expect((await story.acquire(request)).leaseId).toBe(first.leaseId);

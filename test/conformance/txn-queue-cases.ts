@@ -46,7 +46,7 @@ class Line {
 }
 
 export function txnQueueCases(story: Story): void {
-  test("a decision takes the message along, or gives it back at once", async () => {
+  test("a commit removes the message; a rollback returns it at once", async () => {
     for (const state of ["commit", "rollback"]) {
       const line = new Line(story);
       await line.put();
@@ -60,7 +60,7 @@ export function txnQueueCases(story: Story): void {
     }
   });
 
-  test("the state of a message goes with a commit and stays with a rollback", async () => {
+  test("a message's state is removed by a commit and kept by a rollback", async () => {
     for (const state of ["rollback", "commit"]) {
       const line = new Line(story);
       await line.put();
@@ -142,7 +142,7 @@ export function txnQueueCases(story: Story): void {
     expect(await line.isEmpty()).toBe(true);
   });
 
-  test("a nack with a delay hides the message, and answers its tag", async () => {
+  test("a nack with a delay hides the message, and returns its etag", async () => {
     const line = new Line(story);
     await line.put();
     const delivery = await line.take({ txnId: random.xid() });
@@ -155,20 +155,20 @@ export function txnQueueCases(story: Story): void {
     expect(again).toMatchObject({ attempts: 2, failureAttempts: 1 });
   });
 
-  test("who lost the message commits nothing of it", async () => {
+  test("a consumer that lost the message cannot commit it", async () => {
     const line = new Line(story);
     await line.put();
     const txnId = random.xid();
     const lost = await line.take({ txnId });
     const participants = [{ namespace: "default", key: `q/${line.queue}/msg/${lost.messageId}` }];
     const named = { txnId, participants, expiresAtUnix: 99_999_999_999 };
-    // Open for longer than the message is: else recovery may roll it back before it is committed.
+    // The transaction must outlive the lease, or recovery may roll it back before the commit.
     await story.lockd.transactions.decide({ ...named, state: "pending" });
     await story.lockd.queues.extend({ ...line.address(lost), extendBySeconds: 1 });
     const other = await line.take({ waitSeconds: 0 });
     const commit = story.lockd.transactions.decide({ ...named, state: "commit" });
     expect(await refusal(commit)).toBe("queue_message_lease_mismatch");
-    // Recovery takes it for settled: the message moved on.
+    // Recovery treats the participant as settled, because the message was redelivered.
     expect(await story.lockd.transactions.replay({ txnId })).toEqual({ txnId, state: "commit" });
     expect((await story.lockd.queues.ack(line.address(other))).acked).toBe(true);
   });
@@ -193,7 +193,7 @@ export function txnQueueCases(story: Story): void {
     expect((await story.lockd.queues.ack(line.address(other))).acked).toBe(true);
   });
 
-  test("a bound transaction that nobody took the message of commits after its lease", async () => {
+  test("a bound transaction commits late if its message was not redelivered", async () => {
     const line = new Line(story);
     await line.put();
     const txnId = random.xid();

@@ -6,7 +6,7 @@ import { Reader } from "./observation-cases.ts";
 const random = systemRandom();
 
 export function txnWatchCases(story: Story): void {
-  test("a decision is told to who watches its transaction, once", async () => {
+  test("a decision is reported once to a watcher of its transaction", async () => {
     for (const rollback of [false, true]) {
       const txnId = random.xid();
       const reader = await Reader.ready(story, { txnId });
@@ -17,7 +17,7 @@ export function txnWatchCases(story: Story): void {
         leases.push(addressOf(lease));
       }
       const last = await story.acquire({ key: freshKey("last"), txnId });
-      // Where the stream looks now and then, a lease that nobody saw is not seen to end either.
+      // A stream that polls reports the end of a lease only if it saw the lease.
       await reader.until((events) =>
         events.some(({ kind, key }) => kind === "lease_granted" && key === last.key),
       );
@@ -26,7 +26,7 @@ export function txnWatchCases(story: Story): void {
       if (first !== undefined) await story.lockd.release({ ...first, rollback });
       await reader.until((events) => events.some(({ kind }) => kind === "txn_decided"));
       const outcome = rollback ? "rollback" : "commit";
-      // Deciding again, and what is decided elsewhere, is no news.
+      // Neither a repeated decision nor another transaction's produces an event.
       await story.lockd.transactions.decide({ txnId, state: outcome });
       await story.lockd.transactions.decide({ txnId: random.xid(), state: "commit" });
       await story.lockd.release(addressOf(last));

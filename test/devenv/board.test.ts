@@ -84,7 +84,7 @@ test("the board is whole: a data source of the viewer's choice, panels that fit"
   }
 });
 
-test("the scrape configuration is one", () => {
+test("the scrape configuration has one job, lockd", () => {
   const text = readFileSync(path.join(devenv, "prometheus/prometheus.yml"), "utf8");
   const config = parse(text) as {
     readonly scrape_configs: readonly { readonly job_name: string }[];

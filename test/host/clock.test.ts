@@ -37,7 +37,7 @@ test.each([86_400_000, -86_400_000])("a wall clock set by %i ms does not move it
   expect(clock.nowMs()).toBe(5_100);
 });
 
-test("the time since boot is read only when the clocks have parted", () => {
+test("the time since boot is read only when wall and steady clock diverge", () => {
   const { clock, now, pass } = machine();
   const { looks } = now;
   for (let look = 0; look < 100; look += 1) {
@@ -47,7 +47,7 @@ test("the time since boot is read only when the clocks have parted", () => {
   expect(now.looks).toBe(looks);
 });
 
-test("two clocks of a machine say the same, and which boot it is", () => {
+test("two clocks on one machine agree on the time and the boot", () => {
   const [one, other] = [new SystemClock().read(), new SystemClock().read()];
   expect(other.upMs - one.upMs).toBeLessThan(1_000);
   expect(other.upMs).toBeGreaterThanOrEqual(one.upMs);
@@ -61,7 +61,7 @@ test("a scheduled call runs once, and not after it was cancelled", async () => {
     const cancelled = clock.schedule(1, () => ran.push("cancelled"));
     clock.schedule(5, () => ran.push("kept"));
     cancelled.cancel();
-    // Scheduled calls keep nothing alive; this timer does until they had their time.
+    // Scheduled calls do not keep the process alive; this timer does until they are due.
     setTimeout(resolve, 60);
   });
   expect(ran).toEqual(["kept"]);

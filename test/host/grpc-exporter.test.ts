@@ -4,7 +4,7 @@ import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
 import { expect, onTestFinished, test } from "vitest";
 import { GrpcSpanExporter } from "../../src/host/otlp/grpc-exporter.ts";
 
-/** Sends nothing but an empty batch to a collector that does `answer` with the stream. */
+/** Exports an empty batch to a collector that handles the stream with `answer`. */
 async function exported(answer: (stream: ServerHttp2Stream) => void): Promise<ExportResult> {
   const server = createServer();
   const sessions = new Set<{ destroy(): void }>();
@@ -36,7 +36,7 @@ test.each([
   expect(error).toBeInstanceOf(Error);
 });
 
-test("one that ends with its session does, too", async () => {
+test("a stream that ends with its session settles the export", async () => {
   const { code } = await exported((stream) => stream.session?.destroy());
   expect(code).toBe(ExportResultCode.FAILED);
 });

@@ -1,4 +1,4 @@
-/** Log lines: the contract's order, the two spellings, and the ids of a span. */
+/** Log lines: the order of fields, short and verbose names, and the ids of a span. */
 import { expect, test } from "vitest";
 import type { Tracing } from "../../src/engine/ports/tracing.ts";
 import { tracedTelemetry } from "../../src/host/otlp/otlp-tracing.ts";
@@ -32,12 +32,12 @@ test("verbose field names", async () => {
   expect(Object.keys(line).slice(0, 3)).toEqual(["time", "level", "message"]);
 });
 
-test("inside of a span its ids stand on the line", async () => {
+test("a line logged inside a span has the span's ids", async () => {
   const { trace_id: trace, span_id: span } = await written({ active: true });
   expect([trace, span]).toEqual(["t".repeat(32), "s".repeat(16)]);
 });
 
-test("values are JSON, and for people as they are; undefined ones are left out", () => {
+test("values are JSON, or plain on the console; undefined ones are omitted", () => {
   const fields = { n: 1.5, yes: true, none: undefined, text: 'a "b"\n\u001b[31m\u2028\ud800' };
   const told = (options: { readonly mode: "json" | "console" }): string => {
     const lines: string[] = [];

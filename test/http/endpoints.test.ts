@@ -66,7 +66,7 @@ describe("parseEndpoints", () => {
     ]);
   });
 
-  it("knows the word default", () => {
+  it("understands the endpoint name default", () => {
     expect(urls("default")).toEqual(["https://127.0.0.1:9341"]);
   });
 });

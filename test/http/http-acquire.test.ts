@@ -60,7 +60,7 @@ describe("acquire", () => {
     expect(clock.monotonicMs()).toBe(3_000);
   });
 
-  it("goes on after waiting and heeds the hint of 429", async () => {
+  it("retries after waiting and honours the hint of a 429", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 3_000 });
     const script = [
       waiting,
@@ -109,7 +109,7 @@ describe("acquire", () => {
     expect(clock.jumps).toHaveLength(5);
   });
 
-  it("counts failures anew after an answer", async () => {
+  it("resets the failure count after any response", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 6_000 });
     const server = await serve([cut, cut, waiting, cut, cut, granted]);
     const call: CarrierCall = { backoff: { failureRetries: 2 } };
@@ -129,7 +129,7 @@ describe("acquire", () => {
     expect(bodies(server)).toMatchObject([{ block_seconds: 0 }]);
   });
 
-  it("also in the pause between two requests", async () => {
+  it("an abort during the pause between two requests does the same", async () => {
     const clock = new JumpingClock();
     const server = await serve(() => waiting);
     const abort = new AbortController();
@@ -143,7 +143,7 @@ describe("acquire", () => {
     expect(clock.timers).toBe(0);
   });
 
-  it("three 503 do not end a wait for ever", async () => {
+  it("three 503s do not end an unlimited wait", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 6_000 });
     const down = failed(503, "store_unavailable");
     const server = await serve([down, down, down, granted]);
@@ -204,7 +204,7 @@ describe("acquire with the state", () => {
     expect(Buffer.from(result.state?.body as Uint8Array).toString()).toBe(state);
   });
 
-  it("knows a key without state from a server that does not know the wish", async () => {
+  it("tells a key without state from a server that ignores returnState", async () => {
     const json = JSON.stringify({ ...leaseAnswer, version: 0, state_etag: undefined });
     const server = await serve([combined("none", json), granted]);
     const lockd = carrier(server.url);
@@ -214,7 +214,7 @@ describe("acquire with the state", () => {
     expect(old.state).toBeUndefined();
   });
 
-  it("refuses a length that cannot be", async () => {
+  it("rejects a state length that exceeds the response", async () => {
     const server = await serve([combined("999", JSON.stringify(leaseAnswer))]);
     const error = await failureOf(carrier(server.url).acquire({ ...request, returnState: true }));
     expect(error).toMatchObject({ code: "protocol" });

@@ -111,7 +111,7 @@ describe("update", () => {
     expect(clock.jumps).toEqual([10, 20, 40, 80, 160, 320, 500]);
   });
 
-  it("is not tried again once the client was closed, whatever its patience", async () => {
+  it("is not retried after the client was closed, whatever the retry limit", async () => {
     const server = await serve(() => cut);
     const lockd = carrier(server.url, { failureRetries: -1 });
     const running = failureOf(lockd.update(lease, state));
@@ -154,7 +154,7 @@ describe("update", () => {
     expect(error).toMatchObject({ outcomeUnknown: true, currentVersion: 4 });
   });
 
-  it("429 is given back at once with its hint", async () => {
+  it("429 is returned at once with its hint", async () => {
     const at = new Date(Date.now() + 60_000).toUTCString();
     const server = await serve([
       failed(429, "throttled", {}, { "retry-after": "1.5", "x-lockd-qrf-state": "ENGAGED" }),
@@ -173,7 +173,7 @@ describe("update", () => {
     expect(server.requests).toHaveLength(3);
   });
 
-  it("sends conditions, checksums, metadata and the wish to release", async () => {
+  it("sends conditions, checksums, metadata and the release flag", async () => {
     const answer = ok(updateAnswer, { "x-lockd-released": "commit", "x-fencing-token": "7" });
     const server = await serve([answer]);
     const result = await carrier(server.url).update(
@@ -308,7 +308,7 @@ describe("answers that break the protocol", () => {
     expect(await failureOf(carrier(server.url).release(lease))).toBeInstanceOf(LockdProtocolError);
   });
 
-  it("keeps the text of a foreign error", async () => {
+  it("keeps the text of an error that is not lockd's", async () => {
     const server = await serve([{ kind: "answer", status: 502, body: "<h1>Bad Gateway</h1>" }]);
     const error = await failureOf(carrier(server.url).describe({ key: "k" }));
     expect(error).toBeInstanceOf(LockdApiError);

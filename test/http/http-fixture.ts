@@ -12,7 +12,7 @@ afterEach(async () => {
 
 let httpLibrary: HttpLibrary = "undici";
 
-/** What the carriers of this test file send their requests with. */
+/** Selects the HTTP library for the carriers of this test file. */
 export function useHttpLibrary(used: HttpLibrary): void {
   httpLibrary = used;
 }

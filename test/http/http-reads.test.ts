@@ -173,7 +173,7 @@ describe("status", () => {
     metadata: { query_hidden: true },
   };
 
-  it("decodes the extension", async () => {
+  it("decodes a status response", async () => {
     const body = { ...described, held: true, fencing_token: 9, remaining_ms: 30_000, waiters: 2 };
     const server = await serve([ok({ ...body, staged: true })]);
     expect(await carrier(server.url).status({ key: "k" })).toMatchObject({
@@ -200,7 +200,7 @@ describe("status", () => {
 });
 
 describe("other verbs", () => {
-  it("keepalive, release, remove and metadata send what the contract says", async () => {
+  it("keepalive, release, remove and metadata send the expected requests", async () => {
     const server = await serve([
       ok({ expires_at_unix: 5, version: 2, state_etag: "e2" }, { "x-fencing-token": "7" }),
       ok({ released: true }),
@@ -231,7 +231,7 @@ describe("other verbs", () => {
     expect(server.requests[2]?.headers["x-if-version"]).toBe("3");
   });
 
-  it("sends no member of its own accord when it is given a whole acquire answer", async () => {
+  it("sends only the lease's address when it is given a whole acquire result", async () => {
     const server = await serve([ok({ expires_at_unix: 5 }), ok({ released: true })]);
     const lockd = carrier(server.url);
     const answer = { ...lease, namespace: "default", owner: "w1", version: 3, expiresAtUnix: 1 };
@@ -290,7 +290,7 @@ describe("TLS", () => {
     expect(isFatalTlsFailure(new Error("outer", { cause }))).toBe(fatal);
   });
 
-  it("a certificate that is refused behind the request leaves nothing open", async () => {
+  it("a certificate refused after the request was sent is not an unknown outcome", async () => {
     const options = resolveHttpOptions({ endpoints: "https://a" });
     const code = "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED";
     const cause = Object.assign(new Error("tls"), { code });

@@ -1,6 +1,6 @@
 /**
- * What the library makes of answers that got lost on their way back from a real server:
- * done once, found again at once.
+ * How the library recovers when a real server's response is lost: the call takes effect once, and
+ * the retry learns its result at once.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { createClient } from "../../src/index.ts";
@@ -25,11 +25,11 @@ afterEach(async () => {
 });
 
 describe("an answer that got lost", () => {
-  test("of an acquire: the same lease, long before its time is over", async () => {
+  test("of an acquire: the retry gets the same lease, long before it expires", async () => {
     way.loseNext();
     const session = await client.acquire(request);
     expect(way.cut).toBe(1);
-    // One grant, not one that waited for the lease of the other to run out.
+    // A single grant, not a second one after the first lease expired.
     expect(session.fencingToken).toBe(1);
     await session.save({ n: 1 });
     await session.release();
@@ -53,7 +53,7 @@ describe("an answer that got lost", () => {
   });
 
   test("of an enqueue: one message", async () => {
-    // The first loss of all makes the library ask whether this server knows dedupe keys.
+    // The first lost response makes the library probe whether the server supports dedupe keys.
     for (let round = 1; round <= 3; round += 1) {
       way.loseNext();
       await client.enqueue("q", `payload ${round}`);

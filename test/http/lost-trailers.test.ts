@@ -31,7 +31,7 @@ test("the cursor comes from the keys of the same page", async () => {
   expect(server.requests).toHaveLength(2);
 });
 
-test("a page that has changed since is an error, not an end", async () => {
+test("a page that has changed meanwhile is an error, not the last page", async () => {
   const server = await serve([documents, keysAnswer(["a", "aa"], "scanv1:YWE")]);
   expect(await failureOf(readAll(server.url))).toBeInstanceOf(LockdProtocolError);
 });

@@ -6,7 +6,7 @@ vi.mock("undici/lib/dispatcher/pool.js", () => {
   throw new Error("no such module");
 });
 
-test("each call says so, and the client can be closed", async () => {
+test("without the HTTP library every call fails, and the client can be closed", async () => {
   const server = await serve([]);
   const lockd = carrier(server.url);
   await expect(lockd.describe({ key: "k" })).rejects.toThrow();

@@ -34,14 +34,14 @@ async function headersOf(traceContext?: TraceContextSource): Promise<IncomingHtt
   return seen.at(-1) ?? {};
 }
 
-test("what the caller says, and nothing where nobody says anything", async () => {
+test("the caller's trace context is sent; without one, no trace headers are", async () => {
   expect(activeTraceContext()).toBeUndefined();
   expect(await headersOf()).not.toHaveProperty("traceparent");
   const given = await headersOf(() => ({ traceparent, tracestate: "a=b", baggage: "user=7" }));
   expect(given).toMatchObject({ traceparent, tracestate: "a=b", baggage: "user=7" });
 });
 
-test("the active span, where the application has registered OpenTelemetry", async () => {
+test("the active span is sent if the application has registered OpenTelemetry", async () => {
   propagation.setGlobalPropagator(new W3CTraceContextPropagator());
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
   try {
@@ -56,7 +56,7 @@ test("the active span, where the application has registered OpenTelemetry", asyn
   }
 });
 
-test("the environment of a command, unless it makes no sense", () => {
+test("a command sends the trace from its environment, unless that is malformed", () => {
   const inherited = inheritedTraceContext({ TRACEPARENT: traceparent, TRACESTATE: "a=b" });
   expect(inherited?.()).toEqual({ traceparent, tracestate: "a=b", baggage: undefined });
   for (const wrong of ["", "00-1-2-01", traceparent.toUpperCase(), `ff${traceparent.slice(2)}`]) {
@@ -64,7 +64,7 @@ test("the environment of a command, unless it makes no sense", () => {
   }
 });
 
-test("what cannot be a header is left out", () => {
+test("values that are not valid in a header are omitted", () => {
   const context = { traceparent, tracestate: "a\r\nevil: 1", baggage: "x".repeat(9_000) };
   expect(traceHeaders(context)).toEqual(["traceparent", traceparent]);
   expect(traceHeaders({ traceparent: "no" })).toEqual([]);

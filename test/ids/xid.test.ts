@@ -24,7 +24,7 @@ function source(nowMs: () => number, counter = 0): XidSource {
   return new XidSource({ nowMs, machine, process: 0xabcd, counter });
 }
 
-test("the vector of the contract", () => {
+test("a known test vector is encoded correctly", () => {
   const bytes = Buffer.from("4d88e15b60f486e428412dc9", "hex");
   expect(encodeXid(bytes)).toBe("9m4e2mr0ui3e8a215n4g");
 });
@@ -88,7 +88,7 @@ describe("the library, kept only for comparison", () => {
   test("written in the right alphabet, its seconds are the ones ours read", () => {
     const now = Math.floor(Date.now() / 1000);
     const right = [...(ids[0] ?? "")].map((one) => alphabet[crockford.indexOf(one)]).join("");
-    // Its last character keeps bits that belong to nobody; ours wants them to be zero.
+    // Its last character has stray padding bits; lockd requires them to be zero.
     const seconds = bytesOf(`${right.slice(0, 19)}0`).readUInt32BE(0);
     expect(Math.abs(seconds - now)).toBeLessThan(120);
   });

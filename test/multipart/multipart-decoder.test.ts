@@ -12,7 +12,7 @@ interface Part {
   readonly bytes: string;
 }
 
-/** What a body says, whatever the cuts; throws as the decoder does. */
+/** Decodes a body from the given chunks; throws as the decoder does. */
 function decoded(
   chunks: readonly Uint8Array[],
   options: { readonly boundary?: string; readonly counted?: boolean } = {},
@@ -31,7 +31,7 @@ function decoded(
     const lent = Buffer.from(chunk);
     decoder.push(lent);
     take();
-    // Its memory is used again: nothing of it may still be needed.
+    // Overwrite the chunk: the decoder must not need it any more.
     lent.fill(0xee);
   }
   decoder.finish();
@@ -55,7 +55,7 @@ const wholeParts = [
   { name: "payload", bytes: "a\r\n-b\r" },
 ];
 
-describe("what it reads", () => {
+describe("valid bodies", () => {
   test.each([
     ["plain", whole],
     ["a preamble and an epilogue", `hello\r\n${whole}bye\r\n--b\r\n`],
@@ -102,7 +102,7 @@ describe("what it reads", () => {
   });
 });
 
-describe("what it refuses", () => {
+describe("invalid bodies", () => {
   test.each([
     ["nothing", ""],
     ["an end before the last delimiter", whole.slice(0, -6)],
@@ -114,7 +114,7 @@ describe("what it refuses", () => {
     expect(() => decoded([bytes(text)])).toThrow(MalformedMultipart);
   });
 
-  test("headers without end and preambles without end stay bounded", () => {
+  test("endless headers and preambles are rejected at a limit", () => {
     const decoder = new MultipartDecoder("b");
     decoder.push(bytes("--b\r\nX: "));
     const flood = (): void => {
@@ -135,7 +135,7 @@ describe("what it refuses", () => {
   });
 });
 
-/** Bytes that love to look like delimiters. */
+/** Bytes that often resemble delimiters. */
 const nasty = fc
   .array(fc.constantFrom("\r", "\n", "-", "b", "\r\n", "\r\n--", "\r\n--b", "--b", "x"), {
     maxLength: 12,
@@ -226,7 +226,7 @@ describe("header values", () => {
     expect(parseHeaderValue(text)?.parameters.get("boundary")).toBe(boundary);
   });
 
-  test("what is no header value", () => {
+  test("malformed values are rejected", () => {
     expect(parseHeaderValue('multipart/related; boundary="abc')).toBeUndefined();
     expect(parseHeaderValue("multipart/related; ;x")).toBeUndefined();
   });

@@ -1,4 +1,4 @@
-/** No request comes to the engine, and none is answered, before its access rule was asked. */
+/** No request reaches the engine, or is answered, before its access rule has been checked. */
 import { AssertionError } from "node:assert";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -14,7 +14,7 @@ import { type Call, call } from "./raw-http.ts";
 
 const asked: string[] = [];
 
-/** Keeps everybody out; an engine that is touched all the same is none. */
+/** Rejects everybody. There is no engine, so any use of it would throw. */
 const router = new Router({
   lockd: undefined as unknown as ServedLockd,
   random: systemRandom(),
@@ -54,7 +54,7 @@ const form = {
     '--b\r\nContent-Disposition: form-data; name="payload"\r\n\r\nx\r\n--b--\r\n',
 };
 
-/** What each call needs, and what of a request makes a difference. */
+/** The permissions that each call needs, for each request variant that matters. */
 const rules: readonly [route: string, needs: string, asking?: Call & { search?: string }][] = [
   ["POST /v1/acquire", "any in n"],
   ["POST /v1/keepalive", "any in n", { headers: lease }],
@@ -130,7 +130,7 @@ test("no route is without a rule in this list", () => {
   expect(missing).toEqual([]);
 });
 
-test("an answer without its rule having been asked is a bug, and is not sent", async () => {
+test("answering without checking the access rule is a bug, and nothing is sent", async () => {
   const thrown: unknown[] = [];
   server.removeAllListeners("request");
   server.on("request", (request, response) => {

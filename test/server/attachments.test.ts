@@ -58,7 +58,7 @@ function publicly(key: string, target: string): Promise<Answer> {
   return call(`${server.url}/v1/${target}${target.includes("?") ? "&" : "?"}public=1&key=${key}`);
 }
 
-/** A request as text; the body is said by the caller. */
+/** The head of a request as text; the caller sends the body. */
 function uploadHead(held: Held, query: string, framing: string): string {
   const headers = Object.entries(held.headers).map(([name, value]) => `${name}: ${value}\r\n`);
   const target = `/v1/attachments?key=${held.key}&${query}`;
@@ -106,7 +106,7 @@ test("an upload and its download, header by header", async () => {
   expect(listed.json).toEqual({ namespace: "default", key: lease.key, attachments: [info] });
 });
 
-test("nothing staged is public, and the list of nothing is []", async () => {
+test("staged attachments are not public, and an empty list is []", async () => {
   const lease = await held();
   await send(lease, "attachments?name=f", { body: "x" });
   expect((await publicly(lease.key, "attachments")).json.attachments).toEqual([]);
@@ -129,7 +129,7 @@ test("a no-op says so, ignores the body and leaves the connection usable", async
   expect((await send(lease, "attachment?name=f", { method: "GET" })).text).toBe("first");
 });
 
-test("an upload right behind a download, on the same connection, is no pipelined one", async () => {
+test("an upload right after a download on one connection does not count as pipelined", async () => {
   const lease = await held();
   await send(lease, "attachments?name=f", { body: "x".repeat(20_000) });
   const raw = new RawConnection(server.url);
@@ -147,7 +147,7 @@ test("an upload right behind a download, on the same connection, is no pipelined
   raw.socket.destroy();
 });
 
-test("too much is 413 wherever it is noticed, and the connection goes on", async () => {
+test("an oversized upload is 413 whenever it is noticed; the connection survives", async () => {
   const lease = await held();
   await send(lease, "attachments?name=f", { body: "four" });
   const raw = new RawConnection(server.url);
@@ -200,7 +200,7 @@ test("an empty attachment has a length and no size header", async () => {
   expect(got.headers).not.toHaveProperty("x-attachment-size");
 });
 
-test("a name's bytes stand in the header as UTF-8, control characters as spaces", async () => {
+test("a name is sent in the header as UTF-8, control characters as spaces", async () => {
   const lease = await held();
   const name = "ä\n日\u0001.txt";
   await send(lease, `attachments?name=${encodeURIComponent(name)}`, { body: "x" });
@@ -242,7 +242,7 @@ test("a client that breaks off its upload leaves nothing", async () => {
   expect((await publicly(lease.key, "attachments")).json.attachments).toEqual([]);
 });
 
-test("a reader that stops reading holds up nobody, and may go", async () => {
+test("a client that stops reading blocks nobody, and may disconnect", async () => {
   const lease = await held();
   const size = 30_000_000;
   await send(lease, "attachments?name=f", { body: randomBytes(size) });
@@ -259,7 +259,7 @@ test("a reader that stops reading holds up nobody, and may go", async () => {
   expect((await again.release()).status).toBe(200);
 });
 
-test("the order in which mistakes are told", async () => {
+test("mistakes are reported in a fixed order", async () => {
   const lease = await held();
   const none = { "X-Lease-ID": "", "X-Txn-ID": "", "X-Fencing-Token": "" };
   const code = async (target: string, options: Call = {}): Promise<unknown> =>

@@ -1,4 +1,4 @@
-/** Clients that break off at any point of any request: the server goes on, nothing stays open. */
+/** Clients that disconnect at any point of any request: the server survives and leaks nothing. */
 import { once } from "node:events";
 import { existsSync, readdirSync, readlinkSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -16,7 +16,7 @@ import { call, RawConnection } from "./raw-http.ts";
 /** Bytes of every long body: more than the sockets between server and client hold. */
 const size = 8 * 1024 * 1024;
 
-/** Milliseconds without a byte after which a short or an endless answer has said all it can. */
+/** Milliseconds of silence after which a short or endless response counts as fully received. */
 const saidMs = 60;
 
 /** Milliseconds a busy machine may take to send what is sure to come. */
@@ -146,7 +146,7 @@ test("every route is among those whose answers are broken off here", () => {
 
 type Leave = (connection: RawConnection) => void;
 
-/** A reset, an end, and half an end with the other half a little later. */
+/** Ways to disconnect: a reset, a close, and a half-close followed by a close. */
 const ways: readonly Leave[] = [
   ({ socket }) => socket.resetAndDestroy(),
   ({ socket }) => socket.destroy(),
@@ -170,7 +170,7 @@ interface Break {
   readonly quietMs: number;
 }
 
-/** Says it and leaves: when that much was heard, or when nothing more comes. Answers how much. */
+/** Sends a request and disconnects after that many bytes or on silence. Returns the bytes read. */
 async function breakOff(said: string, { bytes, leave, firstMs, quietMs }: Break): Promise<number> {
   const connection = new RawConnection(server.url);
   const { socket } = connection;
@@ -193,7 +193,7 @@ async function breakOff(said: string, { bytes, leave, firstMs, quietMs }: Break)
   return heard;
 }
 
-/** Fails unless the server still answers and all that it opened for those who left is closed. */
+/** Fails unless the server still answers and has closed all it opened for disconnected clients. */
 async function expectCalm(): Promise<void> {
   expect((await call(`${server.url}/healthz`)).status).toBe(200);
   const calm = { bodies: 0, files: [], uploads: [] };
@@ -220,7 +220,7 @@ function targetOf(descriptor: string): string {
   }
 }
 
-/** Breaks answers off in every way at every point; answers how much was heard of one at most. */
+/** Disconnects in every way at every point; returns the most bytes read of any one response. */
 async function walk(route: string, request: Request, quietMs = saidMs): Promise<number> {
   let most = 0;
   for (const leave of ways) {
@@ -245,7 +245,7 @@ test.each(answeringAtOnce)("an answer of %s may be broken off", async (route) =>
   expect(await walk(route, (target) => post(target, "{}"))).toBeGreaterThan(0);
 });
 
-/** Requests with a body that begins well and has not ended; all but the last are cut earlier. */
+/** Requests whose body starts out valid and is cut off at various points. */
 async function beginnings(route: string): Promise<readonly string[]> {
   const target = `${route}?key=${route.slice(1)}&name=a&queue=uploads&owner=w`;
   const { headers } = await leaseFor(target);

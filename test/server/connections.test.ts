@@ -1,4 +1,4 @@
-/** Connections that misbehave, and the server's own end. */
+/** Misbehaving connections, and server shutdown. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -53,7 +53,7 @@ test("two pipelined requests are answered in their order", async () => {
   raw.socket.destroy();
 });
 
-test("a chunked body with trailers, and one cut by hand anywhere", async () => {
+test("a chunked body may have trailers and be split anywhere", async () => {
   const { url } = await started();
   const body = '{"key":"chunked","owner":"w"}';
   const raw = new RawConnection(url);
@@ -84,7 +84,7 @@ test("64 KiB of short headers are accepted, and the last of them counts", async 
   raw.socket.destroy();
 });
 
-test("a whole address is as good as a path", async () => {
+test("an absolute URL is accepted as the request target", async () => {
   const { url } = await started();
   const raw = new RawConnection(url);
   raw.say("GET http://elsewhere:1/v1/describe?key=whole HTTP/1.1\r\nHost: x\r\n\r\n");
@@ -121,7 +121,7 @@ test("a waiter whose connection closed is gone with it", async () => {
   expect((await acquire(url, "held")).json.fencing_token).toBe(2);
 });
 
-/** How many looks it took. */
+/** Returns the number of polls it took. */
 async function untilWaiters(url: string, key: string, waiters: number): Promise<number> {
   let looks = 0;
   await until(async () => {
@@ -132,22 +132,22 @@ async function untilWaiters(url: string, key: string, waiters: number): Promise<
   return looks;
 }
 
-test("a waiter is gone with its connection, whatever was asked behind it", async () => {
+test("a waiter is removed with its connection, whatever is pipelined behind it", async () => {
   const { url } = await started();
   await acquire(url, "held");
   const raw = new RawConnection(url);
   raw.say(acquireText("held", { block_seconds: 0 }));
-  // More answers than a connection may owe before Node stops reading it.
+  // More pending responses than Node allows before it stops reading the connection.
   raw.say(`GET /${"x".repeat(200)} HTTP/1.1\r\n\r\n`.repeat(900));
   await untilWaiters(url, "held", 1);
   await sleep(100);
   raw.socket.destroy();
   const looks = await untilWaiters(url, "held", 0);
-  // A connection nobody reads is found out in ten seconds at the earliest: after hundreds of looks.
+  // If the server stopped reading, it would notice only after ten seconds: hundreds of polls.
   expect(looks).toBeLessThan(100);
 });
 
-test("a connection that asks without end and without answer is cut, waiters and all", async () => {
+test("a connection that pipelines too many requests is cut, with its waiters", async () => {
   const { url } = await started();
   await acquire(url, "held");
   const raw = new RawConnection(url);
@@ -158,7 +158,7 @@ test("a connection that asks without end and without answer is cut, waiters and 
   await untilWaiters(url, "held", 0);
 });
 
-test("a connection with a long body behind a waiter is cut: its end would go unseen", async () => {
+test("a connection that pipelines a long body behind a waiter is cut", async () => {
   const { url } = await started();
   await acquire(url, "held");
   const raw = new RawConnection(url);
@@ -242,7 +242,7 @@ test("a body refused halfway does not hold up the connection's next request", as
   raw.socket.destroy();
 });
 
-test("HTTP/1.0, which knows no trailers, gets the documents of a query all the same", async () => {
+test("an HTTP/1.0 client gets the documents of a query, without trailers", async () => {
   const { url } = await started();
   const { json } = await acquire(url, "old");
   await call(`${url}/v1/update?key=old`, {
@@ -262,7 +262,7 @@ test("HTTP/1.0, which knows no trailers, gets the documents of a query all the s
 });
 
 test("a drain announces itself, refuses acquires, and lets holders finish", async () => {
-  // Longer than this test may take: that the server ends shows that it did not wait for the time.
+  // Longer than the test's timeout: finishing shows that the server did not wait for it.
   const server = await started({ drainGraceMs: 3_600_000 });
   const { url } = server;
   const held = await acquire(url, "held");
@@ -304,7 +304,7 @@ test("a drain announces itself, refuses acquires, and lets holders finish", asyn
   await stopping;
 });
 
-test("a blocked acquire does not hold up the end of the server", async () => {
+test("a blocked acquire does not delay shutdown", async () => {
   const server = await started({ drainGraceMs: 0 });
   await acquire(server.url, "held");
   const blocked = acquire(server.url, "held", { block_seconds: 0 });

@@ -1,4 +1,4 @@
-/** Long bodies flow through a server in a process of its own, whose buffers stay few. */
+/** Long bodies stream through a server in its own process without its buffers piling up. */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -14,8 +14,8 @@ import { HttpLockd } from "../../src/http/http-lockd.ts";
 const bodyBytes = 160 * 1024 * 1024;
 
 /**
- * Bytes. What is really in use is below 10 MB; where it is left to the garbage collector, 60 to 80
- * million come together before it frees them.
+ * Less than 10 MB of buffers are really in use; left to the garbage collector, 60 to 80 MB
+ * accumulate before they are freed.
  */
 const buffersMax = 20_000_000;
 
@@ -61,7 +61,7 @@ async function read(body: BodyOut | undefined): Promise<number> {
   return bytes;
 }
 
-/** Resolves when the server has read over a body that it refused, to the request behind it. */
+/** Resolves when the server has drained a rejected body and answered the next request. */
 async function unwanted(): Promise<void> {
   const socket = connect(path.join(directory, "lockd.sock"));
   let heard = "";

@@ -79,7 +79,7 @@ async function stats(queue: string): Promise<Record<string, unknown>> {
   return (await call(`${url}/v1/queue/stats`, { body })).json;
 }
 
-test("a free key is granted, also to who would have waited", async () => {
+test("a free key is granted, even to a request that was willing to wait", async () => {
   const heard = await saidTo(acquireText(fresh("free")));
   expect(heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
   expect(heard).toContain('"fencing_token":1');
@@ -131,7 +131,7 @@ test("an ack is done and answered", async () => {
   const heard = await saidTo(post("/v1/queue/ack", JSON.stringify(ack)));
   expect(heard).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
   expect(heard).toContain('"acked":true');
-  // The first ack removed it: nothing is left to settle but the memory of it.
+  // The ack removed the message: the queue is empty.
   expect(await stats(queue)).toMatchObject({ available: false, pending_candidates: 0 });
 });
 
@@ -143,7 +143,7 @@ test("a held key is refused at once, not waited for", async () => {
   expect(heard).toContain('"error":"waiting"');
 });
 
-test("a waiter that stops sending later is told so, and never granted the lease", async () => {
+test("a waiter that half-closes later gets an error, and never the lease", async () => {
   const { lease, release } = await acquired(fresh("later"));
   const raw = new RawConnection(url);
   raw.say(acquireText(lease.key, { block_seconds: 0 }));
@@ -156,7 +156,7 @@ test("a waiter that stops sending later is told so, and never granted the lease"
   expect((await acquired(lease.key)).token).toBe("2");
 });
 
-test("what stands behind a wait that ended is not run", async () => {
+test("requests pipelined behind an aborted wait are not run", async () => {
   const { lease } = await acquired(fresh("behind"));
   const other = fresh("other");
   const heard = await saidTo(acquireText(lease.key) + acquireText(other));
@@ -164,7 +164,7 @@ test("what stands behind a wait that ended is not run", async () => {
   expect((await acquired(other)).token).toBe("1");
 });
 
-test("many that hang up while the key is released: it is free for the next one", async () => {
+test("waiters that hang up during a release leave the key free for the next caller", async () => {
   for (let round = 0; round < 10; round += 1) {
     const { lease, release } = await acquired(fresh("race"));
     const waiters = Array.from({ length: 5 }, () => new RawConnection(url));
@@ -175,7 +175,7 @@ test("many that hang up while the key is released: it is free for the next one",
       return raw.closed();
     });
     await Promise.all([release(), ...leaving]);
-    // One may have been served before its end was seen; then it was told, and all others were not.
+    // One may have been granted before its hang-up was noticed; only that one got a lease.
     const served = waiters.filter((raw) => raw.heard.includes("200 OK")).length;
     expect(served).toBeLessThanOrEqual(1);
     const body = JSON.stringify({ key: lease.key, owner: "next", block_seconds: -1 });
@@ -194,7 +194,7 @@ test("a message that is ready is delivered, one that is not is not waited for", 
   expect(await saidTo(post("/v1/queue/dequeue", ask))).toMatch(/200 OK[\s\S]*hello/);
 });
 
-test("a consumer that stops sending while it waits is told so and gets nothing", async () => {
+test("a consumer that half-closes while waiting gets an error and no message", async () => {
   const queue = fresh("jobs");
   const raw = new RawConnection(url);
   raw.say(post("/v1/queue/dequeue", JSON.stringify({ queue, owner: "w", wait_seconds: 0 })));
@@ -252,7 +252,7 @@ test("a body cut short by the end of sending changes nothing and says why", asyn
   expect((await call(`${url}/v1/x/status?key=${lease.key}`)).json.staged).toBe(false);
 });
 
-test("a body that breaks off behind an Upgrade header is no different", async () => {
+test("a truncated body after an Upgrade header is treated the same", async () => {
   const heard = await saidTo(
     post("/v1/queue/stats", '{"queue":"q"}', ["Connection: Upgrade", "Upgrade: other"]).slice(
       0,

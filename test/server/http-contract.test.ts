@@ -1,4 +1,4 @@
-/** What the contract says about bytes and headers. */
+/** The exact bytes and headers that clients rely on. */
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { lasts } from "../conformance/lockd-suite.ts";
@@ -39,7 +39,7 @@ async function acquired(key = freshKey(), more: object = {}) {
 }
 
 describe("acquire", () => {
-  test("answer, headers, and no empty header value", async () => {
+  test("a grant has the expected body and headers, and no empty header value", async () => {
     const { answer } = await acquired();
     expect(answer.json).toMatchObject({ version: 0, fencing_token: 1, namespace: "default" });
     expect(answer.json).not.toHaveProperty("state_etag");
@@ -89,7 +89,7 @@ describe("acquire", () => {
     expect(String(answer.json.detail)).not.toBe("");
   });
 
-  test("seconds may have 64 bits, and are cut to what is configured", async () => {
+  test("seconds may have 64 bits, and are clamped to the configured limits", async () => {
     const body = (seconds: string, key: string): string =>
       `{"key":"${key}","owner":"w","block_seconds":-1,"ttl_seconds":${seconds}}`;
     const from = Date.now();
@@ -106,7 +106,7 @@ describe("acquire", () => {
     expect(json.detail).toBe('field "ttl_seconds" must be an integer from -2^63 to 2^63-1');
   });
 
-  test("a queue's numbers have 53 bits at most, and a longer one is told so", async () => {
+  test("a queue's numbers have at most 53 bits, and the error says so", async () => {
     const body = '{"queue":"q","message_id":"m","lease_id":"l","fencing_token":9007199254740993}';
     const { status, json } = await post("/v1/queue/ack", body);
     expect([status, json.error]).toEqual([400, "invalid_body"]);
@@ -119,14 +119,14 @@ describe("acquire", () => {
     expect((await post("/v1/acquire", "null")).json.error).toBe("missing_owner");
   });
 
-  test("namespace before owner and key", async () => {
+  test("the namespace is checked before owner and key", async () => {
     const answer = await post("/v1/acquire", { namespace: ".txns", key: "//" });
     expect([answer.status, answer.json.error]).toEqual([400, "invalid_namespace"]);
   });
 });
 
 describe("correlation and errors", () => {
-  test("accepted, or replaced when it is too long", async () => {
+  test("a correlation id is accepted, or replaced if it is too long", async () => {
     const body = { owner: "w", block_seconds: -1 };
     const mine = await post("/v1/acquire", body, { "x-correlation-id": " abc " });
     expect(mine.json.correlation_id).toBe("abc");
@@ -147,7 +147,7 @@ describe("correlation and errors", () => {
     },
   );
 
-  test("health answers 200 and nothing, whatever the method", async () => {
+  test("health answers an empty 200, whatever the method", async () => {
     for (const method of ["GET", "POST", "DELETE"] as const) {
       const answer = await call(`${url}/healthz`, { method });
       expect([answer.status, answer.text]).toEqual([200, ""]);
@@ -155,7 +155,7 @@ describe("correlation and errors", () => {
     expect((await call(`${url}/readyz`)).status).toBe(200);
   });
 
-  test("nothing is answered 405 for its method", async () => {
+  test("describe accepts POST instead of answering 405", async () => {
     const { key } = await acquired();
     const answer = await call(`${url}/v1/describe?key=${key}`, { method: "POST", body: "x" });
     expect(answer.status).toBe(200);
@@ -163,7 +163,7 @@ describe("correlation and errors", () => {
 });
 
 describe("keepalive and release", () => {
-  test("token first, then the body", async () => {
+  test("the token is checked before the body", async () => {
     const { lease, headers } = await acquired();
     const good = await post(
       "/v1/keepalive",
@@ -224,7 +224,7 @@ describe("state", () => {
     expect(published.headers).not.toHaveProperty("x-fencing-token");
   });
 
-  test("the two-call extras: state with the lease, release with the update", async () => {
+  test("acquire can return the state, and update can release", async () => {
     const { key, headers } = await acquired();
     const fused = await call(`${url}/v1/update?key=${key}`, {
       body: '{"n":1}',
@@ -242,7 +242,7 @@ describe("state", () => {
     expect(again.text.endsWith('}{"n":1}')).toBe(true);
   });
 
-  test("metadata: the order of its checks, and a bad body at its place", async () => {
+  test("metadata: a bad body is reported in its place in the order of checks", async () => {
     const { key, headers } = await acquired();
     const path = `/v1/metadata?key=${key}`;
     expect((await post("/v1/metadata", "{")).json.error).toBe("missing_key");
@@ -258,7 +258,7 @@ describe("state", () => {
     expect(won.headers["x-key-version"]).toBe("1");
   });
 
-  test("status is an extension with everything at a glance", async () => {
+  test("status reports everything about a key in one call", async () => {
     const { key } = await acquired();
     const { json } = await call(`${url}/v1/x/status?key=${key}`);
     expect(json).toMatchObject({ key, held: true, owner: "w", fencing_token: 1, waiters: 0 });

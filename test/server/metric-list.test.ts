@@ -1,4 +1,4 @@
-/** Every metric of the list is on the page of a running server. */
+/** A running server exposes every expected metric. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { engineCounters, engineHistograms } from "../../src/engine/ports/metrics.ts";
 import { createClient } from "../../src/index.ts";
@@ -10,8 +10,8 @@ import {
 import { type ObservedServer, startObservedServer } from "../support/observed-server.ts";
 
 /**
- * Written down from the contract by hand: name, type, and labels without their `lockd_`; also what
- * the engine counts of transactions beyond it.
+ * The expected metrics, kept apart from the product's own table: name, type, and labels without
+ * their `lockd_` prefix. Includes the engine's transaction metrics.
  */
 const contract = `
 lockd_lease_acquire_total counter namespace lease_result lease_kind
@@ -149,7 +149,7 @@ function labelsOnPage(name: string): Set<string> {
   return labels;
 }
 
-test("every metric of the contract is there, with its type", () => {
+test("every expected metric is there, with its type", () => {
   const types = new Map(
     [...page.matchAll(/^# TYPE (\S+) (\S+)$/gm)].map(([, name = "", type = ""]) => [name, type]),
   );
@@ -162,7 +162,7 @@ test("every metric of the contract is there, with its type", () => {
   expect(rows.length).toBeGreaterThan(80);
 });
 
-/** What the product declares of every metric, as a row of the contract. */
+/** Every metric that the product declares, in the format of the expected list. */
 function declared(): string[] {
   const ofEngine = (
     kind: MetricRow["kind"],
@@ -181,13 +181,13 @@ function declared(): string[] {
   return [...ours, ...ofServer].map((words) => words.join(" "));
 }
 
-test("every metric is declared with the contract's labels, counted or not", () => {
+test("every metric is declared with the expected labels, counted or not", () => {
   const further = /^lockd_(http_|storage_(operations|duration))/;
   const rows = declared().filter((row) => !further.test(row));
   expect(rows.sort()).toEqual(contract.trim().split("\n").sort());
 });
 
-test("series carry the contract's labels and no others", () => {
+test("series carry the expected labels and no others", () => {
   const seen: string[] = [];
   for (const row of contract.trim().split("\n")) {
     const [name = "", , ...words] = row.split(" ");
@@ -201,12 +201,12 @@ test("series carry the contract's labels and no others", () => {
   expect(seen.length).toBeGreaterThan(20);
 });
 
-test("milliseconds have the contract's bounds", () => {
+test("histograms of milliseconds have the expected buckets", () => {
   const bounds = [...page.matchAll(/^lockd_\w+_milliseconds_bucket\{.*?le="([^"]+)"/gm)];
   expect(new Set(bounds.map(([, bound]) => bound))).toEqual(new Set(millisecondBounds));
 });
 
-test("an acquire that waits, and what lockd counts beyond the contract", () => {
+test("acquires, HTTP requests and store calls are counted", () => {
   const labels = [
     'lockd_namespace="default"',
     'lockd_lease_result="success"',

@@ -1,4 +1,4 @@
-/** The metrics listener: names of the contract, counted calls, health for orchestrators. */
+/** The metrics listener: metric names, counted calls, health checks for orchestrators. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Engine } from "../../src/engine/engine.ts";
@@ -76,13 +76,13 @@ test("lease calls are counted by result, kind and namespace, and answered unchan
   const bucket = "lockd_lease_release_duration_ms_milliseconds_bucket";
   expect(await value(bucket, { le: "30000" })).toBe(1);
   expect(await value("lockd_lease_active", { lockd_lease_kind: "lock" })).toBe(0);
-  // What has no metric goes through: facets, getters and methods alike.
+  // Members without a metric pass through: sub-interfaces, getters and methods alike.
   expect(lockd.observation).toBe(engine.observation);
   expect(lockd.liveLeases()).toBe(0);
   expect((await lockd.status({ namespace: "billing", key: "k" })).held).toBe(false);
 });
 
-test("queues: messages, bytes, deliveries of either way, and their leases", async () => {
+test("queues: messages, bytes, dequeued and streamed deliveries, and their leases", async () => {
   const at = { namespace: "mail", queue: "Out" };
   const labels = { lockd_namespace: "mail", lockd_queue: "out" };
   for (const text of ["one", "three"]) await lockd.queues.enqueue(at, Buffer.from(text));
@@ -108,7 +108,7 @@ test("queues: messages, bytes, deliveries of either way, and their leases", asyn
   expect(await value("lockd_lease_release_total", lease)).toBe(2);
 });
 
-test("consumers are counted where they wait: at queues with nothing in them", async () => {
+test("consumers that wait at empty queues are counted", async () => {
   const at = { namespace: "idle", queue: "Empty" };
   const labels = { lockd_namespace: "idle", lockd_queue: "empty" };
   const over = new AbortController();
@@ -129,7 +129,7 @@ test("consumers are counted where they wait: at queues with nothing in them", as
   await lockd.queues.ack({ ...message });
 });
 
-test("what cannot be read keeps its gauge", async () => {
+test("a gauge keeps its value when its source cannot be read", async () => {
   const txnId = "dc2n19irpqc3go6bsp7g";
   const lease = await lockd.acquire({ namespace: "bank", key: "kept", owner: "me", txnId });
   await lockd.update(lease, Buffer.from("{}"));
@@ -174,7 +174,7 @@ test("attachments: calls, bytes and items, and errors without either", async () 
   expect(await value("lockd_attachments_delete_all_items_sum", good)).toBe(1);
 });
 
-test("transactions: decisions by what they decide", async () => {
+test("transactions: decisions are counted by outcome", async () => {
   const txnId = "dc2n19irpqc3go6bsp70";
   for (const key of ["a", "b"]) {
     const lease = await lockd.acquire({ namespace: "bank", key, owner: "me", txnId });
@@ -190,7 +190,7 @@ test("transactions: decisions by what they decide", async () => {
   expect(await value("lockd_txn_pending")).toBe(0);
 });
 
-test("the index and the machine are looked at when somebody scrapes", async () => {
+test("index and machine gauges are sampled at each scrape", async () => {
   const billing = { lockd_namespace: "billing" };
   expect(await value("lockd_index_queue_depth", billing)).toBe(3);
   expect(await value("lockd_index_queue_lag_ms_milliseconds", billing)).toBe(250);

@@ -31,7 +31,7 @@ async function next(stream: AsyncGenerator<string>): Promise<string> {
   return (await stream.next()).value ?? "END";
 }
 
-test("the overview has the contract's members", async () => {
+test("the overview has the expected members", async () => {
   const lease = await lockd.acquire({ namespace: "shape", key: "k", owner: "me", ttlSeconds: 60 });
   const response = await fetch(`${server.url}/v1/x/overview?namespaces=shape,other&limit=5`);
   const body = (await response.json()) as Record<string, unknown>;
@@ -76,7 +76,7 @@ test.each(["limit=201", "limit=x", "order=size", "after=x"])(
   },
 );
 
-test("events have ids, and Last-Event-ID goes on behind one", async () => {
+test("events have ids, and Last-Event-ID resumes after one", async () => {
   const abort = new AbortController();
   const url = `${server.url}/v1/x/events?namespace=sse`;
   const first = blocks(url, { signal: abort.signal });

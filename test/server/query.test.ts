@@ -107,7 +107,7 @@ describe("keys", () => {
     expect(await keysOf("?limit=2", { limit: 1, cursor: "scanv1:Yg" })).toEqual(["c/d"]);
   });
 
-  test("where the selector may stand, and which wins", async () => {
+  test("the selector may be in the URL or the body, with a fixed precedence", async () => {
     const selector = encodeURIComponent(open);
     const found = ["a", "c/d"];
     expect(await keysOf(`?selector=${selector}`)).toEqual(found);
@@ -139,7 +139,7 @@ describe("keys", () => {
     expect((await call(`${url}/v1/query`, { body: spelled })).json.keys).toEqual(["text"]);
   });
 
-  test("what is wrong, in the order of the contract", async () => {
+  test("mistakes are reported in a fixed order", async () => {
     const body = { return: "rows", selector: [1], namespace: ".x" };
     const text = async (raw: string) => {
       const answer = await call(`${url}/v1/query`, { body: raw });
@@ -173,7 +173,7 @@ describe("keys", () => {
     expect(await keysOf("?limit=1")).toEqual(["a"]);
   });
 
-  test("a body nested without end is refused, not fatal", async () => {
+  test("a very deeply nested body is rejected without a crash", async () => {
     const deep = `{"selector":${'{"not":'.repeat(50_000)}{"n":1.5}${"}".repeat(50_001)}`;
     const answer = await call(`${url}/v1/query`, { body: deep });
     expect(answer.status).toBe(400);
@@ -181,7 +181,7 @@ describe("keys", () => {
   });
 });
 
-/** Sends one request on a connection of its own and hears everything that comes back. */
+/** Sends one request on its own connection and reads everything that comes back. */
 async function heard(target: string, method = "GET"): Promise<string> {
   const connection = new RawConnection(url);
   connection.say(`${method} ${target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n`);
@@ -232,7 +232,7 @@ describe("documents", () => {
     expect(trailers).toMatch(/}\r\n\r\n$/);
   });
 
-  test("no row is an empty body and trailers without a cursor", async () => {
+  test("no match gives an empty body and trailers without a cursor", async () => {
     const { head, body, trailers } = parts(
       await heard("/v1/query?return=documents&eq.field=/status&eq.value=nowhere", "POST"),
     );
@@ -301,7 +301,7 @@ describe("documents", () => {
     expect(answer).not.toContain("X-Lockd-Query-Metadata:");
   });
 
-  test("a client that goes away ends the walk", async () => {
+  test("a client that disconnects stops the query", async () => {
     const scan = store.scan;
     let scans = 0;
     const gone = Promise.withResolvers<void>();
@@ -313,10 +313,10 @@ describe("documents", () => {
     const connection = new RawConnection(url);
     connection.say("GET /v1/query?exists=/nowhere HTTP/1.1\r\nHost: x\r\n\r\n");
     await until(() => scans === 1);
-    // A reset: the end of sending alone would not say that nobody listens.
+    // A reset: a half-close alone would not show that the client is gone.
     connection.socket.resetAndDestroy();
     await connection.closed();
-    // The server hears of it in its own time.
+    // The server notices the disconnect asynchronously.
     await call(`${url}/healthz`);
     gone.resolve();
     await call(`${url}/healthz`);
@@ -324,7 +324,7 @@ describe("documents", () => {
     expect(scans).toBe(1);
   });
 
-  test("half-closed, even a walk without end has one", async () => {
+  test("an endless query is aborted after its client half-closes", async () => {
     const scan = store.scan;
     store.scan = async (prefix, options) => {
       await sleep(50);
@@ -362,7 +362,7 @@ describe("namespace and index", () => {
     expect(deleted.headers.allow).toBe("GET, POST, PUT");
   });
 
-  test("bodies that are no configuration", async () => {
+  test("bodies that are not a configuration are rejected", async () => {
     const code = async (body: string, search = "") => {
       const answer = await call(`${url}/v1/namespace${search}`, { method: "POST", body });
       return answer.json.error;

@@ -184,7 +184,7 @@ describe("dequeue", () => {
     }
   });
 
-  test("a client that is gone before the answer: everything goes back", async () => {
+  test("if the client is gone before the response, all messages return to the queue", async () => {
     const back: string[] = [];
     let release = (): void => {};
     let arrived = (): void => {};
@@ -206,7 +206,7 @@ describe("dequeue", () => {
     const connection = connected();
     connection.say(post("/v1/queue/dequeue", JSON.stringify(ask)));
     await inside;
-    // A reset says that nobody listens any more; the end of sending alone would not.
+    // A reset shows that the client is gone; a half-close alone would not.
     connection.socket.resetAndDestroy();
     release();
     await until(() => expect(back).toEqual(["a", "b"]));
@@ -214,7 +214,7 @@ describe("dequeue", () => {
 });
 
 describe("subscribe", () => {
-  test("nothing within the wait is JSON, not a stream", async () => {
+  test("a wait that times out is answered with JSON, not a stream", async () => {
     server.script({
       subscribe: async () => {
         throw failure("waiting", "nothing", { retryAfterMs: 1_000 });
@@ -247,7 +247,7 @@ describe("subscribe", () => {
     expect(shown(heard)).toBe(`${both}--\r\n`);
   });
 
-  test("a failure behind the head is a clean end; before it, an error answer", async () => {
+  test("a failure after the headers is a clean end; before them, an error response", async () => {
     const stream = new FedStream().feed(delivery());
     server.script({ subscribe: async () => stream });
     const connection = connected();
@@ -269,7 +269,7 @@ describe("subscribe", () => {
     expect([draining.status, draining.headers["retry-after"]]).toEqual([503, "2"]);
   });
 
-  test("a client that leaves ends the stream; what it cannot have got goes back", async () => {
+  test("a disconnect ends the stream, and unsent messages return to the queue", async () => {
     const back: string[] = [];
     const stream = new FedStream().feed(delivery({ messageId: "seen" }));
     server.script({
@@ -308,7 +308,7 @@ describe("subscribe", () => {
     expect(stream.taken - taken).toBeLessThanOrEqual(1);
   });
 
-  test("no limit on silence, whatever the limit for bodies is", async () => {
+  test("a stream may stay idle, whatever the timeout for request bodies is", async () => {
     const own = await startScriptedQueues({}, { bodyIdleTimeoutMs: 50 });
     const stream = new FedStream().feed(delivery());
     own.script({ subscribe: async () => stream });

@@ -1,4 +1,4 @@
-/** Enqueue over HTTP: what is taken for multipart, and what the queue gets of it. */
+/** Enqueue over HTTP: which multipart bodies are accepted, and what reaches the queue. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { BodyIn } from "../../src/api/lockd.ts";
 import type { EnqueueRequest } from "../../src/api/queues.ts";
@@ -97,7 +97,7 @@ describe("enqueue", () => {
     connection.socket.destroy();
   });
 
-  test("every member of meta arrives; strangers and nulls do not matter", async () => {
+  test("every member of meta arrives; unknown members and nulls are ignored", async () => {
     const meta = {
       namespace: "N",
       queue: "q",
@@ -180,7 +180,7 @@ describe("enqueue", () => {
     expect(seen).toEqual([]);
   });
 
-  test("the queue of the query, the body's first", async () => {
+  test("the queue may be named in the URL, but the body wins", async () => {
     await send(form("{}", "x"), undefined, "/v1/queue/enqueue?queue=one&namespace=n");
     await send(form('{"queue":"two"}', "x"), undefined, "/v1/queue/enqueue?queue=one");
     await send(form(undefined, "x"), undefined, "/v1/queue/enqueue?queue=three");
@@ -188,7 +188,7 @@ describe("enqueue", () => {
     expect(seen[0]?.request.namespace).toBe("n");
   });
 
-  test("no payload part is an empty payload", async () => {
+  test("a missing payload part is an empty payload", async () => {
     expect((await send(form('{"queue":"q"}', undefined))).status).toBe(200);
     expect(seen[0]?.payload).toBe("");
   });
@@ -234,7 +234,7 @@ describe("enqueue", () => {
     expect(seen.map(({ payload }) => payload)).toEqual(["pay\r\nload", "pay\r\nload"]);
   });
 
-  test("any method does, and other queue paths are not found", async () => {
+  test("any method is accepted, and other queue paths are not found", async () => {
     const stats = await call(`${server.url}/v1/queue/stats`, { method: "PUT", body: "{}" });
     expect([stats.status, stats.json.error]).toEqual([501, "queue_disabled"]);
     const upper = await call(`${server.url}/v1/queue/Enqueue`, { method: "POST", body: "{}" });

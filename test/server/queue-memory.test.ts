@@ -13,7 +13,7 @@ const payloadBytes = 200 * 1024 * 1024;
 /** MiB. Far below the payload, far above the 10 that code and young garbage need. */
 const growthMax = 48;
 
-/** The most memory a process ever had, in MiB; undefined where nobody tells. */
+/** The peak memory of a process in MiB; undefined if the system does not report it. */
 function peakMegabytes(child: ChildProcess): number | undefined {
   if (process.platform !== "linux") return undefined;
   const status = readFileSync(`/proc/${child.pid}/status`, "utf8");

@@ -1,6 +1,6 @@
 /**
- * What existing clients do with the bytes: one reads line by line
- * and counts payloads, one scans for delimiters and can only see what they leave it.
+ * How existing clients parse deliveries: one reads line by line and counts payload bytes, the other
+ * scans for delimiters and sees a payload's end only when the next delimiter arrives.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -33,7 +33,7 @@ async function exchange(request: string, end: RegExp): Promise<string> {
   return heard;
 }
 
-/** As both do: related parts with a form-data disposition, chunked, asking for leave first. */
+/** An enqueue as both clients send it: form-data parts, chunked, with `Expect: 100-continue`. */
 async function enqueue(queue: string, payload: string): Promise<Record<string, unknown>> {
   const body = [
     "--go\r\n",
@@ -77,7 +77,7 @@ class CountingReader {
   #message(): Message {
     const metaHeaders = this.#headers();
     expect(metaHeaders.get("content-disposition")).toMatch(/^form-data; name="meta"/);
-    // It knows no length: the part goes to the next line that is the boundary.
+    // Without a length, the part extends to the next boundary line.
     const end = this.#rest.indexOf(`\r\n${this.#line}\r\n`);
     const meta = this.#take(end);
     expect(meta.length).toBeLessThanOrEqual(4_096);
@@ -117,7 +117,7 @@ class CountingReader {
   }
 }
 
-/** Payload bytes that a scanner dares to hand out while nothing else has arrived. */
+/** The payload bytes that a scanning client can safely hand out before more arrives. */
 function readableBytes(arrived: string, boundary: string): number {
   const delimiter = `\r\n--${boundary}`;
   const at = arrived.indexOf(delimiter);
@@ -150,7 +150,7 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
   });
 
   describe("a client that counts", () => {
-    test("pages of nasty payloads, each where it belongs", async () => {
+    test("reads pages of awkward payloads correctly", async () => {
       const queue = freshQueue();
       for (const payload of nastyPayloads) await enqueue(queue, payload);
       const messages = await dequeue(queue, { page_size: 64 });
@@ -158,7 +158,7 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
       expect(messages[0]?.meta).toMatchObject({ queue, attempts: 1, fencing_token: 1 });
     });
 
-    test("a stream to its end", async () => {
+    test("reads a stream to its end", async () => {
       const queue = freshQueue();
       for (const payload of nastyPayloads) await enqueue(queue, payload);
       const ask = { queue, owner: "c", wait_seconds: -1, page_size: 64 };
@@ -168,7 +168,7 @@ describe.each(["mem://", "disk://"])("over %s", (store) => {
       expect(messages.map(({ payload }) => payload)).toEqual(nastyPayloads);
     });
 
-    test("fields it sends back are taken, absent and zero ones too", async () => {
+    test("may send the delivery's fields back, empty and zero ones too", async () => {
       const queue = freshQueue();
       await enqueue(queue, "x");
       const [message] = await dequeue(queue);
@@ -268,7 +268,7 @@ test("a drain ends waits and streams, and lets holders settle", async () => {
   const [held] = new CountingReader(body, boundaryIn(head)).all();
   const connection = new RawConnection(own.url);
   const waiting = new RawConnection(own.url);
-  // Nobody settles what it gets: the drain waits for the end of a short lease.
+  // Nobody settles this delivery: the drain waits for its short lease to expire.
   const short = { queue: "q", owner: "w", visibility_timeout_seconds: 2 };
   connection.say(post("/v1/queue/subscribe", JSON.stringify(short)));
   await connection.until(/hello/);

@@ -1,4 +1,4 @@
-/** ack, nack, extend, stats, watch and the extensions over HTTP. */
+/** ack, nack, extend, stats, watch, list and dead letters over HTTP. */
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { QueueWatchEvent } from "../../src/api/queues.ts";
@@ -97,7 +97,7 @@ describe("settling", () => {
     }
   });
 
-  test("errors: the message's id once it is known, else the request's; empty bodies", async () => {
+  test("errors carry the message's correlation id if known; empty bodies fail", async () => {
     server.script({
       ack: async ({ messageId }) => {
         const details = messageId === "known" ? { correlationId: "stored" } : {};
@@ -128,7 +128,7 @@ const snapshot: QueueWatchEvent = {
 };
 
 describe("stats and watch", () => {
-  test("stats leave out what is empty", async () => {
+  test("stats omit empty members", async () => {
     const empty = {
       namespace: "n",
       queue: "q",
@@ -156,7 +156,7 @@ describe("stats and watch", () => {
     });
   });
 
-  test("head before any event, events to the byte, an orderly end", async () => {
+  test("watch sends its headers at once, then exact events, and ends cleanly", async () => {
     let next = (_event: QueueWatchEvent | undefined): void => {};
     server.script({
       watch: async () =>
@@ -193,7 +193,7 @@ describe("stats and watch", () => {
     connection.socket.destroy();
   });
 
-  test("a sign of life every 20 s", async () => {
+  test("watch sends a keepalive every 20 s", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     try {
       server.script({
@@ -216,7 +216,7 @@ describe("stats and watch", () => {
     }
   });
 
-  test("what is refused is refused in JSON; what fails later just ends", async () => {
+  test("a rejected watch gets a JSON error; a later failure just ends the stream", async () => {
     server.script({
       watch: async () => {
         throw failure("invalid_queue", "bad name");
@@ -238,7 +238,7 @@ describe("stats and watch", () => {
   });
 });
 
-describe("extensions", () => {
+describe("listings and dead letters", () => {
   const letter = {
     messageId: "m",
     attempts: 3,

@@ -36,7 +36,7 @@ export async function call(url: string, options: Call = {}): Promise<Answer> {
   };
 }
 
-/** A connection on which bytes are said and heard. */
+/** A connection for sending and receiving raw bytes. */
 export class RawConnection {
   readonly socket: Socket;
   heard = "";
@@ -59,7 +59,7 @@ export class RawConnection {
     this.socket.end();
   }
 
-  /** Resolves when what was heard matches; rejects when the connection ends before. */
+  /** Resolves when the received text matches; rejects if the connection ends first. */
   until(pattern: RegExp): Promise<string> {
     return new Promise((resolve, reject) => {
       const look = (): void => {

@@ -1,4 +1,4 @@
-/** What HTTP itself refuses carries the contract's envelope, too. */
+/** Errors at the HTTP level use the usual error envelope too. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
@@ -20,7 +20,7 @@ interface Heard {
   readonly json: Record<string, unknown>;
 }
 
-/** The only answer to some bytes, on a connection that the server closes behind it. */
+/** The only response to some bytes; the server closes the connection after it. */
 async function refusal(text: string): Promise<Heard> {
   const raw = new RawConnection(url);
   raw.say(text);
@@ -59,7 +59,7 @@ describe.concurrent("refused and closed", () => {
     expect([line, json.error]).toEqual(["HTTP/1.1 400 Bad Request", "malformed_request"]);
   });
 
-  test("408: a body that stands still", async () => {
+  test("408: a body that stalls", async () => {
     const { line, json } = await refusal("POST /v1/acquire HTTP/1.1\r\nContent-Length: 9\r\n\r\n{");
     expect([line, json.error]).toEqual(["HTTP/1.1 408 Request Timeout", "request_timeout"]);
   });
@@ -69,7 +69,7 @@ describe.concurrent("refused and closed", () => {
     expect([line, json.error]).toEqual(["HTTP/1.1 408 Request Timeout", "request_timeout"]);
   });
 
-  test("a connection on which nothing was asked is closed without a word", async () => {
+  test("a connection that never sends a request is closed without a response", async () => {
     const raw = new RawConnection(url);
     await raw.closed();
     expect(raw.heard).toBe("");
@@ -84,7 +84,7 @@ describe.concurrent("refused and closed", () => {
     ]);
   });
 
-  test("417: an expectation nobody knows, under the request's own id", async () => {
+  test("417: an unknown expectation, under the request's own id", async () => {
     const { line, head, json } = await refusal(
       `POST /v1/acquire HTTP/1.1\r\nX-Correlation-Id: mine\r\nExpect: miracles\r\n` +
         `Content-Length: ${acquire.length}\r\n\r\n${acquire}`,
@@ -113,7 +113,7 @@ describe.concurrent("refused and closed", () => {
   });
 });
 
-test("nothing is said into an answer that somebody else waits for", async () => {
+test("no error is written while an earlier request awaits its response", async () => {
   const held = JSON.stringify({ key: "held", owner: "w", ttl_seconds: 30, block_seconds: -1 });
   await call(`${url}/v1/acquire`, { body: held });
   const waiting = '{"key":"held","owner":"x"}';
@@ -135,7 +135,7 @@ describe("unusual and answered", () => {
     return heard;
   }
 
-  test("OPTIONS * and other targets that are no paths: 404 with the envelope", async () => {
+  test("OPTIONS * and other targets that are not paths: 404 with the envelope", async () => {
     for (const line of ["OPTIONS * HTTP/1.1", "GET http://x HTTP/1.1", "GET //healthz HTTP/1.1"]) {
       const heard = await answered(`${line}\r\nHost: x\r\n\r\n`);
       expect(heard).toMatch(/^HTTP\/1\.1 404 Not Found\r\nX-Correlation-Id: /);
@@ -150,7 +150,7 @@ describe("unusual and answered", () => {
     expect(raw.heard).toMatch(/^HTTP\/1\.1 200 OK\r\n[\s\S]*"key":"k"/);
   });
 
-  test("any upgrade is answered as if nobody had asked for it", async () => {
+  test("an Upgrade header is ignored", async () => {
     const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     expect(await answered(`GET /healthz HTTP/1.1\r\n${upgrade}`)).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
     const headers = `Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: ${acquire.length}`;
@@ -158,7 +158,7 @@ describe("unusual and answered", () => {
     expect(heard).toContain('"owner":"w"');
   });
 
-  test("405 where the method counts, with the methods that do", async () => {
+  test("405 lists the allowed methods", async () => {
     const heard = await answered("PUT /v1/attachments?key=k HTTP/1.1\r\nContent-Length: 0\r\n\r\n");
     expect(heard).toMatch(/^HTTP\/1\.1 405 Method Not Allowed\r\n/);
     expect(heard).toMatch(/\r\nAllow: GET, POST, DELETE\r\n/);

@@ -1,4 +1,4 @@
-/** Long bodies as an endpoint reads them: chunks that are lent, held back, broken off, left. */
+/** Long request bodies as endpoints read them: borrowed chunks, backpressure, early ends. */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
@@ -17,7 +17,7 @@ afterEach(async () => {
   }
 });
 
-/** A connection to a server whose requests go to `handle`, and what becomes of the first. */
+/** A connection to a server whose requests go to `handle`, and the outcome of the first. */
 async function served<T>(
   handle: (request: IncomingMessage, response: ServerResponse) => Promise<T>,
 ): Promise<{ readonly connection: RawConnection; readonly outcome: Promise<T> }> {
@@ -39,7 +39,7 @@ function post(length: number): string {
   return `POST / HTTP/1.1\r\nHost: x\r\nContent-Length: ${length}\r\n\r\n`;
 }
 
-test("every byte comes, and a chunk's memory is gone when the next one is asked for", async () => {
+test("every byte arrives, and a chunk is freed when the next one is requested", async () => {
   const { connection, outcome } = await served(async (request) => {
     const parts: Buffer[] = [];
     const lengths: number[] = [];
@@ -60,7 +60,7 @@ test("every byte comes, and a chunk's memory is gone when the next one is asked 
   expect(new Set(seen.lengths)).toEqual(new Set([0]));
 });
 
-test("a reader that does not ask holds the client up, whoever lets the request run", async () => {
+test("an idle reader applies backpressure, even if other code resumes the request", async () => {
   const { promise: asks, resolve: ask } = Promise.withResolvers<void>();
   const { connection, outcome } = await served(async (request) => {
     const chunks = new RequestChunks(request);
@@ -82,7 +82,7 @@ test("a reader that does not ask holds the client up, whoever lets the request r
   ask();
   const { held, bytes } = await outcome;
   expect(held - before).toBeLessThan(4_000_000);
-  // Named here so that it was not collected before.
+  // Used here so that it is not garbage-collected before the measurement.
   expect(bytes).toBe(body.length);
 });
 
@@ -99,7 +99,7 @@ test("a body that breaks off fails, before it is read or after", async () => {
   }
 });
 
-test("what somebody else has let run does not pass for a whole body", async () => {
+test("a body that other code has partly drained does not pass for complete", async () => {
   for (const waits of [false, true]) {
     const { promise: begun, resolve: begin } = Promise.withResolvers<void>();
     const { connection, outcome } = await served(async (request) => {
@@ -116,7 +116,7 @@ test("what somebody else has let run does not pass for a whole body", async () =
   }
 });
 
-test("who stops early leaves the connection to its next request", async () => {
+test("stopping early leaves the connection usable for the next request", async () => {
   const { connection } = await served(async (request, response) => {
     let first = 0;
     for await (const chunk of new RequestChunks(request)) {

@@ -1,4 +1,4 @@
-/** Long bodies with a length: the answer is over with their last byte. */
+/** Long bodies of known length: the response ends with their last byte. */
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +15,7 @@ afterEach(() => {
   server?.close();
 });
 
-/** A server that answers with a body, and what becomes of its answers. */
+/** A server that answers with a body and records how each response ends. */
 async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
   const ends: Promise<void>[] = [];
   let closed = 0;

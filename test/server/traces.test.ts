@@ -22,7 +22,7 @@ function listening(lines: Line[]): Telemetry {
   return { trace: line, debug: line, info: line, warn: line, error: line };
 }
 
-test("a request goes on with its caller's trace: operation, store, log lines", async () => {
+test("a request continues its caller's trace: operation, store, log lines", async () => {
   const collector = await startCollector();
   const lines: Line[] = [];
   const server = await startObservedServer({
@@ -92,7 +92,7 @@ test("a request whose caller does not sample has no spans", async () => {
   expect(collector.spans.filter((span) => span.traceId !== traceId)).toEqual([]);
 });
 
-test("without a caller's trace every request begins its own, background work none", async () => {
+test("without a caller's trace each request starts its own; background work has none", async () => {
   const collector = await startCollector();
   const server = await startObservedServer({ otlp: collector.url });
   const lockd = new HttpLockd({ endpoints: server.url });
@@ -106,7 +106,7 @@ test("without a caller's trace every request begins its own, background work non
   expect(new Set(roots.map((root) => root.traceId)).size).toBe(2);
 });
 
-test("over gRPC", async () => {
+test("spans are exported over gRPC", async () => {
   const collector = await startGrpcCollector();
   const lines: Line[] = [];
   const server = await startObservedServer({
@@ -125,7 +125,7 @@ test("over gRPC", async () => {
   expect(lines.filter(({ event }) => event === "telemetry.exporter.error")).toEqual([]);
 });
 
-test("a collector that is not there, or refuses, holds nothing up", async () => {
+test("a collector that is down or rejects spans delays nothing", async () => {
   const collector = await startCollector();
   const lines: Line[] = [];
   const refusing = await startObservedServer({

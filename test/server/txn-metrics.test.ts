@@ -30,7 +30,7 @@ async function scrape(accept = "text/plain"): Promise<string> {
   return (await fetch(`${metrics.endpoint}/metrics`, { headers: { accept } })).text();
 }
 
-test("what happened is counted under the labels of the contract", async () => {
+test("events are counted under the expected labels", async () => {
   const { engine, clock } = parts;
   const txnId = "000000000000000000v0";
   for (const key of ["a", "b"]) {
@@ -74,6 +74,6 @@ test("what happened is counted under the labels of the contract", async () => {
   const open = await scrape("application/openmetrics-text");
   expect(open).toContain(`${counted}\n`);
   expect(open).toMatch(/# EOF\n$/);
-  // The open format asks for other names of families; the plain one keeps its own.
+  // OpenMetrics names counter families differently; the Prometheus format keeps its names.
   expect(await scrape()).toContain(`${counted}\n`);
 });

@@ -51,7 +51,7 @@ describe("leniency", () => {
     }
   });
 
-  test("an empty body counts as an empty object; then the query speaks", async () => {
+  test("an empty body counts as an empty object, and the query string is used", async () => {
     const txn = random.xid();
     const answer = await post(`/v1/txn/decide?txn_id=${txn}&state=ROLLBACK`, "");
     expect(answer.json).toEqual({ txn_id: txn, state: "rollback" });
@@ -104,7 +104,7 @@ describe("refusals, in their order", () => {
   });
 });
 
-test("applying on this island only", async () => {
+test("commit and rollback apply a decision to this store only", async () => {
   const txn = random.xid();
   const unknown = await post("/v1/txn/commit", { txn_id: txn });
   expect([unknown.status, unknown.json.error]).toEqual([404, "txn_not_found"]);
@@ -116,7 +116,7 @@ test("applying on this island only", async () => {
   const participants = [{ namespace: "default", key: "apply" }];
   const done = await post("/v1/txn/rollback", { txn_id: txn, participants });
   expect(done.json).toEqual({ txn_id: txn, state: "rollback" });
-  // Without terms the recorded decision is told, whatever the path says.
+  // Without a term, the recorded decision is returned, whatever the path says.
   const told = await post("/v1/txn/commit", { txn_id: txn });
   expect(told.json).toEqual({ txn_id: txn, state: "rollback" });
 });
@@ -151,7 +151,7 @@ test("list and explain", async () => {
   }
 });
 
-test("a repeated acquire says that it is one", async () => {
+test("a repeated acquire is marked as a replay", async () => {
   const body = { key: "idem", owner: "w", ttl_seconds: 30, block_seconds: -1 };
   const headers = { "X-Idempotency-Key": "0123456789abcdef" };
   const first = await post("/v1/acquire", body, headers);

@@ -7,7 +7,7 @@ import { deliveriesIn, identityIn, QueueWire } from "./queue-wire.ts";
 import { uuid7, type Wire, xid } from "./wire.ts";
 
 export function enqueueWireCases(wire: Wire): void {
-  test("exactly these members", async () => {
+  test("the response has exactly the expected members", async () => {
     const queue = new QueueWire(wire);
     const from = Date.now();
     const answer = await queue.put("payload", { visibility_timeout_seconds: 0 });
@@ -36,7 +36,7 @@ export function enqueueWireCases(wire: Wire): void {
     expect(lasts(100, Number(other.not_visible_until_unix), from)).toBe(true);
   });
 
-  test("what is no form, or only the beginning of one, makes no message", async () => {
+  test("a malformed or truncated multipart body makes no message", async () => {
     const queue = new QueueWire(wire);
     const whole = queue.form({ queue: queue.queue }, "x".repeat(500));
     const refused = (form: string, type: string) =>
@@ -50,7 +50,7 @@ export function enqueueWireCases(wire: Wire): void {
     await queue.expectEmpty();
   });
 
-  test("where the queue's name stands, and what it may be", async () => {
+  test("the queue's name may be in the body or the URL, and is validated", async () => {
     const queue = new QueueWire(wire);
     const send = (meta: object | string, search = "") =>
       wire.refused(queue.send(queue.form(meta, "x"), {}, search));
@@ -67,7 +67,7 @@ export function enqueueWireCases(wire: Wire): void {
     expect((await queue.take({ queue: ` ${loud} ` })).message.queue).toBe(queue.queue);
   });
 
-  test("no payload is a payload part of no bytes", async () => {
+  test("a missing payload is delivered as an empty part", async () => {
     const queue = new QueueWire(wire);
     expect((await queue.send(queue.form({ queue: queue.queue }))).json.payload_bytes).toBe(0);
     const { message, payload, payloadHead } = await queue.take();
@@ -78,7 +78,7 @@ export function enqueueWireCases(wire: Wire): void {
     );
   });
 
-  test("the id of the enqueue is the message's, whoever speaks of it later", async () => {
+  test("the correlation id of the enqueue stays with the message", async () => {
     const queue = new QueueWire(wire);
     const own = { "X-Correlation-Id": "abc" };
     const other = { "X-Correlation-Id": "other" };
@@ -107,7 +107,7 @@ export function enqueueWireCases(wire: Wire): void {
 }
 
 export function dequeueWireCases(wire: Wire): void {
-  test("nothing there, at once and after two seconds", async () => {
+  test("an empty queue answers waiting, at once or after two seconds", async () => {
     const queue = new QueueWire(wire);
     const atOnce = await queue.ask();
     expect([atOnce.status, atOnce.headers["retry-after"]]).toEqual([409, undefined]);
@@ -119,7 +119,7 @@ export function dequeueWireCases(wire: Wire): void {
     expect(waited.json).toMatchObject({ error: "waiting", retry_after_seconds: 2 });
   });
 
-  test("no bound on waiting", async () => {
+  test("a dequeue may wait without a limit", async () => {
     const queue = new QueueWire(wire);
     const waiting = queue.take({ wait_seconds: 0 });
     await sleep(5_200);
@@ -194,7 +194,7 @@ export function dequeueWireCases(wire: Wire): void {
     expect(most.message.visibility_timeout_seconds).toBe(1_800);
   });
 
-  test("what a dequeue needs, in a body or in the query", async () => {
+  test("a dequeue takes its required fields from the body or the URL", async () => {
     const queue = new QueueWire(wire);
     const code = (more: object) => wire.refused(queue.ask(more));
     expect(await code({ owner: undefined })).toBe("400 missing_owner");
@@ -212,7 +212,7 @@ export function dequeueWireCases(wire: Wire): void {
 }
 
 export function subscribeWireCases(wire: Wire): void {
-  test("nothing within the wait is an error, not a stream", async () => {
+  test("a wait that times out is an error, not a stream", async () => {
     const queue = new QueueWire(wire);
     const answer = await queue.ask({ wait_seconds: 1 }, "subscribe");
     expect([answer.status, answer.headers["content-type"]]).toEqual([409, "application/json"]);
@@ -221,7 +221,7 @@ export function subscribeWireCases(wire: Wire): void {
     expect([atOnce.status, atOnce.headers["retry-after"]]).toEqual([409, undefined]);
   });
 
-  test("a stream is quiet for longer than any wait and goes on", async () => {
+  test("a stream stays open when it is idle for longer than its wait", async () => {
     const queue = new QueueWire(wire);
     await queue.put("first");
     const raw = queue.subscribe({ wait_seconds: 5, page_size: 2 });

@@ -4,7 +4,7 @@ import { expect, freshKey, lasts, longAgo, sha256, test } from "../lockd-suite.t
 import { uuid7, type Wire, type WireLease, xid } from "./wire.ts";
 
 export function acquireWireCases(wire: Wire): void {
-  test("exactly these members, and the headers say the same", async () => {
+  test("a grant has exactly the expected members, and the headers agree", async () => {
     const key = freshKey();
     const { answer } = await wire.lease({ key });
     expect(answer.json).toEqual({
@@ -42,7 +42,7 @@ export function acquireWireCases(wire: Wire): void {
     expect((await wire.acquire({ key: "" })).json.key).toMatch(uuid7);
   });
 
-  test("waiting tells what is committed, and the next lease too", async () => {
+  test("a grant and a waiting error both report the committed version", async () => {
     const key = freshKey();
     await wire.commit(key, '{"a":1}');
     const etag = sha256('{"a":1}');
@@ -69,7 +69,7 @@ export function acquireWireCases(wire: Wire): void {
     expect([refused.status, refused.json.error]).toEqual([409, "waiting"]);
   });
 
-  test("a key that exists is no new one", async () => {
+  test("create-only refuses a key that exists", async () => {
     const lease = await wire.lease();
     await wire.release(lease);
     const again = { key: lease.key, if_not_exists: true, block_seconds: 0 };
@@ -113,7 +113,7 @@ export function acquireWireCases(wire: Wire): void {
     });
   });
 
-  test("describe of nothing, of a lease, of a state", async () => {
+  test("describe of an unknown key, a held key, and a key with state", async () => {
     const key = freshKey();
     const nothing = { namespace: "default", key, version: 0, metadata: {} };
     expect((await wire.describe(key)).json).toEqual(nothing);
@@ -140,7 +140,7 @@ export function holdingWireCases(wire: Wire): void {
   const keepalive = (lease: WireLease, more: object = {}, headers: object = {}) =>
     wire.post("/v1/keepalive", { ...lease.body, ...more }, { ...lease.headers, ...headers });
 
-  test("keepalive beside nothing, a staged state, a staged removal", async () => {
+  test("keepalive reports no version, a staged state, or a staged removal", async () => {
     const lease = await wire.lease();
     const from = Date.now();
     const kept = await keepalive(lease, { ttl_seconds: 60, fencing_token: 9 });
@@ -207,7 +207,7 @@ export function holdingWireCases(wire: Wire): void {
     expect(await wire.refused(keepalive(lease))).toBe("403 queue_state_keepalive_unsupported");
   });
 
-  test("release, from the token on", async () => {
+  test("release checks its arguments in order, starting with the token", async () => {
     const lease = await wire.lease();
     const ask = async (more: object, headers = lease.headers) => {
       const { status, json } = await wire.post("/v1/release", { ...lease.body, ...more }, headers);

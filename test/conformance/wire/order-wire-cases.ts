@@ -1,6 +1,6 @@
 /**
- * Which mistake is told when there are several: each
- * row mends the mistake that was told and names the next.
+ * Which mistake is reported when a request has several: each row fixes the mistake that was
+ * reported and names the next.
  */
 import type { Answer } from "../../server/raw-http.ts";
 import { expect, freshKey, longAgo, sha256, test } from "../lockd-suite.ts";
@@ -122,7 +122,7 @@ export function orderWireCases(wire: Wire): void {
     expect(await code({ "X-Fencing-Token": "1" })).toBe(end);
   });
 
-  test("every call refuses a lease alike, and tells what is committed", async () => {
+  test("every call refuses a bad lease alike, and reports what is committed", async () => {
     const key = freshKey();
     await wire.commit(key, "1");
     const held = await wire.lease({ key });

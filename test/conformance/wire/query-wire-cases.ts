@@ -54,7 +54,7 @@ const scanned = {
 };
 
 export function queryWireCases(wire: Wire): void {
-  test("exactly these members and headers", async () => {
+  test("the response has exactly the expected members and headers", async () => {
     const shelf = new NamespaceWire(wire);
     for (const key of ["b", "a"]) await shelf.commit(key, '{"n":1}');
     const got = await shelf.query();
@@ -121,7 +121,7 @@ export function queryWireCases(wire: Wire): void {
     }
   });
 
-  test("what is asked, and how", async () => {
+  test("selectors and options are read from URL and body, and validated", async () => {
     const shelf = new NamespaceWire(wire);
     await shelf.commit("a", '{"status":"open"}');
     await shelf.commit("b", '{"status":"done"}');

@@ -29,7 +29,7 @@ export function deliveriesIn(body: string, boundary: string): WireDelivery[] {
     const payload = parts[at + 1];
     if (at % 2 === 1 || payload === undefined) return [];
     const members = JSON.parse(meta.text);
-    // Nothing beside the message, and a cursor never.
+    // The meta part has only `message`, and never a cursor.
     expect(Object.keys(members)).toEqual(["message"]);
     expect(meta.text.endsWith("}\n")).toBe(true);
     return [
@@ -65,7 +65,7 @@ export class QueueWire {
     return this.wire.post(`/v1/queue/enqueue${search}`, form, { ...type, ...headers });
   }
 
-  /** Leases of it are long, unless a case says otherwise. */
+  /** Enqueues a message; its leases are long unless a case says otherwise. */
   put(payload = "x", meta: object = {}, headers: Readonly<Record<string, string>> = {}) {
     const whole = { queue: this.queue, visibility_timeout_seconds: 600, ...meta };
     return this.send(this.form(whole, payload), headers);
@@ -107,7 +107,7 @@ export class QueueWire {
   }
 }
 
-/** What ack, nack and extend take of a delivery. */
+/** The members of a delivery that ack, nack and extend need. */
 export function identityIn({ message }: WireDelivery): Record<string, unknown> {
   const { message_id, lease_id, fencing_token, txn_id, meta_etag } = message;
   const { state_lease_id, state_fencing_token } = message;

@@ -15,7 +15,7 @@ function watching(queue: QueueWire): RawConnection {
 }
 
 export function observerWireCases(wire: Wire): void {
-  test("events to the byte, the last of them made by time alone", async () => {
+  test("watch events are byte-exact, and time alone can cause one", async () => {
     const queue = new QueueWire(wire);
     const raw = watching(queue);
     await raw.until(/id: 1\n/);
@@ -35,7 +35,7 @@ export function observerWireCases(wire: Wire): void {
     expect(body).toBe([event(1, ""), event(2, first), event(3, ""), event(4, later)].join(""));
   });
 
-  test("statistics to the member; looking changes nothing", async () => {
+  test("stats have exactly the expected members and change nothing", async () => {
     const queue = new QueueWire(wire);
     const counts = {
       namespace: "default",
@@ -71,7 +71,7 @@ export function observerWireCases(wire: Wire): void {
     expect(empty.json).toMatchObject({ queue: `${queue.queue}-never`, available: false });
   });
 
-  test("a watch of nothing is refused in JSON", async () => {
+  test("a watch without a valid queue is refused in JSON", async () => {
     const queue = new QueueWire(wire);
     expect(await wire.refused(queue.post("watch", { queue: "a/b" }))).toBe("400 invalid_queue");
     expect(await wire.refused(queue.post("watch", { queue: "" }))).toBe("400 missing_queue");
@@ -83,7 +83,7 @@ export function observerWireCases(wire: Wire): void {
 export function settleWireCases(wire: Wire): void {
   const refused = (answer: Promise<Answer>) => wire.refused(answer);
 
-  test("acked once", async () => {
+  test("a message is acked only once", async () => {
     const queue = new QueueWire(wire);
     const { correlation_id } = (await queue.put()).json;
     const { message_id, lease_id, fencing_token } = (await queue.take()).message;
@@ -93,7 +93,7 @@ export function settleWireCases(wire: Wire): void {
     await queue.expectEmpty();
   });
 
-  test("only who holds it", async () => {
+  test("only the holder can settle a message", async () => {
     const queue = new QueueWire(wire);
     const { message_id } = (await queue.put()).json;
     const invented = { message_id, lease_id: longAgo, fencing_token: 1 };
@@ -115,7 +115,7 @@ export function settleWireCases(wire: Wire): void {
     expect((await queue.post("ack", identityIn(delivery))).status).toBe(200);
   });
 
-  test("tags that moved", async () => {
+  test("extend and nack change the meta_etag, and refuse an old one", async () => {
     const queue = new QueueWire(wire);
     await queue.put("x", { visibility_timeout_seconds: 300 });
     const delivery = await queue.take();
@@ -145,13 +145,13 @@ export function settleWireCases(wire: Wire): void {
     expect(nacked.json.meta_etag).not.toBe(asked.json.meta_etag);
     expect(await refused(queue.post("nack", newest))).toBe(mismatch);
     const again = await queue.take();
-    // A lease is granted for half an hour at most, and extended as far as its holder likes.
+    // A lease is granted for at most half an hour, but can be extended by any time.
     const far = await queue.post("extend", { ...identityIn(again), extend_by_seconds: 7_200 });
     expect(far.json.visibility_timeout_seconds).toBe(7_200);
     expect((await queue.post("ack", identityIn(again))).status).toBe(200);
   });
 
-  test("late, later, too late", async () => {
+  test("a late ack gets lease_expired, then a mismatch, then not_found", async () => {
     const queue = new QueueWire(wire);
     await queue.put("x", { visibility_timeout_seconds: 1 });
     const late = await queue.take();
@@ -168,7 +168,7 @@ export function settleWireCases(wire: Wire): void {
     expect(await refused(queue.post("ack", identityIn(late)))).toBe("404 not_found");
   });
 
-  test("what is missing, and what is no message id", async () => {
+  test("missing fields and malformed message ids are refused", async () => {
     const queue = new QueueWire(wire);
     await queue.put();
     const identity = identityIn(await queue.take());
@@ -232,7 +232,7 @@ export function stateWireCases(wire: Wire): void {
     return { call, query, headers };
   }
 
-  test("a state is nothing, then something, then gone", async () => {
+  test("a message's state starts empty, can be written, and goes with the message", async () => {
     const queue = new QueueWire(wire);
     await queue.put();
     const first = await queue.take({}, "dequeueWithState");
@@ -252,7 +252,7 @@ export function stateWireCases(wire: Wire): void {
     expect(await wire.refused(again.call("get", ""))).toBe("403 lease_required");
   });
 
-  test("a state's lease goes with extend alone; another tag is refused", async () => {
+  test("only extend renews a state's lease; a wrong state etag is refused", async () => {
     const queue = new QueueWire(wire);
     await queue.put();
     const delivery = await queue.take({}, "dequeueWithState");

@@ -58,7 +58,7 @@ export function updateWireCases(wire: Wire): void {
     expect((await wire.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe(text);
   });
 
-  test("what is no value, and what is one", async () => {
+  test("invalid JSON is refused, any JSON value is accepted", async () => {
     const lease = await wire.lease();
     for (const bad of ["", " ", "{", "{}{}", "01"]) {
       expect(await wire.refused(wire.update(lease, bad))).toBe("400 invalid_body");
@@ -73,7 +73,7 @@ export function updateWireCases(wire: Wire): void {
     expect((await wire.post(`/v1/get${lease.query}`, "", lease.headers)).text).toBe("[]");
   });
 
-  test("conditions tell what they were compared with", async () => {
+  test("a failed condition reports the current value", async () => {
     const key = freshKey();
     await wire.commit(key, "1");
     const lease = await wire.lease({ key });
@@ -136,7 +136,7 @@ export function updateWireCases(wire: Wire): void {
     expect(headerIn(head, "ETag")).toBe(sha256("[1,2]"));
   });
 
-  test("what is missing, in the order of an update's checks", async () => {
+  test("missing arguments are reported in the order of an update's checks", async () => {
     const lease = await wire.lease();
     const code = (query: string, headers: Record<string, string>, body = "{") =>
       wire.refused(wire.post(`/v1/update${query}`, body, headers));
@@ -176,7 +176,7 @@ export function updateWireCases(wire: Wire): void {
 }
 
 export function readingWireCases(wire: Wire): void {
-  test("metadata rides along, in one spelling only", async () => {
+  test("an update can set query_hidden, with the accepted spellings only", async () => {
     const lease = await wire.lease();
     const name = "X-Lockd-Meta-Query-Hidden";
     for (const value of ["1", "t", "T", "TRUE", "true", "True"]) {
@@ -192,7 +192,7 @@ export function readingWireCases(wire: Wire): void {
     }
   });
 
-  test("what a read needs", async () => {
+  test("a read needs a key, and a lease or public mode", async () => {
     const lease = await wire.lease();
     const get = (query: string, headers: Record<string, string> = {}) =>
       wire.refused(wire.post(`/v1/get${query}`, "", headers));
@@ -208,7 +208,7 @@ export function readingWireCases(wire: Wire): void {
     expect(await get("?key=a//b&public=on")).toBe("400 invalid_key");
   });
 
-  test("nothing is 204, by either method", async () => {
+  test("a missing state is 204, by either method", async () => {
     const key = freshKey();
     for (const method of ["GET", "POST"] as const) {
       const { status, text } = await wire.ask(`/v1/get?key=${key}&public=true`, { method });
@@ -230,7 +230,7 @@ export function removalWireCases(wire: Wire): void {
   const remove = (lease: WireLease, headers: Record<string, string> = {}) =>
     wire.post(`/v1/remove${lease.query}`, "", { ...lease.headers, ...headers });
 
-  test("removed, or nothing to remove", async () => {
+  test("remove reports whether there was a state to remove", async () => {
     const lease = await wire.lease();
     const nothing = await remove(lease);
     expect(nothing.text.trim()).toBe('{"removed":false}');

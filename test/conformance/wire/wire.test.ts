@@ -1,4 +1,4 @@
-/** The contract's cases as bytes on the wire, on every store a server may have. */
+/** The protocol as bytes on the wire, on every store a server may have. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";

@@ -1,4 +1,4 @@
-/** Requests as bytes: every answer is held to what the contract says of all answers. */
+/** Requests as bytes; every response is checked against the rules that hold for all of them. */
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import type { NamespaceIndex } from "../../../src/engine/query/candidates.ts";
@@ -21,7 +21,7 @@ const envelope = new Map<string, (value: unknown) => boolean>([
   ["retry_after_seconds", (value) => Number.isSafeInteger(value) && Number(value) >= 1],
 ]);
 
-/** Sections 4 and 5: what holds for every answer, whatever the request was. */
+/** Checks what must hold for every response, whatever the request was. */
 function checkAnswer({ status, headers, json, text }: Answer): void {
   expect(Object.values(headers)).not.toContain("");
   expect(headers["x-correlation-id"]).toMatch(/^[\x20-\x7e]{1,128}$/);
@@ -112,7 +112,7 @@ export class Wire {
   }
 }
 
-/** Where a server keeps its store; in memory when nothing is said. */
+/** Where a server keeps its store; in memory by default. */
 export interface OpenedPlace {
   readonly directory?: string;
   readonly index?: (store: Store) => NamespaceIndex;
