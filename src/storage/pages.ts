@@ -15,7 +15,7 @@ export function sequenceOf(cursor: string | undefined, last: number, label: stri
   if (cursor === undefined) return 0;
   const sequence = Number(cursor);
   if (Number.isSafeInteger(sequence) && sequence >= 0 && sequence <= last) return sequence;
-  throw new StoreFailure("corrupt", `${label}: the order of changes does not reach ${cursor}`);
+  throw new StoreFailure("corrupt", `${label}: change cursor ${cursor} is unknown here`);
 }
 
 /** A page of changes. Its cursor is its last object's tag, or `last` on the final page. */

@@ -36,7 +36,7 @@ interface Frame {
 }
 
 function damaged(detail: string): Error {
-  return failure("backup_damaged", `this is no whole backup: ${detail}`);
+  return failure("backup_damaged", `the backup is damaged or incomplete: ${detail}`);
 }
 
 /** Encodes frames and buffers them into blocks. */
@@ -100,7 +100,8 @@ export class FrameReader {
   /** To be called first. @throws backup_damaged, backup_version_unknown */
   async preamble(): Promise<void> {
     const bytes = await this.#take(preambleBytes);
-    if (bytes?.toString("latin1", 0, 8) !== magic) throw damaged("it does not begin like one");
+    if (bytes?.toString("latin1", 0, 8) !== magic)
+      throw damaged("it does not start like a lockd backup");
     const version = bytes.readUInt32LE(8);
     if (version !== formatVersion) {
       const detail = `the backup has format ${version}; this lockd knows format ${formatVersion}`;
@@ -134,7 +135,7 @@ export class FrameReader {
 
   /** @throws backup_damaged when more follows */
   async end(): Promise<void> {
-    if ((await this.#take(1)) !== undefined) throw damaged("more follows behind its end");
+    if ((await this.#take(1)) !== undefined) throw damaged("it has data after its end");
   }
 
   async close(): Promise<void> {
@@ -165,7 +166,7 @@ function isKnown(kind: string): kind is FrameKind {
 }
 
 function throwEnd(): never {
-  throw damaged("it breaks off before its end");
+  throw damaged("it is truncated");
 }
 
 /** The first part. Readers ignore members that they do not know. */
@@ -263,5 +264,5 @@ async function* chunksOf(frames: FrameReader, size: number): AsyncGenerator<Uint
 }
 
 function misplaced(kind: FrameKind): Error {
-  return damaged(`a part "${kind}" stands where none may be`);
+  return damaged(`it has a part "${kind}" in the wrong place`);
 }

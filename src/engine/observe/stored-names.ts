@@ -47,7 +47,7 @@ export async function storedNames(
     throw failure("invalid_observation", `1 to ${namesMax} names can be asked for, not ${limit}`);
   }
   if (prefix.length > prefixLengthMax) {
-    const detail = `no name starts with more than ${prefixLengthMax} characters`;
+    const detail = `a prefix has at most ${prefixLengthMax} characters`;
     throw failure("invalid_observation", detail);
   }
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);

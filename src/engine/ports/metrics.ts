@@ -3,9 +3,9 @@
  * their values are passed. Exporters derive their metric names from these.
  */
 export const engineCounters = {
-  "txn.decisions.recorded": { labels: ["txn.state"], help: "states recorded of transactions" },
+  "txn.decisions.recorded": { labels: ["txn.state"], help: "transaction states recorded" },
   "txn.apply.applied": { labels: ["txn.state"], help: "participants a decision was applied to" },
-  "txn.apply.failed": { labels: ["txn.state"], help: "participants it could not be applied to" },
+  "txn.apply.failed": { labels: ["txn.state"], help: "participants a decision failed to reach" },
   "txn.apply.retries": { labels: ["txn.state"], help: "repeated attempts to apply a decision" },
   "txn.sweep.applied": { labels: ["txn.sweep_mode"], help: "transactions recovery ended" },
   "txn.sweep.failed": { labels: ["txn.sweep_mode"], help: "transactions recovery could not end" },
@@ -24,7 +24,7 @@ export const engineCounters = {
   "txn.sweep.load_errors": { labels: ["txn.sweep_mode"], help: "unreadable transactions" },
   "txn.sweep.rollback_cas_failed": {
     labels: ["txn.sweep_mode"],
-    help: "rollbacks at the deadline that another writer was faster than",
+    help: "rollbacks at the deadline that lost to another writer",
   },
   "txn.decision.marker.deleted": {
     labels: ["txn.sweep_mode"],
@@ -36,21 +36,21 @@ export const engineCounters = {
   },
   "txn.fanout.attempts": {
     labels: ["txn.state", "txn.backend_hash"],
-    help: "attempts to tell another island",
+    help: "attempts to notify another island",
   },
   "txn.fanout.failed": {
     labels: ["txn.state", "txn.backend_hash", "txn.fanout_reason"],
-    help: "islands that could not be told",
+    help: "islands that could not be notified",
   },
   "txn.heuristic": { labels: [], help: "committed transactions that lost a participant" },
   "txn.abandoned": {
     labels: ["txn.state"],
     help: "decisions given up with participants they never reached",
   },
-  "txn.staging.orphans": { labels: [], help: "staged objects deleted that nothing points at" },
+  "txn.staging.orphans": { labels: [], help: "unreferenced staged objects deleted" },
   "staging.orphans": {
     labels: ["staging.kind"],
-    help: "staged objects deleted that nothing points at, by kind",
+    help: "unreferenced staged objects deleted, by kind",
   },
   "sweeper.idle.run": { labels: ["sweeper.result"], help: "runs of the sweeper" },
   "sweep.lease.cleared": {
@@ -66,19 +66,19 @@ export const engineHistograms = {
   },
   "txn.tc.decide.duration_ms": {
     labels: ["txn.state"],
-    help: "time of a decision with all that is done before it is answered",
+    help: "total time until a decision is answered",
   },
   "txn.apply.duration_ms": { labels: ["txn.state"], help: "time to apply a decision" },
   "txn.replay.duration_ms": { labels: ["txn.state"], help: "time of a replay of one transaction" },
-  "txn.sweep.duration_ms": { labels: ["txn.sweep_mode"], help: "time of a look at transactions" },
+  "txn.sweep.duration_ms": { labels: ["txn.sweep_mode"], help: "time of a transaction sweep" },
   "txn.fanout.duration_ms": {
     labels: ["txn.state", "txn.result"],
-    help: "time to tell another island",
+    help: "time to notify another island",
   },
   "sweeper.idle.duration_ms": { labels: ["sweeper.result"], help: "time of a run of the sweeper" },
   "sweeper.idle.ops": {
     labels: ["sweeper.result"],
-    help: "objects a run of the sweeper looked at",
+    help: "objects visited in a run of the sweeper",
   },
 } as const;
 
