@@ -103,7 +103,10 @@ function numberOf(edit: Edit, value: Built | undefined): string {
 
 /** The error for incrementing a value that is not a number. */
 export function notANumber(edit: Edit): Error {
-  return failure("invalid_body", `${printPath(edit.path)} is not a number; a step needs one`);
+  return failure(
+    "invalid_body",
+    `${printPath(edit.path)} is not a number and cannot be incremented`,
+  );
 }
 
 function changedBelow(edit: Edit, at: number, value: Built | undefined): Built | undefined {
@@ -146,7 +149,7 @@ const wholeTolerance = 1e-9;
  * doubles.
  * @throws invalid_body when the sum does not fit
  */
-export function addNumbers(current: string, delta: string): string {
+function addNumbers(current: string, delta: string): string {
   if (isIntegerText(current) && isIntegerText(delta)) return integerSum(current, delta);
   const sum = Number(current) + Number(delta);
   if (!Number.isFinite(sum)) throw overflow(current, delta);
@@ -169,7 +172,7 @@ function integerSum(current: string, delta: string): string {
 
 function overflow(current: string, delta: string): Error {
   const sum = `${current.slice(0, 40)} plus ${delta.slice(0, 40)}`;
-  return failure("invalid_body", `${sum} is beyond the numbers a step can give`);
+  return failure("invalid_body", `${sum} is out of range for an increment`);
 }
 
 /** A mutation in a plan. */

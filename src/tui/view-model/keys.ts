@@ -224,7 +224,7 @@ const commands: Readonly<Record<string, Command>> = {
   ...showScreens,
   quit: (state) => ({ state, effects: [{ kind: "quit" }] }),
   help: (state) => still({ ...state, overlay: { kind: "help", top: 0 } }),
-  refresh: (state) => refreshed(noticed(state, "looking again", "plain")),
+  refresh: (state) => refreshed(noticed(state, "refreshing", "plain")),
   pause: (state) => still({ ...state, paused: true }),
   resume: (state) => refreshed(resumed(state)),
   filter: (state, words) => filtered(state, words.join(" ")),

@@ -47,7 +47,7 @@ export function sheetOf(
   if (failure !== undefined) {
     return { title, lines: texts([`${failure.code}: ${failure.detail}`], { tone: "bad" }) };
   }
-  if (detail === undefined) return { title, lines: texts(["asking ..."], { tone: "faint" }) };
+  if (detail === undefined) return { title, lines: texts(["loading ..."], { tone: "faint" }) };
   const lines = [
     ...labelled(detail.facts, width),
     { text: "" },
@@ -139,7 +139,7 @@ export function actionOn(row: Row | undefined, name: Action["kind"]): Action | s
   if (name === "release") {
     if (row?.kind !== "lease") return "release works on the keys screen, on a key that is held";
     if (row.item.txnId !== "") return { kind: "release", lease: row.item };
-    return "this server does not tell what a release needs to know";
+    return "this server does not report the transaction id that a release needs";
   }
   if (row?.kind !== "queue") return `${name} works on the queues screen, on a queue`;
   const { namespace, queue, dead } = row.item;
@@ -164,7 +164,7 @@ export function consequences(action: Action): readonly string[] {
     case "purge":
       return [
         `Delete all dead letters of ${action.namespace}/${action.queue} for good?`,
-        "Their payloads cannot be had back.",
+        "Their payloads cannot be recovered.",
       ];
   }
 }
