@@ -13,7 +13,13 @@ import type {
   SelectorNode,
   TextClause,
 } from "../lql/selector/selector.ts";
-import { parseTemporal, type Temporal, temporalMacro, temporalOfMacro } from "../lql/temporal.ts";
+import {
+  parseTemporal,
+  secondsPerDay,
+  type Temporal,
+  temporalMacro,
+  temporalOfMacro,
+} from "../lql/temporal.ts";
 import { foldText, type TermKind, termKinds, termNumber, termSeconds, termText } from "./term.ts";
 
 /** One way to find a document below the paths of a clause. */
@@ -42,7 +48,6 @@ const clockSlackMs = 60_000;
 
 const all: IndexPlan = { kind: "all" };
 const { text, number, numericText, instant, date, container } = termKinds;
-const secondsPerDay = 86_400;
 const lowest = -Number.MAX_VALUE;
 const highest = Number.MAX_VALUE;
 
@@ -96,15 +101,10 @@ function clausePlan(clause: Clause, nowMs: number): IndexPlan {
   }
 }
 
-const presentValues: readonly Probe[] = [text, number, container].map((of) => ({
-  kind: "present",
-  of,
-}));
-const presentScalars: readonly Probe[] = [text, number].map((of) => ({ kind: "present", of }));
-const presentAnything: readonly Probe[] = [text, number, container, termKinds.null].map((of) => ({
-  kind: "present",
-  of,
-}));
+const present = (of: TermKind): Probe => ({ kind: "present", of });
+const presentScalars: readonly Probe[] = [text, number].map(present);
+const presentValues: readonly Probe[] = [...presentScalars, present(container)];
+const presentAnything: readonly Probe[] = [...presentValues, present(termKinds.null)];
 
 /** True when the path also yields the document itself, which always exists. */
 function reachesRoot(path: Path): boolean {
@@ -167,7 +167,7 @@ function partProbes(folded: string): Probe[] {
 
 /** Numbers match by their digits, which terms do not keep, so every number is a candidate. */
 function numbersWith(folded: string): Probe[] {
-  return /^[-+.e0-9]*$/.test(folded) ? [{ kind: "present", of: number }] : [];
+  return /^[-+.e0-9]*$/.test(folded) ? [present(number)] : [];
 }
 
 /** Terms are rounded, so both ends of a range are always inclusive. */
@@ -189,11 +189,8 @@ function numberRange(bounds: readonly Comparator[]): Probe[] {
 }
 
 function timeRange(bounds: readonly Comparator[], nowMs: number): Probe[] {
-  const ends = span(
-    bounds.map(({ operator, text: literal }) => {
-      return { operator, value: termSeconds(timeOf(literal, nowMs)) };
-    }),
-  );
+  const seconds = (literal: string): number => termSeconds(timeOf(literal, nowMs));
+  const ends = span(bounds.map((bound) => ({ ...bound, value: seconds(bound.text) })));
   return [instant, date].map((of) => ({ kind: "range", of, ...ends }));
 }
 

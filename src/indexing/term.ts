@@ -6,7 +6,7 @@
  */
 import { isJsonNumber } from "../lql/decimal.ts";
 import { foldCase } from "../lql/json/decode-string.ts";
-import type { Temporal } from "../lql/temporal.ts";
+import { secondsPerDay, type Temporal } from "../lql/temporal.ts";
 
 /** UTF-16 units of text kept in a term: enough to tell texts apart and to find prefixes. */
 const termUnitsMax = 64;
@@ -37,8 +37,6 @@ export type TermKind = (typeof termKinds)[keyof typeof termKinds];
 
 /** Path (an id of the path dictionary), kind, value. */
 export type Term = readonly [path: number, kind: TermKind, value: string | number];
-
-const secondsPerDay = 86_400;
 
 /** Folds case as the matcher does, and replaces lone surrogates so the text survives UTF-8. */
 export function foldText(text: string): string {

@@ -18,7 +18,7 @@ export type PathSegment =
 export type Path = readonly PathSegment[];
 
 /** Documents nest no deeper than this, so a longer path could not match anything. */
-export const pathSegmentsMax = 10_000;
+const pathSegmentsMax = 10_000;
 
 const wildcards = new Map<string, PathSegment>([
   ["*", { kind: "members" }],

@@ -18,7 +18,7 @@ export type Temporal =
 /** Keywords of `date{since=}`, resolved with the clock of whichever side evaluates the selector. */
 export type TemporalMacro = "now" | "today" | "yesterday";
 
-const secondsPerDay = 86_400;
+export const secondsPerDay = 86_400;
 
 /** Characters of the shortest literal: a day. */
 export const temporalLengthMin = 10;

@@ -10,14 +10,14 @@ export const digit = 4;
 export const hexDigit = 8;
 export const simpleEscape = 16;
 /** `"` and `\`: the bytes that end a run of plain content in a valid JSON string. */
-export const stringStop = 32;
+const stringStop = 32;
 /** `"`, braces and brackets: the only bytes outside strings that matter when skipping a value. */
-export const structure = 64;
+const structure = 64;
 /** Bytes that may follow a number or a literal: a comma, a closing bracket or white space. */
-export const delimiter = 128;
+const delimiter = 128;
 
 export const quoteByte = 0x22;
-export const backslashByte = 0x5c;
+const backslashByte = 0x5c;
 export const commaByte = 0x2c;
 export const colonByte = 0x3a;
 export const openBraceByte = 0x7b;

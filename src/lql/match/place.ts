@@ -97,29 +97,27 @@ export class Place {
 
   #named(member: NamedMember): Place {
     member.place ??= this.#table.derive(this.nodes, (node, add) => {
-      addIf(add, node.members);
-      addIf(add, node.names?.get(member.name));
+      add(node.members);
+      add(node.names?.get(member.name));
     });
     return member.place;
   }
 
   /** The place of members that no path names. */
   otherMember(): Place {
-    this.#otherMember ??= this.#table.derive(this.nodes, (node, add) => addIf(add, node.members));
+    this.#otherMember ??= this.#table.derive(this.nodes, (node, add) => add(node.members));
     return this.#otherMember;
   }
 
   element(index: number): Place {
     const member = this.#indexes?.get(index);
     if (member === undefined) {
-      this.#otherElement ??= this.#table.derive(this.nodes, (node, add) =>
-        addIf(add, node.elements),
-      );
+      this.#otherElement ??= this.#table.derive(this.nodes, (node, add) => add(node.elements));
       return this.#otherElement;
     }
     member.element ??= this.#table.derive(this.nodes, (node, add) => {
-      addIf(add, node.elements);
-      addIf(add, node.names?.get(member.name));
+      add(node.elements);
+      add(node.names?.get(member.name));
     });
     return member.element;
   }
@@ -160,11 +158,7 @@ function indexesOf(members: readonly NamedMember[]): Map<number, NamedMember> | 
   return indexes;
 }
 
-type Add = (node: PathNode) => void;
-
-function addIf(add: Add, node: PathNode | undefined): void {
-  if (node !== undefined) add(node);
-}
+type Add = (node: PathNode | undefined) => void;
 
 /** Cache of derived places, one per distinct set of path nodes. */
 export class PlaceTable {
@@ -183,17 +177,17 @@ export class PlaceTable {
     start?: PathNode,
   ): Place {
     const reached = new Map<number, PathNode>();
-    const add = (node: PathNode): void => {
-      let next: PathNode | undefined = node;
+    const add: Add = (node) => {
+      let next = node;
       while (next !== undefined && !reached.has(next.id)) {
         reached.set(next.id, next);
         next = next.descendants;
       }
     };
-    if (start !== undefined) add(start);
+    add(start);
     for (const node of nodes) {
       if (node.sticky) add(node);
-      addIf(add, node.children);
+      add(node.children);
       step(node, add);
     }
     const found = [...reached.values()].sort((a, b) => a.id - b.id);
@@ -221,7 +215,7 @@ export interface PlacedTest extends ClauseTest {
 }
 
 /** A node in the trie of a selector's paths; `id` is unique in its tree. */
-export interface PathNode {
+interface PathNode {
   readonly id: number;
   /** Set after `...`: the node also applies to every value below the one that reached it. */
   readonly sticky: boolean;

@@ -164,8 +164,7 @@ function checked<T>(work: () => T): T {
     return work();
   } catch (error) {
     if (!(error instanceof JsonSyntaxError)) throw error;
-    const detail = `not one JSON value: ${error.reason} at byte ${error.position}`;
-    throw failure("invalid_body", detail, { cause: error });
+    throw failure("invalid_body", `not one JSON value: ${error.message}`, { cause: error });
   }
 }
 

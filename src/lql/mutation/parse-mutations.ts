@@ -47,18 +47,15 @@ interface Context extends ParseMutationsOptions {
   readonly segments: { all: number; wild: number };
 }
 
-/** The prefixes of an expression, such as `rm:` or `file:`. */
-interface Prefixes {
-  readonly file: FileMode | undefined;
-  readonly verb: "remove" | "time" | undefined;
-}
+/** What the word before an expression, such as `rm:` or `file:`, stands for. */
+type Prefix = FileMode | "remove" | "time";
 
-const fileWords: Readonly<Record<string, FileMode>> = {
+const prefixes: Readonly<Record<string, Prefix>> = {
   file: "auto",
   textfile: "text",
   base64file: "base64",
+  time: "time",
 };
-const removeWords = new Set(["rm", "remove", "delete", "del"]);
 const prefixWord = /^(file|textfile|base64file|rm|remove|delete|del|time):\s*/i;
 
 /**
@@ -105,18 +102,18 @@ function tooMuch(what: string, most: number): LqlSyntaxError {
 }
 
 function parseOne(piece: Piece, context: Context): void {
-  const { prefixes, body } = takePrefixes(piece, context);
+  const { prefix, body } = takePrefix(piece, context);
   if (body.text === "") throw syntaxError(piece, "nothing to change", "/path=value");
   const equals = equalsOffset(body);
   const brace = body.text.indexOf("{");
   if (body.text.endsWith("}") && brace > 0 && !body.text.slice(0, brace).includes("=")) {
-    if (prefixes.file !== undefined || prefixes.verb !== undefined) {
+    if (prefix !== undefined) {
       throw syntaxError(piece, "a prefix in front of a block", "it inside: /a{rm:/b,/c=1}");
     }
     parseBlock(piece, body, brace, context);
     return;
   }
-  const mutation = simpleMutation(body, equals, prefixes, context);
+  const mutation = simpleMutation(body, equals, prefix, context);
   checkSize(mutation.path, context);
   context.found.push(mutation);
 }
@@ -131,23 +128,20 @@ function checkSize(path: Path, { found, segments }: Context): void {
   }
 }
 
-function takePrefixes(piece: Piece, context: Context): { prefixes: Prefixes; body: Piece } {
-  let file: FileMode | undefined;
-  let verb: Prefixes["verb"];
+function takePrefix(piece: Piece, context: Context): { prefix: Prefix | undefined; body: Piece } {
+  let prefix: Prefix | undefined;
   let body = piece;
   for (;;) {
     const match = prefixWord.exec(body.text);
     const word = match?.[1]?.toLowerCase();
-    if (match === null || word === undefined) return { prefixes: { file, verb }, body };
-    const mode = fileWords[word];
-    if (mode !== undefined && context.files === "refuse") {
+    if (match === null || word === undefined) return { prefix, body };
+    if (word.endsWith("file") && context.files === "refuse") {
       throw syntaxError(body, "local files cannot be read here", "/path=value, or mutate locally");
     }
-    if (file !== undefined || verb !== undefined) {
+    if (prefix !== undefined) {
       throw syntaxError(body, `${word}: cannot follow another prefix`, "one prefix at most");
     }
-    if (mode !== undefined) file = mode;
-    else verb = removeWords.has(word) ? "remove" : "time";
+    prefix = prefixes[word] ?? "remove";
     body = after(body, match[0].length);
   }
 }
@@ -176,12 +170,12 @@ function parseBlock(piece: Piece, body: Piece, brace: number, context: Context):
 function simpleMutation(
   body: Piece,
   equals: number,
-  prefixes: Prefixes,
+  prefix: Prefix | undefined,
   context: Context,
 ): Mutation {
-  if (prefixes.verb === "remove") return { kind: "remove", path: pathOf(body, context) };
+  if (prefix === "remove") return { kind: "remove", path: pathOf(body, context) };
   const isStep = /(\+\+|--)$/.test(body.text);
-  if (isStep && prefixes.file === undefined && prefixes.verb === undefined) {
+  if (isStep && prefix === undefined) {
     const path = pathOf({ text: body.text.slice(0, -2), at: body.at }, context);
     return { kind: "add", path, delta: body.text.endsWith("++") ? "1" : "-1" };
   }
@@ -194,15 +188,15 @@ function simpleMutation(
   walkOutsideQuotes(left, () => {});
   const path = pathOf(left, context);
   const value = trimmed(after(body, equals + 1));
-  if (prefixes.verb === "time") return { kind: "set", path, json: timeJson(value, context) };
-  if (prefixes.file !== undefined) {
+  if (prefix === "time") return { kind: "set", path, json: timeJson(value, context) };
+  if (prefix !== undefined) {
     const { text } = value;
     const file = unquoted(text) ?? text;
     if (file === "") throw syntaxError(body, "no file named", "file:/path=notes.txt");
     if (isIncrement(text)) {
       throw syntaxError(value, "a file cannot be added", 'quotes around such a name: "+1"');
     }
-    return { kind: "file", path, mode: prefixes.file, file };
+    return { kind: "file", path, mode: prefix, file };
   }
   if (isIncrement(value.text)) {
     const delta = value.text.replace(/^\+/, "");

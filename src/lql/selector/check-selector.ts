@@ -99,23 +99,20 @@ type Members = Readonly<Record<string, unknown>>;
 
 const textMembers = ["field", "value", "any", "ignoreCase"];
 const prefixMembers = ["field", "value", "ignoreCase"];
+const dateMembers = ["value", "after", "before", "gte", "gt", "lte", "lt", "since"] as const;
 
-const membersOf: Readonly<Record<TermName, readonly string[]>> = {
+/** The members a term may have, in the order in which they are written. */
+export const membersOf: Readonly<Record<TermName, readonly string[]>> = {
   eq: ["field", "value"],
   contains: textMembers,
   icontains: textMembers,
   prefix: prefixMembers,
   iprefix: prefixMembers,
   range: ["field", "gte", "gt", "lte", "lt"],
-  date: ["field", "value", "after", "before", "gte", "gt", "lte", "lt", "since"],
+  date: ["field", ...dateMembers],
   in: ["field", "any"],
   exists: [],
 };
-
-/** The members a term may have, in the order in which they are written. */
-export function allowedMembers(term: TermName): readonly string[] {
-  return membersOf[term];
-}
 
 /**
  * Validates the JSON of one term and returns its clause.
@@ -265,8 +262,6 @@ function boundText(operator: OrderOperator, bound: unknown): string {
     operator,
   );
 }
-
-const dateMembers = ["value", "after", "before", "gte", "gt", "lte", "lt", "since"] as const;
 
 const dateOperators = { after: "gt", before: "lt" } as const;
 

@@ -1,7 +1,7 @@
 /** Parses the brace body of a clause into the JSON of its term. */
 
 import { canonicalNumber } from "../decimal.ts";
-import { allowedMembers, checkFlag, listOfText, unknownMember } from "./check-selector.ts";
+import { checkFlag, listOfText, membersOf, unknownMember } from "./check-selector.ts";
 import { SelectorFault, shown, type TermName } from "./selector.ts";
 import { quoteEnd, syntaxError, unquote } from "./split-expressions.ts";
 
@@ -64,7 +64,7 @@ function memberOf(term: TermName, name: string): string | undefined {
     (word === "a" ? (isDate ? "after" : "any") : undefined) ??
     (word === "b" && isDate ? "before" : undefined) ??
     word;
-  return allowedMembers(term).includes(long) ? long : undefined;
+  return membersOf[term].includes(long) ? long : undefined;
 }
 
 /**

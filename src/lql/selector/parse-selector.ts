@@ -8,24 +8,22 @@ import {
   literalOf,
   literalText,
   readClauseBody,
-  type TermJson,
   type TermText,
 } from "./clause-text.ts";
 import {
   type ClauseAddress,
   combineClauses,
-  type Link,
   type PlacedClause,
   readAddress,
 } from "./node-draft.ts";
 import {
-  isTermName,
   type OrderOperator,
   type Selector,
   SelectorFault,
   selectorClausesMax,
   selectorTextLengthMax,
   shown,
+  startsAddress,
 } from "./selector.ts";
 import { type Expression, quoteEnd, splitExpressions, syntaxError } from "./split-expressions.ts";
 
@@ -36,7 +34,6 @@ export interface ParseOptions {
 
 const matchAll = new Set(["{}", ".", "/"]);
 const noMembers: TermText["memberAt"] = new Map();
-const not: Link = { kind: "not" };
 
 /**
  * Parses selector text into its JSON form; `{}` matches everything.
@@ -66,11 +63,7 @@ function asSyntaxError(fault: unknown, at: number): LqlSyntaxError {
 
 function readExpression(expression: Expression): PlacedClause {
   const { text, at } = expression;
-  if (text.startsWith("/")) {
-    const { term, negated, json } = readShorthand(text, at);
-    const address: ClauseAddress = { links: negated ? [not] : [], term };
-    return checked({ address, json, at }, noMembers);
-  }
+  if (text.startsWith("/")) return checked(readShorthand(text, at), noMembers);
   const address = readHead(expression);
   const bodyAt = at + expression.open + 1;
   const body = text.slice(expression.open + 1, expression.close);
@@ -92,7 +85,7 @@ function readHead({ text, at, open, close }: Expression): ClauseAddress {
 
 function noClause(text: string, at: number): LqlSyntaxError {
   const first = (text.split(".")[0] ?? "").toLowerCase();
-  if (isTermName(first) || first === "and" || first === "or" || first === "not") {
+  if (startsAddress(first)) {
     return syntaxError(`${shown(text)} has no body in braces: eq{field=/a,value=b}`, at);
   }
   const form = /[=<>]/.test(text) ? `/${text}` : "/path=value or eq{field=/path,value=...}";
@@ -111,12 +104,6 @@ function checked(clause: PlacedClause, memberAt: TermText["memberAt"]): PlacedCl
   }
 }
 
-export interface ShorthandClause {
-  readonly term: "eq" | "range";
-  readonly negated: boolean;
-  readonly json: TermJson;
-}
-
 const orders: Readonly<Record<string, OrderOperator>> = {
   ">": "gt",
   ">=": "gte",
@@ -128,7 +115,7 @@ const orders: Readonly<Record<string, OrderOperator>> = {
  * Parses a shorthand such as `/n>=10` that begins at offset `at`.
  * @throws LqlSyntaxError
  */
-export function readShorthand(text: string, at: number): ShorthandClause {
+function readShorthand(text: string, at: number): PlacedClause {
   const { operatorAt, operator } = findOperator(text, at);
   const field = text.slice(0, operatorAt).trim();
   if (/["'{}]/.test(field)) {
@@ -147,13 +134,13 @@ export function readShorthand(text: string, at: number): ShorthandClause {
     const behind = valueAt + quoteEnd(written, 0) + 1;
     throw syntaxError("nothing may follow a quoted value but a comma or a newline", behind);
   }
-  const order = Object.hasOwn(orders, operator) ? orders[operator] : undefined;
+  const order = orders[operator];
   if (order === undefined) {
-    const json = { field, value: literalText(literal) };
-    return { term: "eq", negated: operator === "!=", json };
+    const links: ClauseAddress["links"] = operator === "!=" ? [{ kind: "not" }] : [];
+    return { address: { links, term: "eq" }, json: { field, value: literalText(literal) }, at };
   }
   const json = { field, [order]: readBound(literal, operator, valueAt) };
-  return { term: "range", negated: false, json };
+  return { address: { links: [], term: "range" }, json, at };
 }
 
 /** The first operator outside quotes; a lone `!` is an ordinary character. */

@@ -4,7 +4,13 @@ import { checkClause } from "./check-selector.ts";
 import { addMember, type Literal, literalOf } from "./clause-text.ts";
 import { combineClauses, type PlacedClause, readAddress } from "./node-draft.ts";
 import { parseSelector } from "./parse-selector.ts";
-import { isTermName, type Selector, SelectorFault, selectorClausesMax, shown } from "./selector.ts";
+import {
+  type Selector,
+  SelectorFault,
+  selectorClausesMax,
+  shown,
+  startsAddress,
+} from "./selector.ts";
 
 /**
  * Builds a selector from the parameters whose names begin with `and`, `or`, `not` or a term, and
@@ -21,13 +27,9 @@ export function selectorOfParameters(
   if (groups.size > selectorClausesMax) {
     throw failure("invalid_selector", `a selector has at most ${selectorClausesMax} clauses`);
   }
-  const clauses: PlacedClause[] = [];
-  const names: string[] = [];
-  for (const group of groups.values()) {
-    clauses.push({ ...readGroup(group), at: names.length });
-    names.push(group.name);
-  }
-  return combineClauses(clauses, "and", (fault, { at }) => fail(fault, names[at] ?? ""));
+  const ordered = [...groups.values()];
+  const clauses = ordered.map((group, at) => ({ ...readGroup(group), at }));
+  return combineClauses(clauses, "and", (fault, { at }) => fail(fault, ordered[at]?.name ?? ""));
 }
 
 /** Parameters of one clause. */
@@ -40,15 +42,11 @@ interface ParameterGroup {
   readonly members: { readonly name: string; readonly value: string }[];
 }
 
-function isRoot(word: string): boolean {
-  return isTermName(word) || word === "and" || word === "or" || word === "not";
-}
-
 function sortedParameters(
   parameters: Iterable<readonly [name: string, value: string]>,
 ): (readonly [string, string])[] {
   return [...parameters]
-    .filter(([name]) => isRoot((name.split(/[.{]/, 1)[0] ?? "").toLowerCase()))
+    .filter(([name]) => startsAddress((name.split(/[.{]/, 1)[0] ?? "").toLowerCase()))
     .map(([name, value]) => ({ bytes: Buffer.from(name), name, value }))
     .sort((a, b) => Buffer.compare(a.bytes, b.bytes))
     .map(({ name, value }) => [name, value]);

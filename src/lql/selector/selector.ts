@@ -53,6 +53,11 @@ export function isTermName(word: string): word is TermName {
   return termNames.some((name) => name === word);
 }
 
+/** True for the words that a clause's address can begin with. */
+export function startsAddress(word: string): boolean {
+  return isTermName(word) || word === "and" || word === "or" || word === "not";
+}
+
 /** A selector that was validated; the only thing that may be compiled or printed. */
 export interface CheckedSelector {
   readonly root: SelectorNode;

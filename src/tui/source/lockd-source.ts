@@ -138,8 +138,8 @@ async function heldLeases(
   const leases: OverviewLease[] = [];
   for (let from = 0; from < addresses.length; from += describedAtOnce) {
     const some = addresses.slice(from, from + describedAtOnce);
-    const told = await Promise.all(some.map((address) => lockd.describe(address, { signal })));
-    leases.push(...told.flatMap((one) => leaseOf(one, now()) ?? []));
+    const described = await Promise.all(some.map((address) => lockd.describe(address, { signal })));
+    leases.push(...described.flatMap((one) => leaseOf(one, now()) ?? []));
   }
   const wanted = filter.toLowerCase();
   return leases
@@ -152,8 +152,8 @@ function leaseOf(described: DescribeResult, nowMs: number): OverviewLease | unde
   const remainingMs = expiresAtUnix * 1000 - nowMs;
   if (owner === undefined || leaseId === undefined || remainingMs <= 0) return undefined;
   const unknown = { txnId: "", fencingToken: 0, acquiredAtUnix: 0, waiters: undefined };
-  const told = { namespace, key, owner, leaseId, expiresAtUnix, remainingMs, version };
-  return { ...unknown, ...told, staged: false };
+  const known = { namespace, key, owner, leaseId, expiresAtUnix, remainingMs, version };
+  return { ...unknown, ...known, staged: false };
 }
 
 function nameOf({ namespace, key }: OverviewLease): string {

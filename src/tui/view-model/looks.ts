@@ -186,7 +186,7 @@ export function queueId(queue: { readonly namespace: string; readonly queue: str
   return `${queue.namespace}/${queue.queue}`;
 }
 
-export function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMap {
+function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>): RateMap {
   if (tally.size === 0) return rates;
   const next = new Map(rates);
   for (const [id, more] of tally) {
@@ -197,7 +197,7 @@ export function counted(rates: RateMap, tally: ReadonlyMap<string, QueueTally>):
 }
 
 /** Turns the counts since the last poll into rates, and forgets queues that are gone. */
-export function sampled(rates: RateMap, look: Look, sinceMs: number): RateMap {
+function sampled(rates: RateMap, look: Look, sinceMs: number): RateMap {
   const next = look.queues.map((queue): [string, QueueRates] => {
     const id = queueId(queue);
     const before = rates.get(id) ?? noRates;

@@ -89,7 +89,7 @@ function filteredTexts(row: Row): readonly string[] {
 }
 
 /** Selects `index`, scrolling from `top` just enough to show it. */
-export function placeAt(rows: readonly Row[], index: number, top: number, height: number): Place {
+function placeAt(rows: readonly Row[], index: number, top: number, height: number): Place {
   const at = Math.max(0, Math.min(index, rows.length - 1));
   const row = rows[at];
   const lowest = Math.max(0, rows.length - height);

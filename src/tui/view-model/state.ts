@@ -268,10 +268,10 @@ export function refreshed(state: DashboardState): Step {
 }
 
 /** Tabs, servers, rule. */
-export const headRows = 3;
+const headRows = 3;
 
 /** Notice or input line, and the keys. */
-export const footRows = 2;
+const footRows = 2;
 
 /** Rows between head and foot. */
 export function bodyRows({ size }: DashboardState): number {

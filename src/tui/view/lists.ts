@@ -10,7 +10,6 @@ import {
   bodyRows,
   type DashboardState,
   focused,
-  listRows,
   lookAgeMs,
   remainingMs,
   type ScreenName,
@@ -52,7 +51,7 @@ export function listBody(drawing: Drawing, screen: ListScreen): readonly Line[] 
   const { index, top } = state.places[screen];
   const { head, row } = lists[screen].table(drawing);
   if (rows.length === 0) return [head, troubleLine(state) ?? nothingLine(state, screen)];
-  const height = Math.min(listRows(state), bodyRows(state) - 1);
+  const height = bodyRows(state) - 1;
   const lines = rows.slice(top, top + height).map(({ item }) => row(item as never));
   return [head, ...withSelected(lines, index - top, state)];
 }
@@ -71,7 +70,7 @@ function nothingLine(state: DashboardState, screen: ListScreen): Line {
   let text = state.filters[screen] === "" ? nothing : `${nothing} that fits the filter`;
   if (screen !== "events" && look === undefined) text = "no answer from the server yet";
   if (screen === "events" && following === "unavailable") {
-    text = "this server does not tell what happens";
+    text = "this server has no event stream";
   }
   return line(" ", span(text, "faint"));
 }
