@@ -1,4 +1,4 @@
-import { failure, LeaseLostError, LockdConfigError, SessionClosedError } from "../../api/errors.ts";
+import { failure, LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { acquireLease } from "../acquire.ts";
@@ -8,7 +8,7 @@ import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
 import type { AcquireRequest, CallOptions, UpdateResult } from "../types.ts";
 import { decideSurely } from "./own-txn.ts";
-import { TransactionMessages } from "./transaction-messages.ts";
+import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
 import type { Transaction, TransactionAcquire, TransactionKey } from "./txn-types.ts";
 
 /** Milliseconds for finding out whether a commit was recorded; a restart of a server takes less. */
@@ -191,9 +191,7 @@ export class RunningTransaction implements Transaction {
   }
 
   #assertOpen(operation: string): void {
-    if (!this.#over) return;
-    const message = `transaction ${this.txnId} is over; nothing can join it any more`;
-    throw new SessionClosedError("session_closed", message, { operation });
+    if (this.#over) throw transactionOver(this.txnId, operation);
   }
 
   #isDirty(): boolean {

@@ -1,4 +1,10 @@
-import { failure, LockdApiError, LockdConfigError, type LockdError } from "../../api/errors.ts";
+import {
+  failure,
+  LockdApiError,
+  LockdConfigError,
+  type LockdError,
+  SessionClosedError,
+} from "../../api/errors.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
@@ -35,7 +41,8 @@ export class TransactionMessages {
   #unheard: { readonly queue: string; readonly cause: unknown } | undefined;
   /** Postpones the deadline from the first enqueue until the decision. */
   #keptOpen: LeaseKeeper | undefined;
-  #isDeciding = false;
+  /** True from the decision on, or from the end of a transaction that needed none. */
+  #isOver = false;
   /** Enqueues and dequeues in flight. */
   readonly #sending = new Set<Promise<unknown>>();
   readonly #taking = new Set<{ readonly queue: string; readonly cause: unknown }>();
@@ -79,7 +86,7 @@ export class TransactionMessages {
     this.#sending.add(sending);
     try {
       const sent = await sending;
-      if (!sent.duplicate && !this.#isDeciding) this.#keepOpen();
+      if (!sent.duplicate && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
       this.#sending.delete(sending);
@@ -118,12 +125,13 @@ export class TransactionMessages {
 
   /** Await this before deciding: a renewal after the decision would reopen the transaction. */
   async beforeDecision(): Promise<void> {
-    this.#isDeciding = true;
+    this.#isOver = true;
     await this.#keptOpen?.stop();
   }
 
   /** Stops all extensions, however the transaction ended. */
   async end(): Promise<void> {
+    this.#isOver = true;
     for (const message of this.#held) {
       await message.extender?.stop();
       message.extender = undefined;
@@ -157,11 +165,15 @@ export class TransactionMessages {
     } finally {
       this.#taking.delete(taking);
     }
-    if (message instanceof Message) {
-      this.#held.push(message);
-      message.extender = loopExtender(message, this.#client.options.clock, this.#lost);
-      message.extender.start();
+    if (!(message instanceof Message)) return message;
+    if (this.#isOver) {
+      // Nobody would settle it, or stop extending it. If this fails, its lease expires anyway.
+      await message.giveBack({ failed: false }).catch(() => {});
+      throw transactionOver(txnId, "dequeue");
     }
+    this.#held.push(message);
+    message.extender = loopExtender(message, this.#client.options.clock, this.#lost);
+    message.extender.start();
     return message;
   }
 
@@ -224,6 +236,11 @@ export class TransactionMessages {
     if (state === "pending") return heldSince(sentAt, keptMs);
     throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
   }
+}
+
+export function transactionOver(txnId: string, operation: string): SessionClosedError {
+  const message = `transaction ${txnId} is over; nothing can join it any more`;
+  return new SessionClosedError("session_closed", message, { operation });
 }
 
 /** True when a failed dequeue surely took no message: it was refused, or never sent. */
