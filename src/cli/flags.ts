@@ -128,13 +128,9 @@ export const casFlags = {
   "if-etag": Flags.string({ description: "only when the state has this etag" }),
 } as const;
 
-export const dryRunFlag = Flags.boolean({
-  description: "show what would happen, and change nothing",
-});
-
 /** These commands never prompt, but accept `--yes` so that scripts can pass it everywhere. */
 export const destructiveFlags = {
-  "dry-run": dryRunFlag,
+  "dry-run": Flags.boolean({ description: "show what would happen, and change nothing" }),
   yes: Flags.boolean({
     char: "y",
     description: "accepted for scripts; this command never prompts",

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
+import type { Command } from "@oclif/core";
 import { exitCodes } from "../api/error-registry.ts";
 
 const pageWidth = 100;
@@ -55,16 +56,10 @@ export async function renderedHelp(root: string, id: string): Promise<string> {
   return `${[page, ...sections].join("\n\n")}\n`;
 }
 
-interface FlagsOfCommand {
-  readonly flags: Readonly<
-    Record<string, { env?: string; description?: string; summary?: string }>
-  >;
-}
-
 /** Variables that apply to every command. */
 const everywhere = ["LOCKD_CONFIG_DIR", "LOCKD_CLIENT_CORRELATION_ID"];
 
-function environmentSection({ flags }: FlagsOfCommand): string {
+function environmentSection({ flags }: Command.Loadable): string {
   const named = Object.values(flags).flatMap(({ env, description = "" }) => [
     ...(env === undefined ? [] : [env]),
     ...[...description.matchAll(/\[env: ([A-Z_]+)/g)].map(([, name = ""]) => name),

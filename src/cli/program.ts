@@ -61,7 +61,7 @@ export function outlineOf({ version, commands }: Manifest): ProgramOutline {
     hidden: hidden.map(({ id }) => id),
     leadingFlags: Object.values(commands.serve?.flags ?? {}).map(({ name, char, type }) => ({
       name,
-      ...(char === undefined ? {} : { char }),
+      char,
       takesValue: type === "option",
     })),
   };

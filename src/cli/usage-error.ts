@@ -14,6 +14,11 @@ export function emptyInput(name: string): UsageError {
   return new UsageError(`${name} is empty: nothing was changed`);
 }
 
+export function unreadableFile(file: string, cause: unknown): UsageError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new UsageError(`${file} cannot be read: ${reason}`, cause);
+}
+
 /** The command was ended by a signal before it was done: exit code 128 + its number. */
 export class Interrupted extends LockdError {
   override readonly name = "Interrupted";

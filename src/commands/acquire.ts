@@ -1,8 +1,10 @@
+import { writeMembers } from "../api/operations/fields.ts";
+import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxnId } from "../cli/lease/acquire.ts";
 import { defaultOwner, firstGiven, typedKey } from "../cli/lease/lease-input.ts";
-import { acquireJson, acquireLines } from "../cli/lease/lease-output.ts";
+import { acquireLines } from "../cli/lease/lease-output.ts";
 import { note, writeResult } from "../cli/output/output.ts";
 import { parseBlockSeconds, parseTtlSeconds } from "../cli/values.ts";
 
@@ -52,6 +54,7 @@ export default class Acquire extends BaseCommand {
     if (firstGiven(flags["txn-id"], lease.txnId) !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
-    await writeResult(flags, acquireJson(lease), acquireLines(lease, mode));
+    const json = writeMembers(keyCalls.acquire.answer, lease);
+    await writeResult(flags, json, acquireLines(lease, mode));
   }
 }

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, Flags } from "../cli/flags.ts";
-import { editDocument, mutationWords } from "../cli/state/mutations.ts";
+import { Flags } from "../cli/flags.ts";
+import { editDocument, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
 
 export default class Edit extends BaseCommand {
   static override summary = "Change parts of a JSON file, without any store or server";
@@ -13,9 +13,7 @@ export default class Edit extends BaseCommand {
     "echo '{\"n\":1}' | lockd edit '/n++'",
   ];
   static override strict = false;
-  static override args = {
-    mutation: Args.string({ description: "LQL expression, several allowed", ignoreStdin: true }),
-  };
+  static override args = mutationArgs;
   static override flags = {
     file: Flags.string({ char: "f", description: "the file to change; made when it is missing" }),
     type: Flags.string({

@@ -3,7 +3,7 @@ import { Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
-import { jsonText, writeOut } from "../cli/output/output.ts";
+import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { isoTime } from "../cli/output/plain-text.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../cli/values.ts";
@@ -26,7 +26,7 @@ export default class KeepAlive extends BaseCommand {
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "optional" });
     const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
     const everyMs = flags.every === undefined ? 0 : parseTimeLimit(flags.every, "--every");
-    const output = flags.json ? "json" : flags.output;
+    const output = formOf(flags);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     do {

@@ -1,8 +1,8 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationWords } from "../cli/state/mutations.ts";
+import { changeLocal, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
 
 export default class Mutate extends BaseCommand {
   static override summary = "Change parts of a state you hold";
@@ -15,9 +15,7 @@ export default class Mutate extends BaseCommand {
     "lockd mutate --local 'textfile:/notes=notes.txt'",
   ];
   static override strict = false;
-  static override args = {
-    mutation: Args.string({ description: "LQL expression, several allowed", ignoreStdin: true }),
-  };
+  static override args = mutationArgs;
   static override flags = {
     ...leaseOnlyFlags,
     ...casFlags,
@@ -37,6 +35,6 @@ export default class Mutate extends BaseCommand {
     const result = flags.local
       ? await changeLocal(lockd, { ...input, lease, cas, fetchedCas: true }, this.call)
       : await lockd.mutate({ ...lease, ...cas, mutations: input.expressions }, this.call);
-    await writeChange(flags.json ? "json" : flags.output, result);
+    await writeChange(flags, result);
   }
 }

@@ -9,7 +9,7 @@ import {
   wouldReleaseJson,
   wouldReleaseText,
 } from "../cli/lease/release.ts";
-import { jsonText, writeOut } from "../cli/output/output.ts";
+import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { noteReleased, noteRollback, refuseToDecide } from "../cli/run/own-transaction.ts";
 import { dryRunText } from "../cli/state/change-output.ts";
 
@@ -39,7 +39,7 @@ export default class Release extends BaseCommand {
     if (!flags["dry-run"]) refuseToDecide(lease.txnId, process.env);
     const { lockd } = await this.connect();
     const request = { ...lease, rollback: flags.rollback };
-    const output = flags.json ? "json" : flags.output;
+    const output = formOf(flags);
     if (flags["dry-run"]) {
       const would = await wouldRelease(lockd, request, this.call);
       await writeOut(dryRunText(output, wouldReleaseJson(would), wouldReleaseText(would)));
@@ -49,8 +49,7 @@ export default class Release extends BaseCommand {
     await noteReleased(lease, process.env);
     const result = await releaseLease(lockd, request, this.call);
     if (output === "env") await writeOut(releaseLines());
-    else if (output === "json") await writeOut(jsonText(result));
-    else await writeOut(`released: ${result.released}\n`);
+    else await writeResult(flags, result, `released: ${result.released}\n`);
     if (result.lost === true) throw changesLost(request);
   }
 }

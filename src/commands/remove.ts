@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
-import { jsonText, writeOut } from "../cli/output/output.ts";
+import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import {
   changeLines,
   dryRunText,
@@ -32,14 +32,13 @@ export default class Remove extends BaseCommand {
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "required" });
     const request = { ...lease, ...casInput(flags) };
     const { lockd } = await this.connect();
-    const output = flags.json ? "json" : flags.output;
+    const output = formOf(flags);
     if (flags["dry-run"]) {
       const would = await wouldRemove(lockd, request, this.call);
       await writeOut(dryRunText(output, { dry_run: true, ...would }, wouldRemoveText(would)));
       return;
     }
-    const { removed, newVersion } = await lockd.remove(request, this.call);
-    if (output === "json") await writeOut(jsonText({ removed, version: newVersion }));
-    else await writeOut(changeLines(output, { version: newVersion }));
+    const { removed, newVersion: version } = await lockd.remove(request, this.call);
+    await writeResult(flags, { removed, version }, changeLines(output, { version }));
   }
 }

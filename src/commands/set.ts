@@ -1,8 +1,8 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationWords } from "../cli/state/mutations.ts";
+import { changeLocal, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
 
 export default class SetState extends BaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";
@@ -16,9 +16,7 @@ export default class SetState extends BaseCommand {
     "lockd set --no-cas '/beat++'",
   ];
   static override strict = false;
-  static override args = {
-    mutation: Args.string({ description: "LQL expression, several allowed", ignoreStdin: true }),
-  };
+  static override args = mutationArgs;
   static override flags = {
     ...leaseOnlyFlags,
     ...casFlags,
@@ -31,9 +29,9 @@ export default class SetState extends BaseCommand {
     const { mutations } = mutationWords(argv, "allow");
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const fetchedCas = flags["no-cas"] !== true;
-    const cas = fetchedCas ? casInput(flags) : { ifVersion: undefined, ifStateEtag: undefined };
+    const cas = fetchedCas ? casInput(flags) : {};
     const { lockd } = await this.connect();
     const result = await changeLocal(lockd, { lease, mutations, cas, fetchedCas }, this.call);
-    await writeChange(flags.json ? "json" : flags.output, result);
+    await writeChange(flags, result);
   }
 }

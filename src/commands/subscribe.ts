@@ -39,8 +39,11 @@ export default class Subscribe extends BaseCommand {
     const connection = await this.connect();
     if (flags.exec === undefined) {
       process.exitCode = await printDeliveries(connection.lockd.queues, {
-        ...{ take: { ...take, pageSize, waitSeconds }, max: terms.plan.max, say },
-        ...{ ack: flags.ack, payloadDirectory: terms.payloadDirectory },
+        take: { ...take, pageSize, waitSeconds },
+        max: terms.plan.max,
+        say,
+        ack: flags.ack,
+        payloadDirectory: terms.payloadDirectory,
         signal: this.interruptible(),
       });
       return;

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Args, casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
-import { writeResult } from "../cli/output/output.ts";
+import { formOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
 
@@ -35,15 +35,14 @@ export default class Update extends BaseCommand {
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const request = { ...lease, ...casInput(flags), queryHidden: flags["query-hidden"] };
     const call = this.call;
-    const output = flags.json ? "json" : flags.output;
     const { lockd } = await this.connect();
     if (flags["metadata-only"]) {
       const { version } = await lockd.updateMetadata(request, call);
-      await writeResult(flags, { version }, changeLines(output, { version }));
+      await writeResult(flags, { version }, changeLines(formOf(flags), { version }));
       return;
     }
     const type = flags.type as StateType;
     const result = await sendState(lockd, { request, call, input: args.input, type });
-    await writeChange(output, result);
+    await writeChange(flags, result);
   }
 }

@@ -39,7 +39,10 @@ export default class Work extends BaseCommand {
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");
     process.exitCode = await runWorker({
-      ...{ ...terms, connection, take, command },
+      ...terms,
+      connection,
+      take,
+      command,
       env: clientEnvironment(flags, process.env),
       say: (text) => (flags.quiet ? undefined : note(`lockd work: ${text}`)),
     });

@@ -117,7 +117,7 @@ export interface Range {
   readonly inside: boolean;
 }
 
-const form = /^(@?)(?:(~|-?\d+(?:\.\d+)?)?(:))?(-?\d+(?:\.\d+)?)?$/;
+const form = /^(@?)(?:(~|-?\d+(?:\.\d+)?)?:)?(-?\d+(?:\.\d+)?)?$/;
 
 /**
  * Ranges as monitoring plugins write them: `10`, `10:`, `~:10`, `5:10`, `@5:10`.
@@ -126,11 +126,11 @@ const form = /^(@?)(?:(~|-?\d+(?:\.\d+)?)?(:))?(-?\d+(?:\.\d+)?)?$/;
  */
 export function parseRange(text: string, what: string): Range {
   const trimmed = text.trim();
-  const [, at = "", from, colon, to] = form.exec(trimmed) ?? [];
+  const [, at = "", from, to] = form.exec(trimmed) ?? [];
   const isEmpty = from === undefined && to === undefined;
   const start = from === "~" ? -Infinity : Number(from ?? 0);
   const end = to === undefined ? Infinity : Number(to);
-  if (!form.test(trimmed) || isEmpty || (colon === undefined && to === undefined) || start > end) {
+  if (isEmpty || start > end) {
     throw new UsageError(`${what} "${trimmed}" is not a range; write 10, 10:, ~:10, 5:10 or @5:10`);
   }
   return { text: trimmed, start, end, inside: at === "@" };

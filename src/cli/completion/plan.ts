@@ -83,7 +83,6 @@ const argSources: Readonly<Record<string, NameSource>> = {
   key: "key",
   queue: "queue",
   txn: "txn",
-  message: "letter",
   name: "context",
 };
 
@@ -194,8 +193,7 @@ function flagPlan(
 ): CompletionPlan {
   const candidates = flags
     .filter(({ name, hidden, multiple }) => hidden !== true && (multiple || !typed.has(name)))
-    .flatMap(({ name, description, allowNo }) => {
-      const about = description;
+    .flatMap(({ name, description: about, allowNo }) => {
       const plain = { word: `--${name}`, about };
       return allowNo === true ? [plain, { word: `--no-${name}`, about }] : [plain];
     });

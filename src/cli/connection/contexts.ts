@@ -96,13 +96,15 @@ function asObject(value: unknown, what: string): Record<string, unknown> {
 
 /**
  * Reads, changes and rewrites the file under a lock, so that concurrent changes are not lost. The
- * file is readable by its owner only.
+ * file is readable by its owner only. A dry run only returns the changed contents.
  * @throws file_busy, UsageError, errors of `change`
  */
 export async function changeContexts(
   env: NodeJS.ProcessEnv,
   change: (before: ContextFile) => ContextFile,
+  { dryRun = false } = {},
 ): Promise<ContextFile> {
+  if (dryRun) return change(readContexts(env));
   const file = contextFilePath(env);
   const lock = `${file}.lock`;
   const { replaceFile } = await import("../output/replace-file.ts");

@@ -1,5 +1,5 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
-import { plainText } from "../output/plain-text.ts";
+import { numbered, plainText } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
 
@@ -38,17 +38,10 @@ export function diagnosisText({ findings, failures, warnings }: Diagnosis): stri
     `${level.padEnd(4)}  ${name.padEnd(width)}  ${plainText(text)}`,
     ...(fix === undefined ? [] : [`${" ".repeat(6 + width)}  fix: ${plainText(fix)}`]),
   ]);
-  const counted = (count: number, word: string): string =>
-    `${count} ${word}${count === 1 ? "" : "s"}`;
-  const verdict = `${counted(failures, "failure")}, ${counted(warnings, "warning")}`;
+  const verdict = `${numbered(failures, "failure")}, ${numbered(warnings, "warning")}`;
   return `${[...lines, verdict].join("\n")}\n`;
 }
 
 export function diagnosisJson({ findings, failures, warnings }: Diagnosis) {
-  return {
-    passed: failures === 0,
-    failures,
-    warnings,
-    checks: findings.map(({ name, level, text, fix }) => ({ name, level, text, fix })),
-  };
+  return { passed: failures === 0, failures, warnings, checks: findings };
 }

@@ -7,13 +7,13 @@ import { abandonedDirectories } from "../work/owned-directories.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Tolerated drift between the wall clock and the monotonic clock during the run. */
-export const clockJumpMsWarn = 50;
+const clockJumpMsWarn = 50;
 
 /** Minimum time for which the clocks are compared. */
 export const clockWatchMs = 250;
 
 /** With a lower limit, a server runs out of file descriptors before it reaches its waiter limit. */
-export const openFilesWarn = 4_096;
+const openFilesWarn = 4_096;
 
 export interface ClockReading {
   readonly wallMs: number;
@@ -53,7 +53,8 @@ export function readLimits(): string | undefined {
 }
 
 /** Finds directories of killed workers, which the next `lockd work` also removes. */
-export function leftoverFinding(parent: string = tmpdir()): Finding {
+export function leftoverFinding(): Finding {
+  const parent = tmpdir();
   const left = abandonedDirectories(parent);
   if (left.length === 0) return fine("leftovers", `none in ${parent}`);
   const text = `${left.length} of killed workers in ${parent}; the next lockd work removes them`;
@@ -68,18 +69,10 @@ export async function versionFindings(version: string): Promise<Finding[]> {
 }
 
 export function nodeFinding(version: string): Finding {
-  if (isAtLeast(version, nodeVersionMin)) return fine("node", `version ${version}`);
+  const isSupported = version.localeCompare(nodeVersionMin, "en", { numeric: true }) >= 0;
+  if (isSupported) return fine("node", `version ${version}`);
   const text = `version ${version} is older than ${nodeVersionMin}`;
   return failed("node", text, "install a newer Node.js and start lockd with it");
-}
-
-function isAtLeast(version: string, min: string): boolean {
-  const [have, need] = [version, min].map((text) => text.split(".").map(Number));
-  for (let at = 0; at < 3; at += 1) {
-    const difference = (have?.[at] ?? 0) - (need?.[at] ?? 0);
-    if (difference !== 0) return difference > 0;
-  }
-  return true;
 }
 
 /** Loads the only native module, which may have been built for another Node.js or platform. */

@@ -6,10 +6,10 @@ import { spanText } from "../output/plain-text.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */
-export const clockOffsetMsWarn = 2_000;
+const clockOffsetMsWarn = 2_000;
 
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
-export const latencyMsWarn = 250;
+const latencyMsWarn = 250;
 
 export interface ServerToExamine {
   readonly label: string;

@@ -2,6 +2,7 @@
 
 import { accessSync, constants, type Stats } from "node:fs";
 import path from "node:path";
+import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
@@ -14,7 +15,7 @@ export const freeBytesWarn = 1024 ** 3;
 export const freeBytesFail = 64 * 1024 ** 2;
 
 /** Fewer free inodes than this trigger a warning. */
-export const freeFilesWarn = 10_000;
+const freeFilesWarn = 10_000;
 
 /** Highest acceptable median time of a synced write; every acquire waits for one. */
 export const syncMsWarn = 20;
@@ -46,8 +47,11 @@ export async function storeFindings(storeUrl: string): Promise<Finding[]> {
   if (!found.isDirectory()) {
     return [failed("store", `${directory} is no directory`, "name another --store")];
   }
+  const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
+  const system = await fileSystemOf(directory);
   return [
-    ...(await placeFindings(directory)),
+    fileSystemFinding(directory, system),
+    spaceFinding(directory, system),
     ...permissionFindings(directory, found),
     ...(await trustFindings(storeUrl)),
     ...(await payloadFindings(storeUrl)),
@@ -67,14 +71,6 @@ async function notThereYet(directory: string): Promise<Finding> {
     return failed("store", text, fix);
   }
 }
-
-async function placeFindings(directory: string): Promise<Finding[]> {
-  const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
-  const system = await fileSystemOf(directory);
-  return [fileSystemFinding(directory, system), spaceFinding(directory, system)];
-}
-
-type FileSystem = import("../../storage/disk/file-systems.ts").FileSystem;
 
 export function fileSystemFinding(directory: string, { name, trait }: FileSystem): Finding {
   const what = "file system";

@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/replayable-body.ts";
-import { emptyInput, UsageError } from "../usage-error.ts";
+import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {
@@ -16,22 +16,17 @@ export function commandInput(argument: string | undefined): CommandInput {
   if (argument === undefined || argument === "-") {
     return { name: "stdin", bytes: () => collected(process.stdin), stream: () => process.stdin };
   }
-  const unreadable = (error: unknown): UsageError =>
-    new UsageError(
-      `${argument} cannot be read: ${error instanceof Error ? error.message : ""}`,
-      error,
-    );
   return {
     name: argument,
     bytes: () =>
       readFile(argument).catch((error: unknown) => {
-        throw unreadable(error);
+        throw unreadableFile(argument, error);
       }),
     stream: async function* () {
       try {
         yield* createReadStream(argument) as AsyncIterable<Uint8Array>;
       } catch (error) {
-        throw unreadable(error);
+        throw unreadableFile(argument, error);
       }
     },
   };
@@ -90,9 +85,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
     return { body: replayable(file, opened, found.size), size: found.size, close };
   } catch (error) {
     await handle?.close();
-    if (error instanceof UsageError) throw error;
-    const reason = error instanceof Error ? error.message : "";
-    throw new UsageError(`${file} cannot be read: ${reason}`, error);
+    throw error instanceof UsageError ? error : unreadableFile(file, error);
   }
 }
 

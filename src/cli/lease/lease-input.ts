@@ -1,6 +1,6 @@
 /** Key and lease of a command: flags, then the environment that acquire exported. */
 import { hostname } from "node:os";
-import type { KeyAddress, LeaseAddress } from "../../api/lockd.ts";
+import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
@@ -106,10 +106,7 @@ export function leaseOf(
 }
 
 /** The conditions of `--if-version` and `--if-etag`. */
-export function casInput(flags: Given<typeof casFlags>): {
-  ifVersion: number | undefined;
-  ifStateEtag: string | undefined;
-} {
+export function casInput(flags: Given<typeof casFlags>): CasConditions {
   const version = firstGiven(flags["if-version"]);
   return {
     ifVersion: version === undefined ? undefined : parseWhole(version, "--if-version", 0),

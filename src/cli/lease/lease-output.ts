@@ -1,7 +1,5 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
-import { keyCalls } from "../../api/operations/keys.ts";
 import type { Mode } from "../connection/connect.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { columns, isoTime, plainText, spanText } from "../output/plain-text.ts";
@@ -46,10 +44,6 @@ const acquireNames = [
 
 export function releaseLines(): string {
   return acquireNames.map((name) => `${unsetLine(`LOCKD_CLIENT_${name}`)}\n`).join("");
-}
-
-export function acquireJson(lease: AcquireResult) {
-  return writeMembers(keyCalls.acquire.answer, lease);
 }
 
 /** A Unix time as `SECONDS (2026-01-31T12:00:00Z)`. */

@@ -72,8 +72,7 @@ export async function wouldRelease(
 }
 
 export function wouldReleaseJson({ held, state, participants }: WouldRelease) {
-  const told = participants.map(({ namespace, key, now }) => ({ namespace, key, now }));
-  return { dry_run: true, released: true, held, state, participants: told };
+  return { dry_run: true, released: true, held, state, participants };
 }
 
 export function wouldReleaseText({ key, held, state, participants }: WouldRelease): string {

@@ -78,9 +78,7 @@ const plain = /^[A-Za-z0-9_./:@%+,=-]*$/;
 /** `export NAME="value"`, with single quotes if the value has special characters. */
 export function exportLine(name: string, value: string | number): string {
   const text = String(value);
-  return plain.test(text)
-    ? `export ${name}="${text}"`
-    : `export ${name}='${text.replaceAll("'", "'\\''")}'`;
+  return plain.test(text) ? `export ${name}="${text}"` : `export ${name}=${shellWord(text)}`;
 }
 
 export function unsetLine(name: string): string {

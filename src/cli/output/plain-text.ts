@@ -33,6 +33,10 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   return rows.length === 0 ? "" : columns([head, ...rows]);
 }
 
+export function numbered(count: number, one: string, many = `${one}s`): string {
+  return `${count} ${count === 1 ? one : many}`;
+}
+
 export function isoTime(unix: number): string {
   return new Date(unix * 1000).toISOString().replace(".000Z", "Z");
 }

@@ -7,11 +7,9 @@ import { spanText } from "./plain-text.ts";
 
 export type ProgressMode = "bar" | "json" | "off";
 
-export const progressModes = ["auto", "json", "off"] as const;
-
 export const progressFlag = {
   progress: Flags.string({
-    options: [...progressModes],
+    options: ["auto", "json", "off"],
     default: "auto",
     description: "on stderr: a bar on a terminal, JSON lines, or nothing",
   }),

@@ -15,7 +15,7 @@ import { secondsInput, wholeInput } from "./queue-input.ts";
 const progressMs = 1_000;
 
 /** Limit on concurrent enqueues. */
-export const bulkParallelMax = 64;
+const bulkParallelMax = 64;
 
 interface Target {
   readonly queues: Pick<Queues, "enqueue">;

@@ -70,13 +70,9 @@ export function deliveryJson(delivery: Delivery, payloadPath: string | undefined
     txn_id: delivery.txnId === "" ? undefined : delivery.txnId,
     attributes: Object.keys(attributes).length === 0 ? undefined : attributes,
     correlation_id: delivery.correlationId,
-    ...(state === undefined
-      ? {}
-      : {
-          state_lease_id: state.leaseId,
-          state_fencing_token: state.fencingToken,
-          state_etag: state.etag,
-          state_lease_expires_at_unix: state.leaseExpiresAtUnix,
-        }),
+    state_lease_id: state?.leaseId,
+    state_fencing_token: state?.fencingToken,
+    state_etag: state?.etag,
+    state_lease_expires_at_unix: state?.leaseExpiresAtUnix,
   };
 }

@@ -54,7 +54,12 @@ export async function giveBack(queues: Queues, delivery: Delivery): Promise<void
 export function addressOf(delivery: Delivery): MessageAddress {
   const { namespace, queue, messageId, leaseId, fencingToken, metaEtag, state } = delivery;
   return {
-    ...{ namespace, queue, messageId, leaseId, fencingToken, metaEtag },
+    namespace,
+    queue,
+    messageId,
+    leaseId,
+    fencingToken,
+    metaEtag,
     txnId: delivery.txnId === "" ? undefined : delivery.txnId,
     stateLeaseId: state?.leaseId,
     stateFencingToken: state?.fencingToken,

@@ -1,5 +1,5 @@
 /** Validates the settings and turns them into the server's options. */
-import { isIPv4, isIPv6 } from "node:net";
+import { isIPv4 } from "node:net";
 import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
@@ -163,6 +163,5 @@ function hostAndPort(text: string, what: string, example: string) {
 
 function isLoopback(host: string): boolean {
   if (host === "localhost" || host === "::1") return true;
-  if (isIPv6(host)) return false;
   return isIPv4(host) && host.startsWith("127.");
 }

@@ -8,7 +8,7 @@ import type {
   UpdateResult,
 } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
-import { jsonText, memberLines, writeOut } from "../output/output.ts";
+import { type FormFlags, formOf, jsonText, memberLines, writeResult } from "../output/output.ts";
 
 export interface Change {
   readonly version: number;
@@ -26,9 +26,9 @@ export function changeLines(output: string, change: Change): string {
 }
 
 /** Prints what update, mutate and set staged. */
-export async function writeChange(output: string, result: UpdateResult): Promise<void> {
+export async function writeChange(flags: FormFlags, result: UpdateResult): Promise<void> {
   const change = { version: result.newVersion, bytes: result.bytes, etag: result.newStateEtag };
-  await writeOut(output === "json" ? jsonText(change) : changeLines(output, change));
+  await writeResult(flags, change, changeLines(formOf(flags), change));
 }
 
 export interface WouldRemove {

@@ -17,10 +17,15 @@ import {
   openLocalFile,
   withAbsoluteFiles,
 } from "../../sdk/mutate-local.ts";
+import { Args } from "../flags.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { prettyJson } from "../output/output.ts";
-import { emptyInput, UsageError } from "../usage-error.ts";
+import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 import { compactInput, writeTo } from "./state-format.ts";
+
+export const mutationArgs = {
+  mutation: Args.string({ description: "LQL expression, several allowed", ignoreStdin: true }),
+};
 
 /** Detects a key given in place of a mutation, which always has an operator. */
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;
@@ -101,7 +106,6 @@ async function fileBytes(file: string): Promise<Uint8Array> {
     return await readFile(file);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return new Uint8Array(0);
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new UsageError(`${file} cannot be read: ${reason}`, error);
+    throw unreadableFile(file, error);
   }
 }

@@ -10,7 +10,7 @@ import type {
 import { collected, commandInput } from "../input/input.ts";
 import { utf8Of } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
-import { writeOut } from "../output/output.ts";
+import { prettyJson, writeOut } from "../output/output.ts";
 import { type Content, replaceFile } from "../output/replace-file.ts";
 import { emptyInput, UsageError } from "../usage-error.ts";
 
@@ -18,10 +18,7 @@ export const stateTypes = ["auto", "raw", "json", "yaml"] as const;
 export type StateType = (typeof stateTypes)[number];
 
 /** Resolves `auto` by the file extension, defaulting to JSON. */
-export function resolvedType(
-  type: StateType,
-  file: string | undefined,
-): Exclude<StateType, "auto"> {
+function resolvedType(type: StateType, file: string | undefined): Exclude<StateType, "auto"> {
   if (type !== "auto") return type;
   const extension = file === undefined ? "" : path.extname(file).toLowerCase();
   return extension === ".yaml" || extension === ".yml" ? "yaml" : "json";
@@ -35,11 +32,7 @@ export async function formatState(
     return bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from("\n")]);
   }
   const text = Buffer.from(bytes).toString("utf8");
-  if (type === "json") {
-    const { prettyJson } = await import("../output/output.ts");
-    return Buffer.from(prettyJson(text));
-  }
-  return Buffer.from(await jsonToYaml(text));
+  return Buffer.from(type === "json" ? prettyJson(text) : await jsonToYaml(text));
 }
 
 /**

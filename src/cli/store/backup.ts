@@ -11,6 +11,7 @@ import { isReplayable } from "../../api/replayable-body.ts";
 import type { BackupEnd, BackupHeader } from "../../engine/backup/backup-format.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
+import { numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { openReplacement } from "../output/replace-file.ts";
 
@@ -96,7 +97,7 @@ export interface ReadBackup {
 }
 
 /** Reads a backup to its end, checking all of it. @throws backup_damaged, backup_version_unknown */
-export async function readBackup(
+async function readBackup(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal | undefined,
 ): Promise<ReadBackup> {
@@ -131,10 +132,6 @@ export function countsText({
   if (bodies > 0)
     parts.push(`${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`);
   return parts.join(", ");
-}
-
-function numbered(count: number, one: string, many = `${one}s`): string {
-  return `${count} ${count === 1 ? one : many}`;
 }
 
 /** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */

@@ -9,7 +9,7 @@ import type {
 } from "../../api/transactions.ts";
 import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags } from "../flags.ts";
-import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { isPassing } from "../queue/reconnect.ts";
@@ -60,7 +60,7 @@ export async function decide(
   const result = await persist(() => lockd.transactions.decide(request, call), call.signal);
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
-  if (!flags.json && flags.output !== "json") await noteParticipants(lockd, result, call);
+  if (formOf(flags) !== "json") await noteParticipants(lockd, result, call);
   if (result.state !== request.state) throw decidedOtherwise(result);
 }
 

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { keyArgs, leaseFlags, outputIn } from "../../cli/flags.ts";
 import { readInput } from "../../cli/lease/lease-input.ts";
-import { writeOut } from "../../cli/output/output.ts";
+import { formOf, writeOut } from "../../cli/output/output.ts";
 import { listText, publicFlag } from "../../cli/state/attachments.ts";
 
 export default class AttachmentsList extends BaseCommand {
@@ -25,6 +25,6 @@ export default class AttachmentsList extends BaseCommand {
     const request = readInput(flags, args.key, { env: process.env, txn: "required" });
     const { lockd } = await this.connect();
     const list = await lockd.attachments.list(request, this.call);
-    await writeOut(listText(list, flags.json ? "json" : flags.output));
+    await writeOut(listText(list, formOf(flags)));
   }
 }

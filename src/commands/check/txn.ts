@@ -18,10 +18,6 @@ export default class CheckTxn extends CheckCommand {
     const { txnFacts, txnMetrics } = await import("../../cli/check/facts.ts");
     // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];
-    return {
-      flags: { ...flags, warning },
-      metrics: txnMetrics,
-      look: (lockd, call) => txnFacts(lockd, call),
-    };
+    return { flags: { ...flags, warning }, metrics: txnMetrics, look: txnFacts };
   }
 }

@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { configDirectory, expandHome } from "../../cli/connection/config-file.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
-import { jsonText, writeOut, writeResult } from "../../cli/output/output.ts";
+import { writeResult } from "../../cli/output/output.ts";
 import { replaceFile, writing } from "../../cli/output/replace-file.ts";
 import { configJson, configText } from "../../cli/serve/settings.ts";
 import { UsageError } from "../../cli/usage-error.ts";
@@ -51,7 +51,6 @@ export default class ConfigGen extends BaseCommand {
     const { makeDirectory } = await import("../../storage/make-directory.ts");
     await writing(file, () => makeDirectory(path.dirname(file), 0o755));
     await replaceFile(file, configText());
-    const told = flags.json ? jsonText({ wrote: file }) : `wrote default config to ${file}\n`;
-    await writeOut(told);
+    await writeResult(flags, { wrote: file }, `wrote default config to ${file}\n`);
   }
 }

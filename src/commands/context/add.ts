@@ -1,14 +1,9 @@
 import { failure } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { contextInput, noteWhatGoesBefore } from "../../cli/connection/context-settings.ts";
-import {
-  type ContextFile,
-  changeContexts,
-  contextName,
-  readContexts,
-} from "../../cli/connection/contexts.ts";
+import { type ContextFile, changeContexts, contextName } from "../../cli/connection/contexts.ts";
 import { Args, destructiveFlags, Flags } from "../../cli/flags.ts";
-import { jsonText, writeOut } from "../../cli/output/output.ts";
+import { writeResult } from "../../cli/output/output.ts";
 
 export default class ContextAdd extends BaseCommand {
   static override summary = "Give a name to a set of connection settings";
@@ -45,15 +40,12 @@ export default class ContextAdd extends BaseCommand {
       return { current: flags.use ? name : file.current, contexts };
     };
     const dry = flags["dry-run"];
-    const { current } = dry
-      ? withNew(readContexts(process.env))
-      : await changeContexts(process.env, withNew);
+    const { current } = await changeContexts(process.env, withNew, { dryRun: dry });
     if (flags.use && !dry) noteWhatGoesBefore(name, process.env);
-    const json = { added: name, replaced, current: current ?? null };
+    const json = { dry_run: dry || undefined, added: name, replaced, current: current ?? null };
     const verb = replaced ? "replace" : "add";
     const done = dry ? `would ${verb}` : `${verb.replace(/e$/, "")}ed`;
     const using = current === name ? ", in use" : "";
-    if (flags.json) await writeOut(jsonText(dry ? { dry_run: true, ...json } : json));
-    else await writeOut(`${done} context ${name}${using}\n`);
+    await writeResult(flags, json, `${done} context ${name}${using}\n`);
   }
 }

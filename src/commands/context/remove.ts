@@ -1,10 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import {
-  type ContextFile,
-  changeContexts,
-  knownContext,
-  readContexts,
-} from "../../cli/connection/contexts.ts";
+import { type ContextFile, changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Args, destructiveFlags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 
@@ -31,9 +26,7 @@ export default class ContextRemove extends BaseCommand {
       return { current: file.current === args.name ? undefined : file.current, contexts };
     };
     const dry = flags["dry-run"];
-    const { current } = dry
-      ? without(readContexts(process.env))
-      : await changeContexts(process.env, without);
+    const { current } = await changeContexts(process.env, without, { dryRun: dry });
     const json = { removed: args.name, current: current ?? null, dry_run: dry ? true : undefined };
     const verb = dry ? "would remove" : "removed";
     await writeResult(flags, json, `${verb} context ${args.name}\n`);

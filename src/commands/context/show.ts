@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { contextJson, contextText } from "../../cli/connection/context-settings.ts";
 import { activeContext, knownContext, readContexts } from "../../cli/connection/contexts.ts";
 import { Args } from "../../cli/flags.ts";
-import { jsonText, writeOut } from "../../cli/output/output.ts";
+import { writeResult } from "../../cli/output/output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ContextShow extends BaseCommand {
@@ -24,7 +24,7 @@ export default class ContextShow extends BaseCommand {
     }
     const context = knownContext(file, name);
     const current = flags.context?.trim() || file.current;
-    if (flags.json) await writeOut(jsonText(contextJson(name, context, current)));
-    else await writeOut(contextText(name, context, current));
+    const json = contextJson(name, context, current);
+    await writeResult(flags, json, contextText(name, context, current));
   }
 }

@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { noteWhatGoesBefore } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Args, Flags } from "../../cli/flags.ts";
-import { jsonText, writeOut } from "../../cli/output/output.ts";
+import { writeResult } from "../../cli/output/output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ContextUse extends BaseCommand {
@@ -28,7 +28,7 @@ export default class ContextUse extends BaseCommand {
     });
     const current = args.name ?? null;
     if (current !== null) noteWhatGoesBefore(current, process.env);
-    if (flags.json) await writeOut(jsonText({ current }));
-    else await writeOut(current === null ? "no context is used\n" : `using context ${current}\n`);
+    const text = current === null ? "no context is used\n" : `using context ${current}\n`;
+    await writeResult(flags, { current }, text);
   }
 }
