@@ -15,6 +15,7 @@ import {
   groupPrefix,
   type Message,
   type MessageAt,
+  nameOf,
   type QueueId,
   timeOfMessageId,
 } from "./message.ts";
@@ -100,12 +101,12 @@ export function keyVerdict(
 }
 
 /** Group names and dedupe keys are hashed because they are arbitrary and may be long. */
-export function groupName({ namespace, queue }: QueueId, group: string): string {
-  return `${groupPrefix}${namespace}/${queue}/${hash("sha256", group)}`;
+export function groupName(target: QueueId, group: string): string {
+  return nameOf(groupPrefix, target, hash("sha256", group));
 }
 
-export function dedupeName({ namespace, queue }: QueueId, key: string): string {
-  return `${dedupePrefix}${namespace}/${queue}/${hash("sha256", key)}`;
+export function dedupeName(target: QueueId, key: string): string {
+  return nameOf(dedupePrefix, target, hash("sha256", key));
 }
 
 const frame = { letter: "X", noun: "queue record" };

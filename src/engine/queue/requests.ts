@@ -69,7 +69,7 @@ function wholeSeconds(raw: number | undefined, what: string): number {
 }
 
 /** Converts seconds to milliseconds, clamped to 0..instantMsMax. */
-function delayMsOf(seconds: number): number {
+function durationMs(seconds: number): number {
   return Math.min(Math.max(0, seconds) * 1000, instantMsMax);
 }
 
@@ -180,7 +180,7 @@ export function checkNack(request: api.NackRequest, defaultNamespace: string) {
   if (intent === "defer" && lastError !== undefined) {
     throw failure("invalid_nack_last_error", "a deferred message takes no last_error");
   }
-  const delayMs = delayMsOf(wholeSeconds(request.delaySeconds, "delay_seconds"));
+  const delayMs = durationMs(wholeSeconds(request.delaySeconds, "delay_seconds"));
   requireKnown(settle.claim);
   return { ...settle, delayMs, isFailure: intent !== "defer", lastError };
 }
@@ -228,9 +228,9 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
-    delayMs: delayMsOf(wholeSeconds(request.delaySeconds, "delay_seconds")),
+    delayMs: durationMs(wholeSeconds(request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
-    ttlMs: Math.min(Math.max(0, ttl) * 1000, instantMsMax),
+    ttlMs: durationMs(ttl),
     defaultVisibilitySeconds: visibility <= 0 ? undefined : visibility,
     maxAttempts: maxAttempts <= 0 ? maxAttemptsDefault : Math.min(maxAttempts, attemptsMax),
     maxDeliveries: Math.min(Math.max(0, maxDeliveries), attemptsMax),
@@ -306,5 +306,5 @@ function checkDedupe(request: api.EnqueueRequest) {
 export function rowLimit(raw: number | undefined): number {
   const limit = raw ?? queueRowsDefault;
   if (Number.isInteger(limit) && limit >= 1 && limit <= queueRowsMax) return limit;
-  throw failure("invalid_queue_option", `limit: must be a whole number from 1 to ${queueRowsMax}`);
+  throw option("limit", `must be a whole number from 1 to ${queueRowsMax}`);
 }

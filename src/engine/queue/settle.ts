@@ -84,12 +84,8 @@ export async function extendDelivery(
   const { txnId, expiresAtUnix } = lease;
   if (lease.explicit) {
     const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
-    const open = records.change((view) => {
-      const writes = transactions().joining.joined(view, txnId, { places, expiresAtUnix });
-      return { kind: "write", writes, answer: undefined };
-    });
     // The extension stands even if the transaction cannot be extended.
-    await bestEffort(parts, open);
+    await bestEffort(parts, transactions().joining.enlist(txnId, { places, expiresAtUnix }));
   }
   return {
     leaseExpiresAtUnix: expiresAtUnix,

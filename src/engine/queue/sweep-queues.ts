@@ -120,11 +120,8 @@ export class QueueSweeper {
   /** True when no message or dead letter with that id exists now, nor did a day ago. */
   async #isOrphan(name: string, at: MessageAt): Promise<boolean> {
     const { store } = this.#parts.options;
-    const owners = [
-      nameOf(messagePrefix, at, at.messageId),
-      nameOf(deadLetterPrefix, at, at.messageId),
-    ];
-    for (const owner of owners) {
+    for (const prefix of [messagePrefix, deadLetterPrefix]) {
+      const owner = nameOf(prefix, at, at.messageId);
       if ((await callStore(() => store.get(owner))) === undefined) continue;
       this.#orphans.forget(name);
       return false;
