@@ -24,6 +24,11 @@ export function plainJson(value: unknown): unknown {
   return value instanceof JsonText ? value.toJSON() : value;
 }
 
+/** True for a parsed JSON object, as opposed to an array, null or a scalar. */
+export function isJsonObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
 /** One JSON value: plain, or `JsonText` where JavaScript would change it. @throws SyntaxError */
 export function keptJson(text: string): unknown {
   return kept(valueAt(text, 0).compact);

@@ -5,11 +5,16 @@ export function retold(
   error: LockdApiError,
   more: { readonly staged?: boolean; readonly outcomeUnknown?: boolean; readonly detail?: string },
 ): LockdApiError {
-  const { status, operation, outcomeUnknown, endpoint, correlationId } = error;
-  const { currentVersion, currentEtag, retryAfterMs } = error;
   return apiErrorOf(error.code, more.detail ?? error.detail, {
-    ...{ status, operation, outcomeUnknown, endpoint, correlationId },
-    ...{ currentVersion, currentEtag, retryAfterMs, cause: error },
+    status: error.status,
+    operation: error.operation,
+    outcomeUnknown: error.outcomeUnknown,
+    endpoint: error.endpoint,
+    correlationId: error.correlationId,
+    currentVersion: error.currentVersion,
+    currentEtag: error.currentEtag,
+    retryAfterMs: error.retryAfterMs,
+    cause: error,
     ...more,
   });
 }

@@ -1,5 +1,6 @@
 import { acceptedCorrelationId } from "../api/correlation-id.ts";
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../api/errors.ts";
+import { isJsonObject } from "../api/json-text.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import { type AnswerHeaders, headerText } from "./read-answer.ts";
 
@@ -17,8 +18,7 @@ function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | un
   if (body.byteLength === 0 || body.byteLength > errorBodyBytesMax) return undefined;
   try {
     const value: unknown = JSON.parse(utf8Text(body));
-    const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
-    if (isObject && "error" in value && typeof value.error === "string") return { ...value };
+    if (isJsonObject(value) && typeof value.error === "string") return value;
   } catch {
     // Not JSON: a proxy's page or a broken server. The caller gets the raw text.
   }
@@ -36,7 +36,9 @@ export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails):
   const envelope = errorEnvelope(bytes);
   const answeredId = acceptedCorrelationId(headerText(headers, "x-correlation-id"));
   const common = {
-    ...{ ...details, status, correlationId: answeredId ?? details.correlationId },
+    ...details,
+    status,
+    correlationId: answeredId ?? details.correlationId,
     qrfState: headerText(headers, "x-lockd-qrf-state")?.toLowerCase(),
     retryAfterMs: retryAfterOf(headers, envelope?.retry_after_seconds),
   };

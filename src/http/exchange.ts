@@ -81,7 +81,7 @@ export function exchange(
   if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
   const running = new RunningExchange(limits);
   dispatcher.dispatch(request, running);
-  return running.outcome;
+  return running.outcome.promise;
 }
 
 /** Where the answer goes: nowhere yet, into memory, or into a stream that was handed out. */
@@ -92,7 +92,7 @@ type Mode =
   | { readonly kind: "over" };
 
 class RunningExchange implements AnswerHandler {
-  readonly outcome: Promise<Answer | ExchangeFault>;
+  readonly outcome = Promise.withResolvers<Answer | ExchangeFault>();
   readonly #limits: ExchangeLimits;
   readonly #chunks: Uint8Array[] = [];
   #bytes = 0;
@@ -100,15 +100,9 @@ class RunningExchange implements AnswerHandler {
   #controller: AnswerController | undefined;
   #started = false;
   readonly #timer: { cancel(): void } | undefined;
-  #resolve: (answer: Answer | ExchangeFault) => void = () => {};
-  #reject: (reason: unknown) => void = () => {};
 
   constructor(limits: ExchangeLimits) {
     this.#limits = limits;
-    this.outcome = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
     const { clock, limitMs, signal } = limits;
     signal?.addEventListener("abort", this.#aborted, { once: true });
     if (limitMs !== undefined) this.#timer = clock.schedule(limitMs, this.#timedOut);
@@ -133,7 +127,7 @@ class RunningExchange implements AnswerHandler {
     const stream = new AnswerStream(controller, () => this.#release());
     this.#mode = { kind: "streaming", stream };
     if (!limitCoversStream) this.#timer?.cancel();
-    this.#resolve({ status, headers, body: stream });
+    this.outcome.resolve({ status, headers, body: stream });
   }
 
   onResponseData(_controller: AnswerController, chunk: Uint8Array): void {
@@ -156,7 +150,7 @@ class RunningExchange implements AnswerHandler {
     const [only] = this.#chunks;
     const isOne = this.#chunks.length === 1 && only !== undefined;
     const body = isOne ? only : Buffer.concat(this.#chunks);
-    this.#resolve({ status: mode.status, headers: mode.headers, body });
+    this.outcome.resolve({ status: mode.status, headers: mode.headers, body });
   }
 
   onResponseError(_controller: AnswerController, cause: unknown): void {
@@ -170,7 +164,7 @@ class RunningExchange implements AnswerHandler {
       return;
     }
     const reason = mode.kind === "collecting" ? "truncated" : "connection";
-    this.#resolve({ kind: "fault", sent: this.#started, reason, cause });
+    this.outcome.resolve({ kind: "fault", sent: this.#started, reason, cause });
   }
 
   readonly #aborted = (): void => {
@@ -184,7 +178,7 @@ class RunningExchange implements AnswerHandler {
       return;
     }
     if (this.#mode.kind === "over") return;
-    this.#resolve({ kind: "fault", sent: this.#started, reason: "time", cause });
+    this.outcome.resolve({ kind: "fault", sent: this.#started, reason: "time", cause });
     this.#giveUp(cause);
   };
 
@@ -195,7 +189,7 @@ class RunningExchange implements AnswerHandler {
     this.#mode = { kind: "over" };
     this.#release();
     if (mode.kind === "streaming") mode.stream.fail(reason);
-    else this.#reject(reason);
+    else this.outcome.reject(reason);
     this.#controller?.abort(reason instanceof Error ? reason : new Error("the call was aborted"));
   }
 

@@ -75,11 +75,21 @@ export class HttpCarrier {
   }
 
   /** Makes any call of the table that is JSON both ways. */
-  readonly carry: Carry = async (operation, request, call) =>
-    await this.send(operation, request, {
+  readonly carry: Carry = (operation, request, call) => this.call(operation, request, call);
+
+  /** `begin` and `send` in one; the response is read as JSON unless `details` has a `read`. */
+  async call<Request, Answer, Result = Answer>(
+    operation: Operation<Request, Answer>,
+    request: Request,
+    call: CarrierCall | undefined,
+    details: Partial<Sending<Result>> = {},
+  ): Promise<Result> {
+    return await this.send(operation, request, {
       progress: this.begin(call),
-      read: (answer) => readAnswer(operation.answer, answer, request),
+      read: (answer) => readAnswer(operation.answer, answer, request) as unknown as Result,
+      ...details,
     });
+  }
 
   /** Makes any call of the table, with retries as described in `retry.ts`. */
   async send<Request, Result>(
@@ -135,13 +145,11 @@ export class HttpCarrier {
     const { clock, onDraining } = this.options;
     const { method, headers, collectBytesMax, mayStream } = wire;
     const path = endpoint.basePath + wire.path;
+    const limitCoversStream = deadlineMs !== undefined;
     const outcome = await exchange(
       await this.#connections.to(endpoint),
       { method, path, headers, body: wire.body?.open() ?? null },
-      {
-        ...{ clock, signal, limitMs, collectBytesMax, mayStream },
-        limitCoversStream: deadlineMs !== undefined,
-      },
+      { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream },
     );
     if ("kind" in outcome) return outcome;
     const draining = headerText(outcome.headers, "shutdown-imminent");

@@ -18,12 +18,11 @@ import type { Observation } from "../api/observation.ts";
 import { attachmentCalls, CarriedAttachments } from "../api/operations/attachments.ts";
 import { backupCalls } from "../api/operations/backups.ts";
 import { keyCalls } from "../api/operations/keys.ts";
-import type { Operation } from "../api/operations/operation.ts";
 import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
 import type { Transactions } from "../api/transactions.ts";
 import type { HttpAnswer } from "./exchange.ts";
-import { HttpCarrier, type Sending } from "./http-carrier.ts";
+import { HttpCarrier } from "./http-carrier.ts";
 import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
@@ -76,7 +75,9 @@ export class HttpLockd implements Lockd {
         keyCalls.acquire,
         { ...request, blockSeconds: seconds },
         {
-          ...{ progress, headers, read: acquireResult },
+          progress,
+          headers,
+          read: acquireResult,
           tryLimitMs: acquireLimitMs(seconds, options.httpTimeoutMs),
           collectBytesMax: jsonAnswerBytesMax + collectedStateBytesMax,
         },
@@ -85,12 +86,12 @@ export class HttpLockd implements Lockd {
   };
 
   readonly keepAlive: Lockd["keepAlive"] = (request, call) =>
-    this.#send(keyCalls.keepAlive, request, call, {
+    this.#carrier.call(keyCalls.keepAlive, request, call, {
       tryLimitMs: this.#carrier.options.keepAliveTimeoutMs,
     });
 
   readonly release: Lockd["release"] = (request, call) =>
-    this.#send(keyCalls.release, request, call, {
+    this.#carrier.call(keyCalls.release, request, call, {
       read: (answer) => {
         const result = readAnswer(keyCalls.release.answer, answer);
         if (result.released) return result;
@@ -99,19 +100,24 @@ export class HttpLockd implements Lockd {
     });
 
   readonly get: Lockd["get"] = (request, call) =>
-    this.#send(keyCalls.get, request, call, {
-      ...{ read: stateResult, collectBytesMax: collectedStateBytesMax, mayStream: true },
+    this.#carrier.call(keyCalls.get, request, call, {
+      read: stateResult,
+      collectBytesMax: collectedStateBytesMax,
+      mayStream: true,
     });
 
   /** Repeated after a lost answer when the body can be read again (bytes, `ReplayableBody`). */
   readonly update: Lockd["update"] = (request, state, call) => {
     const body = new OutgoingBody(state);
-    return this.#send(keyCalls.update, request, call, { body, repeatable: body.replayable });
+    return this.#carrier.call(keyCalls.update, request, call, {
+      body,
+      repeatable: body.replayable,
+    });
   };
 
   /** Repeated after a lost answer only when it cannot apply twice. */
   readonly mutate: Lockd["mutate"] = (request, call) =>
-    this.#send(keyCalls.mutate, request, call, {
+    this.#carrier.call(keyCalls.mutate, request, call, {
       repeatable: isRepeatableMutate(request),
       read: (answer) => ({
         ...readAnswer(keyCalls.mutate.answer, answer, request),
@@ -119,43 +125,31 @@ export class HttpLockd implements Lockd {
       }),
     });
 
-  readonly remove: Lockd["remove"] = (request, call) => this.#send(keyCalls.remove, request, call);
+  readonly remove: Lockd["remove"] = (request, call) =>
+    this.#carrier.call(keyCalls.remove, request, call);
 
   readonly updateMetadata: Lockd["updateMetadata"] = (request, call) =>
-    this.#send(keyCalls.updateMetadata, request, call);
+    this.#carrier.call(keyCalls.updateMetadata, request, call);
 
   readonly describe: Lockd["describe"] = (request, call) =>
-    this.#send(keyCalls.describe, request, call);
+    this.#carrier.call(keyCalls.describe, request, call);
 
   /** Falls back to describe if the server has no status endpoint. */
   readonly status: Lockd["status"] = async (request, call) => {
     const progress = this.#carrier.begin(call);
     try {
-      return await this.#send(keyCalls.status, request, call, { progress });
+      return await this.#carrier.call(keyCalls.status, request, call, { progress });
     } catch (error) {
       const unknownPath = error instanceof LockdApiError && error.status === 404;
       if (!unknownPath) throw error;
     }
-    const description = await this.#send(keyCalls.describe, request, call, { progress });
+    const description = await this.#carrier.call(keyCalls.describe, request, call, { progress });
     return statusOfDescription(description, this.#carrier.options.clock.wallMs());
   };
 
   /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
   close(): Promise<void> {
     return this.#carrier.close();
-  }
-
-  async #send<Request, Answer, Result = Answer>(
-    operation: Operation<Request, Answer>,
-    request: Request,
-    call: CarrierCall | undefined,
-    details: Partial<Sending<Result>> = {},
-  ): Promise<Result> {
-    return await this.#carrier.send(operation, request, {
-      progress: this.#carrier.begin(call),
-      read: (answer) => readAnswer(operation.answer, answer, request) as unknown as Result,
-      ...details,
-    });
   }
 }
 
@@ -219,9 +213,13 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
   const held = leaseId !== undefined && remainingMs > 0;
   return {
     ...description,
-    ...{ held, remainingMs: held ? Math.round(remainingMs) : undefined },
-    ...{ fencingToken: 0, txnId: undefined, staged: false },
-    ...{ acquiredAtUnix: undefined, waiters: undefined },
+    held,
+    remainingMs: held ? Math.round(remainingMs) : undefined,
+    fencingToken: 0,
+    txnId: undefined,
+    staged: false,
+    acquiredAtUnix: undefined,
+    waiters: undefined,
   };
 }
 
@@ -232,14 +230,11 @@ function httpAttachments(carrier: HttpCarrier): Attachments {
     /** Fails over to another endpoint only if the body can still be sent from its start. */
     attach: async (request, content, call) => {
       const body = new OutgoingBody(content);
-      return await carrier.send(attach, request, {
-        ...{ body, repeatable: body.replayable, progress: carrier.begin(call) },
-        read: (answer) => readAnswer(attach.answer, answer, request),
-      });
+      return await carrier.call(attach, request, call, { body, repeatable: body.replayable });
     },
-    retrieve: async (request, call) =>
-      await carrier.send(retrieve, request, {
-        ...{ progress: carrier.begin(call), mayStream: true },
+    retrieve: (request, call) =>
+      carrier.call(retrieve, request, call, {
+        mayStream: true,
         collectBytesMax: collectedStateBytesMax,
         read: (answer) => retrieved(answer, request),
       }),
@@ -281,9 +276,6 @@ function httpBackups(carrier: HttpCarrier): Backups {
       }),
     /** Never retried: a restore whose response was lost may have begun. */
     restore: async (request, backup, call) =>
-      await carrier.send(backupCalls.restore, request, {
-        ...{ progress: carrier.begin(call), body: new OutgoingBody(backup) },
-        read: (answer) => readAnswer(backupCalls.restore.answer, answer),
-      }),
+      await carrier.call(backupCalls.restore, request, call, { body: new OutgoingBody(backup) }),
   };
 }

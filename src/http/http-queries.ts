@@ -18,14 +18,13 @@ import { RowReader } from "./row-reader.ts";
 export function httpQueries(carrier: HttpCarrier): Queries {
   const keys: Queries["keys"] = async (request, call) => {
     const asked = { ...request, returnMode: request.returnMode ?? "keys" };
-    const progress = carrier.begin(call);
-    return await carrier.send(queryCalls.keys, asked, { progress, read: keysResult });
+    return await carrier.call(queryCalls.keys, asked, call, { read: keysResult });
   };
   const documents: Queries["documents"] = async (request, call) => {
     const asked = { ...request, returnMode: request.returnMode ?? "documents" };
     const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
-    return await carrier.send(queryCalls.keys, asked, {
-      ...{ progress: carrier.begin(call), mayStream: "always" },
+    return await carrier.call(queryCalls.keys, asked, call, {
+      mayStream: "always",
       read: (answer) => new HttpDocuments(answer, request.namespace ?? "", sameKeys),
     });
   };

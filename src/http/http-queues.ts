@@ -121,14 +121,10 @@ export class HttpQueues extends CarriedQueues implements Queues {
   /** Best effort: a message that cannot be returned is redelivered when its lease expires. */
   async #deferAll(unread: readonly UnreadDelivery[]): Promise<void> {
     const deferring = unread.map(async (delivery) => {
-      const { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag } = delivery;
       const { state, correlationId } = delivery;
+      const stateLease = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
       await this.nack(
-        {
-          ...{ namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag },
-          ...{ stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken },
-          intent: "defer",
-        },
+        { ...delivery, ...stateLease, intent: "defer" },
         { timeoutMs: giveBackMsMax, correlationId: correlationId || undefined },
       );
     });

@@ -49,7 +49,11 @@ export class NodeDispatcher implements RequestDispatcher {
     const { protocol, hostname, port, host } = this.#origin;
     const { method, path, body } = outgoing;
     const sent = request({
-      ...{ agent: this.#agent, protocol, method, path, headers: headersOf(outgoing, host) },
+      agent: this.#agent,
+      protocol,
+      method,
+      path,
+      headers: headersOf(outgoing, host),
       ...(endpoint.socketPath === undefined
         ? { host: hostname.replace(/^\[|\]$/g, ""), port }
         : { socketPath: endpoint.socketPath }),

@@ -1,7 +1,7 @@
 /** Parses responses as the operation table describes them; unknown members are ignored. */
 import { acceptedCorrelationId } from "../api/correlation-id.ts";
 import { LockdProtocolError } from "../api/errors.ts";
-import { JsonText, parseJson } from "../api/json-text.ts";
+import { isJsonObject, JsonText, parseJson } from "../api/json-text.ts";
 import { type Field, type Fields, rowsOf } from "../api/operations/fields.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { HttpAnswer } from "./exchange.ts";
@@ -46,7 +46,7 @@ export function jsonObject(bytes: Uint8Array): Json {
   } catch (cause) {
     throw new LockdProtocolError("protocol", "the answer is not JSON", { cause });
   }
-  if (isObject(value)) return value;
+  if (isJsonObject(value)) return value;
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
@@ -122,7 +122,7 @@ const forms: Readonly<
   true: isFlag,
   object: {
     wanted: "an object",
-    is: (value) => (value instanceof JsonText ? value.text.startsWith("{") : isObject(value)),
+    is: (value) => (value instanceof JsonText ? value.text.startsWith("{") : isJsonObject(value)),
   },
   any: { wanted: "anything", is: () => true },
   list: { wanted: "a list", is: Array.isArray },
@@ -153,7 +153,7 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
       return of === undefined ? value : readMembers(of, value as Json);
     case "list":
       return (value as unknown[]).map((item) => {
-        if (isObject(item)) return readMembers(of ?? {}, item);
+        if (isJsonObject(item)) return readMembers(of ?? {}, item);
         throw wrong(wire, "a list of objects", item);
       });
     default:
@@ -166,10 +166,6 @@ function oneOf(text: string, wire: string, { words, absent }: Field<unknown>): u
   if (words?.includes(text)) return text;
   if (absent !== undefined) return absent;
   throw new LockdProtocolError("protocol", `the answer names an unknown ${wire}: ${text}`);
-}
-
-function isObject(value: unknown): value is Json {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function wrong(name: string, wanted: string, value: unknown): LockdProtocolError {

@@ -78,7 +78,7 @@ export class MultipartDecoder {
    */
   next(): MultipartEvent | undefined {
     const event = this.#step();
-    if (event === undefined && this.#isView) this.#letGo();
+    if (event === undefined && this.#isView) this.#copyRest();
     return event;
   }
 
@@ -88,7 +88,7 @@ export class MultipartDecoder {
   }
 
   /** Copies the unread rest of the chunk, so that the source may reuse its memory. */
-  #letGo(): void {
+  #copyRest(): void {
     this.#window = Buffer.from(this.#window.subarray(this.#at));
     this.#searched = Math.max(0, this.#searched - this.#at);
     this.#at = 0;

@@ -54,11 +54,6 @@ export class PartHeaders {
     this.#fields = fields;
   }
 
-  /** A field by its lower-case name. */
-  field(name: string): string | undefined {
-    return this.#fields.get(name);
-  }
-
   /** `name` of the content disposition; undefined when it has none. */
   get name(): string | undefined {
     return parseHeaderValue(this.#fields.get("content-disposition") ?? "")?.parameters.get("name");

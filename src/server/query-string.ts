@@ -27,6 +27,11 @@ export class Query {
   }
 }
 
+/** The text, or undefined if it is empty or only white space. */
+export function nonBlank(text: string | undefined): string | undefined {
+  return text?.trim() === "" ? undefined : text;
+}
+
 function decode(text: string): string | undefined {
   if (!text.includes("%") && !text.includes("+")) return text;
   try {

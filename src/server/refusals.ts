@@ -79,13 +79,11 @@ function refuse(
 ): void {
   const { status, body } = errorAnswer(why.error);
   const json = Buffer.from(JSON.stringify(body));
-  const headers = [
-    ...["X-Correlation-Id", router.correlationIdFor(why.request ?? {})],
-    ...["Content-Type", "application/json", ...(why.headers ?? [])],
-    ...["Content-Length", String(json.length)],
-    ...(router.draining ? ["Shutdown-Imminent", "true"] : []),
-    ...["Date", new Date().toUTCString(), "Connection", "close"],
-  ];
+  const headers = ["X-Correlation-Id", router.correlationIdFor(why.request ?? {})];
+  headers.push("Content-Type", "application/json", ...(why.headers ?? []));
+  headers.push("Content-Length", String(json.length));
+  if (router.draining) headers.push("Shutdown-Imminent", "true");
+  headers.push("Date", new Date().toUTCString(), "Connection", "close");
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}\r\n`;
   for (let at = 0; at < headers.length; at += 2) head += `${headers[at]}: ${headers[at + 1]}\r\n`;
   // After a full close, data that the client is still sending would reset the connection and

@@ -3,6 +3,7 @@ import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
+import { utf8Text } from "../bytes/utf8-text.ts";
 import type { Exchange } from "./exchange.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
 import { RequestChunks } from "./request-chunks.ts";
@@ -22,11 +23,7 @@ function hasNoBody(request: IncomingMessage): boolean {
  * The whole body.
  * @throws `code` beyond `bytesMax`; rejects when the client breaks off
  */
-export function collect(
-  exchange: Exchange,
-  bytesMax: number,
-  code: ErrorCode,
-): Promise<Uint8Array> {
+function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
   const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
   const tooLarge = (): Error => failure(code, `the body is larger than ${bytesMax} bytes`);
@@ -35,7 +32,7 @@ export function collect(
     const parts: Buffer[] = [];
     let size = 0;
     // Remove the listeners when done: the request may wait for hours and would retain the chunks.
-    const letGo = (): void => {
+    const stopListening = (): void => {
       request.off("data", take);
       request.off("end", end);
       request.off("error", reject);
@@ -43,7 +40,7 @@ export function collect(
     const take = (chunk: Buffer): void => {
       size += chunk.length;
       if (size > bytesMax) {
-        letGo();
+        stopListening();
         request.resume();
         reject(tooLarge());
         return;
@@ -51,7 +48,7 @@ export function collect(
       parts.push(chunk);
     };
     const end = (): void => {
-      letGo();
+      stopListening();
       const [only] = parts;
       resolve(parts.length === 1 && only !== undefined ? only : join(parts));
     };
@@ -73,8 +70,7 @@ export async function collectText(
   bytesMax: number,
   code: ErrorCode,
 ): Promise<string> {
-  const bytes = await collect(exchange, bytesMax, code);
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
+  return utf8Text(await collect(exchange, bytesMax, code));
 }
 
 /**

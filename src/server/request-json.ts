@@ -1,7 +1,7 @@
 /** Decodes the JSON bodies of requests as the operation table describes them. */
 import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { parseJson } from "../api/json-text.ts";
+import { isJsonObject, parseJson } from "../api/json-text.ts";
 import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts";
 
 type Json = Record<string, unknown>;
@@ -23,7 +23,7 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   const { code = "invalid_body", lenient = false } = manner;
   const value = lenient ? firstValue(text, fields) : onlyValue(text, code);
   if (value === null) return {};
-  if (!isObject(value)) throw failure(code, "the body must be one JSON object");
+  if (!isJsonObject(value)) throw failure(code, "the body must be one JSON object");
   const members = checkedMembers(value, fields, manner);
   const free = Object.keys(members).filter((name) => isFree(bodyFields(fields).get(name)));
   if (free.length === 0) return members;
@@ -92,18 +92,14 @@ function isOfKind(value: unknown, { kind }: Field<unknown>): boolean {
     case "strings":
       return Array.isArray(value) && value.every((item) => typeof item === "string");
     case "list":
-      return Array.isArray(value) && value.every(isObject);
+      return Array.isArray(value) && value.every(isJsonObject);
     case "object":
-      return isObject(value);
+      return isJsonObject(value);
     case "any":
       return true;
     default:
       return Number.isSafeInteger(value);
   }
-}
-
-function isObject(value: unknown): value is Json {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 const rightForms: Readonly<Partial<Record<Field<unknown>["kind"], string>>> = {

@@ -15,9 +15,7 @@ export const attachmentInfo: is.Fields<api.AttachmentInfo> = {
   updatedAtUnix: { ...is.count, omitEmpty: true },
 };
 
-const inQuery = { kind: "string", omitEmpty: true, inQuery: true } as const;
-
-const selector: is.Fields<api.AttachmentSelector> = { id: inQuery, name: inQuery };
+const selector: is.Fields<api.AttachmentSelector> = { id: is.textInQuery, name: is.textInQuery };
 
 const listing: is.Fields<api.ListAttachmentsRequest> = { ...lease, public: is.optionalFlag };
 
@@ -82,8 +80,8 @@ const attach: Operation<api.AttachRequest, api.AttachResult> = {
   unlimited: true,
   request: {
     ...lease,
-    name: inQuery,
-    contentType: inQuery,
+    name: is.textInQuery,
+    contentType: is.textInQuery,
     maxBytes: { kind: "decimal", inQuery: true },
     preventOverwrite: { kind: "boolean", inQuery: true },
   },

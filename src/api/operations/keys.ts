@@ -9,7 +9,7 @@ import { type AnyOperation, type Operation, type Permission, plain } from "./ope
 /** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {
   key: { kind: "string", must: true, absent: "", inQuery: true },
-  namespace: { kind: "string", omitEmpty: true, inQuery: true },
+  namespace: is.textInQuery,
 };
 
 const tokenHeader = { header: "X-Fencing-Token" } as const;
@@ -211,7 +211,7 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
     ...lease,
     ...conditions,
     ...change,
-    namespace: { kind: "string", omitEmpty: true, inQuery: true, orBody: true },
+    namespace: { ...is.textInQuery, orBody: true },
     mutations: is.texts,
   },
   answer: updated,

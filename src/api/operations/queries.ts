@@ -3,8 +3,7 @@ import type * as api from "../queries.ts";
 import * as is from "./fields.ts";
 import { type AnyOperation, carried, type Operation, plain } from "./operation.ts";
 
-const inQuery = { kind: "string", omitEmpty: true, inQuery: true } as const;
-const orBody = { ...inQuery, orBody: true } as const;
+const orBody = { ...is.textInQuery, orBody: true } as const;
 
 const config: is.Fields<api.NamespaceConfig> = {
   namespace: is.text,
@@ -46,7 +45,7 @@ const plainCalls = {
     access: "read and write",
     changes: false,
     bare: true,
-    request: { namespace: inQuery },
+    request: { namespace: is.textInQuery },
     answer: config,
     run: ({ queries }, request, call) => queries.namespaceConfig(request, call),
   }),
@@ -86,8 +85,8 @@ const keys: Operation<api.QueryRequest, api.QueryKeys> = {
   mayBeEmpty: true,
   request: {
     namespace: orBody,
-    engine: inQuery,
-    refresh: inQuery,
+    engine: is.textInQuery,
+    refresh: is.textInQuery,
     returnMode: { ...orBody, wire: "return", words: ["keys", "documents"] },
     selector: is.anything,
     limit: is.optionalInteger,

@@ -65,7 +65,7 @@ export class OtlpTracing implements Tracing {
     readonly telemetry: Telemetry;
   }) {
     const { endpoint, version, telemetry } = options;
-    const exporter = toldExporter(exporterOf(endpoint), telemetry);
+    const exporter = loggingExporter(exporterOf(endpoint), telemetry);
     this.#provider = new TracerProvider({
       resource: resourceFromAttributes({ "service.name": "lockd", "service.version": version }),
       spanProcessors: [
@@ -143,8 +143,8 @@ function exporterOf({ protocol, url }: OtlpEndpoint): SpanExporter {
 }
 
 /** Export failures are only logged; an unreachable collector just at debug level. */
-function toldExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporter {
-  const tell = (error: Error | undefined, spans: number): void => {
+function loggingExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporter {
+  const log = (error: Error | undefined, spans: number): void => {
     const sys = "observability.telemetry.exporter";
     const text = String(error?.message ?? "no reason given");
     if (/ECONNREFUSED|ENOTFOUND|EAI_AGAIN/.test(text)) {
@@ -154,7 +154,7 @@ function toldExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporter {
   return {
     export: (spans, resultCallback) =>
       inner.export(spans, (result) => {
-        if (result.code === ExportResultCode.FAILED) tell(result.error, spans.length);
+        if (result.code === ExportResultCode.FAILED) log(result.error, spans.length);
         resultCallback(result);
       }),
     shutdown: () => inner.shutdown(),

@@ -4,6 +4,7 @@ import type { AcquireRequest } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../exchange.ts";
 import { bodyReader, jsonOf, sendResult } from "../operation-endpoint.ts";
+import { nonBlank } from "../query-string.ts";
 import { collectText } from "../request-body.ts";
 import type { Route } from "../route.ts";
 
@@ -18,7 +19,7 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
   const request = readAcquire(text, exchange);
   return {
     ...request,
-    txnId: nonEmpty(request.txnId) ?? exchange.header("x-txn-id"),
+    txnId: nonBlank(request.txnId) ?? exchange.header("x-txn-id"),
     returnState: exchange.header("x-lockd-return-state") === "1",
   };
 }
@@ -50,7 +51,7 @@ const readKeepAlive = bodyReader(keyCalls.keepAlive);
 
 async function keepAlive(exchange: Exchange): Promise<void> {
   const body = await leaseRequest(exchange, readKeepAlive);
-  const request = { ...body, txnId: nonEmpty(exchange.header("x-txn-id")?.trim()) ?? body.txnId };
+  const request = { ...body, txnId: nonBlank(exchange.header("x-txn-id")?.trim()) ?? body.txnId };
   const lockd = exchange.lockdFor(keyCalls.keepAlive, request);
   sendResult(exchange, keyCalls.keepAlive, await lockd.keepAlive(request, exchange));
 }
@@ -77,10 +78,6 @@ async function leaseRequest<Request>(
     }
     throw error;
   }
-}
-
-function nonEmpty(text: string | undefined): string | undefined {
-  return text === undefined || text.trim() === "" ? undefined : text;
 }
 
 export const leaseRoutes: readonly Route[] = [

@@ -1,11 +1,12 @@
 /** Parses a query request from its URL and body. */
 import { failure } from "../../api/errors.ts";
+import { isJsonObject } from "../../api/json-text.ts";
 import type { QueryRequest } from "../../api/queries.ts";
 import { parseReturnMode } from "../../api/query-words.ts";
 import { parseKeepingDigits } from "../../lql/json/parse-keeping-digits.ts";
 import { selectorOfParameters } from "../../lql/selector/selector-parameters.ts";
 import type { Exchange } from "../exchange.ts";
-import type { Query } from "../query-string.ts";
+import { nonBlank, type Query } from "../query-string.ts";
 import { collectText } from "../request-body.ts";
 
 /**
@@ -37,14 +38,9 @@ export async function askedQuery(exchange: Exchange) {
   return { request, returns: knownMode(returnMode) ?? body.returnMode };
 }
 
-function nonBlank(text: string | undefined): string | undefined {
-  return text === undefined || text.trim() === "" ? undefined : text;
-}
-
 function bodyOf(text: string) {
   const members = text.trim() === "" ? {} : objectOf(text);
-  const { namespace, cursor, limit, selector, fields } = members;
-  const { return: mode } = members;
+  const { namespace, cursor, limit, selector, fields, return: mode } = members;
   return {
     namespace: textOf("namespace", namespace),
     cursor: textOf("cursor", cursor),
@@ -63,9 +59,7 @@ function objectOf(text: string): Readonly<Record<string, unknown>> {
     throw failure("invalid_body", "the body is not one JSON value", { cause });
   }
   if (value === null) return {};
-  if (typeof value === "object" && !Array.isArray(value)) {
-    return value as Readonly<Record<string, unknown>>;
-  }
+  if (isJsonObject(value)) return value;
   throw failure("invalid_body", "the body must be one JSON object");
 }
 
@@ -98,8 +92,7 @@ function selectorOf(query: Query, selector: unknown): unknown {
 
 function isEmpty(selector: unknown): boolean {
   if (selector === undefined || selector === null) return true;
-  const isObject = typeof selector === "object" && !Array.isArray(selector);
-  return isObject && Object.keys(selector).length === 0;
+  return isJsonObject(selector) && Object.keys(selector).length === 0;
 }
 
 /** Invalid JSON is passed on as a string, which the engine rejects as not being an object. */

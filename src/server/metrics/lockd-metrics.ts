@@ -66,12 +66,12 @@ export class LockdMetrics implements IndexMeasures {
   }
 
   /**
-   * Renders a scrape after `look` has set the gauges. Scrapes run one at a time, because the output
+   * Renders a scrape after `sample` has set the gauges. Scrapes run one at a time, as the output
    * format is a property of the registry.
    */
-  text(openMetrics: boolean, look: () => Promise<unknown>) {
+  text(openMetrics: boolean, sample: () => Promise<unknown>) {
     const scrape = this.#scrapes.then(async () => {
-      await look();
+      await sample();
       const type = openMetrics
         ? Registry.OPENMETRICS_CONTENT_TYPE
         : Registry.PROMETHEUS_CONTENT_TYPE;

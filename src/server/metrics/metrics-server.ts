@@ -13,10 +13,10 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { headersTimeoutMs } from "../limits.ts";
 import { type ListenerAddress, listen } from "../listener.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
-import { type LookedAt, lookAtAll } from "./looked-at.ts";
 import { prometheusName } from "./metric-table.ts";
+import { type GaugeSources, sampleGauges } from "./sampled-gauges.ts";
 
-export interface MetricsOptions extends LookedAt {
+export interface MetricsOptions extends GaugeSources {
   readonly metrics: LockdMetrics;
   readonly listener: ListenerAddress;
   readonly telemetry: Telemetry;
@@ -47,7 +47,7 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
     else if (path !== "/metrics") response.writeHead(404).end();
     else {
       const wantsOpen = request.headers.accept?.includes("application/openmetrics-text") === true;
-      const { type, body } = await metrics.text(wantsOpen, () => lookAtAll(metrics, options));
+      const { type, body } = await metrics.text(wantsOpen, () => sampleGauges(metrics, options));
       response.writeHead(200, { "Content-Type": type }).end(body);
     }
   };
@@ -115,14 +115,15 @@ function addHistogram(registry: Registry, meter: MeterReader, name: EngineHistog
   const { labels, help } = engineHistograms[name];
   const unit = name.endsWith("_ms") ? { unit: "ms" as const } : {};
   const prefix = prometheusName(`lockd.${name}`, { kind: "histogram", ...unit });
+  const family = { name: prefix, help, type: "histogram", aggregator: "sum" };
   const metric = {
-    ...{ name: prefix, help, type: "histogram", aggregator: "sum" },
+    ...family,
     reset() {},
     async get() {
       const values = meter
         .histogramSeries(name)
         .flatMap((series) => valuesOf(prefix, series, labelled(labels, series.values)));
-      return { name: prefix, help, type: "histogram", aggregator: "sum", values };
+      return { ...family, values };
     },
   };
   registry.registerMetric(metric as unknown as Histogram);

@@ -33,27 +33,27 @@ export interface MeteredEngine extends ServedLockd {
   readonly queues: ServedQueues & { consumers(): QueueConsumers };
 }
 
-export interface LookedAt {
+export interface GaugeSources {
   readonly lockd: MeteredEngine;
   readonly indexBacklog: () => readonly IndexBacklog[];
   readonly sampleMachine: () => Promise<MachineSample>;
 }
 
-export async function lookAtAll(metrics: LockdMetrics, at: LookedAt): Promise<void> {
+export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources): Promise<void> {
   // Constants for now: a server coordinates only its own store and throttles nobody.
   metrics.gauge("lockd.ha.active").set(1);
   metrics.gauge("lockd.tc.leader").set(1);
   metrics.gauge("lockd.tc.term").set(0);
   metrics.gauge("lockd.qrf.state").set(0);
-  lookAtIndex(metrics, at.indexBacklog());
+  setIndexGauges(metrics, sources.indexBacklog());
   await Promise.all([
-    lookAtLockd(metrics, at.lockd),
-    at.sampleMachine().then((sample) => lookAtMachine(metrics, sample)),
+    setLockdGauges(metrics, sources.lockd),
+    sources.sampleMachine().then((sample) => setMachineGauges(metrics, sample)),
   ]);
 }
 
 /** A gauge whose source could not be read keeps its last value: unknown is not zero. */
-async function lookAtLockd(metrics: LockdMetrics, lockd: MeteredEngine): Promise<void> {
+async function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine): Promise<void> {
   const overview = await lockd.observation.overview({ limit: 0 });
   const { counts, queues, transactions, trouble } = overview;
   const isRead = (part: OverviewTrouble["part"]) => trouble.every((one) => one.part !== part);
@@ -69,7 +69,7 @@ async function lookAtLockd(metrics: LockdMetrics, lockd: MeteredEngine): Promise
       pending.set({ lockd_namespace: namespace, lockd_queue: queue }, ready);
     }
   }
-  lookAtConsumers(metrics, queues, lockd.queues.consumers());
+  setConsumersGauges(metrics, queues, lockd.queues.consumers());
   if (!isRead("transactions")) return;
   const pending = transactions.filter(({ state }) => state === "pending").length;
   metrics.gauge("lockd.txn.pending").set(pending);
@@ -77,7 +77,7 @@ async function lookAtLockd(metrics: LockdMetrics, lockd: MeteredEngine): Promise
 }
 
 /** Consumers wait at empty queues, which the overview omits, so they are counted separately. */
-function lookAtConsumers(
+function setConsumersGauges(
   metrics: LockdMetrics,
   shown: readonly QueueSummary[],
   consumers: QueueConsumers,
@@ -92,7 +92,7 @@ function lookAtConsumers(
   metrics.gauge("lockd.queue.consumers").set(consumers.total);
 }
 
-function lookAtIndex(metrics: LockdMetrics, backlog: readonly IndexBacklog[]): void {
+function setIndexGauges(metrics: LockdMetrics, backlog: readonly IndexBacklog[]): void {
   const depth = metrics.gauge("lockd.index.queue.depth");
   const lag = metrics.gauge("lockd.index.queue.lag_ms");
   depth.reset();
@@ -104,7 +104,7 @@ function lookAtIndex(metrics: LockdMetrics, backlog: readonly IndexBacklog[]): v
   }
 }
 
-function lookAtMachine(metrics: LockdMetrics, sample: MachineSample): void {
+function setMachineGauges(metrics: LockdMetrics, sample: MachineSample): void {
   metrics.count("lockd.lsf.sample", 1, {});
   metrics.gauge("lockd.lsf.rss.bytes").set(process.memoryUsage.rss());
   metrics.gauge("lockd.lsf.goroutines").set(process.getActiveResourcesInfo().length);
