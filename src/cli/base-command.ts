@@ -96,13 +96,13 @@ export abstract class BaseCommand {
         await this.#connection?.lockd.close();
       }
     } catch (error) {
-      await this.tell(error);
+      await this.reportFailure(error);
       if (isForShell) failEvaluation(Number(process.exitCode));
     }
   }
 
   /** Prints the error and sets the exit code. */
-  protected async tell(error: unknown): Promise<void> {
+  protected async reportFailure(error: unknown): Promise<void> {
     const report = failureReport(parseFailure(error, this.context.id));
     const asJson = this.argv.includes("--json");
     note(asJson ? printJson(report.json) : report.text);

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { benchPlan, measureNames, refuseUnlessMeant } from "../cli/bench/bench-plan.ts";
+import { benchPlan, measureNames, requireYesForRemote } from "../cli/bench/bench-plan.ts";
 import { clientConfig, selectMode } from "../cli/connection/connect.ts";
 import { Flags } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -36,7 +36,7 @@ export default class Bench extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
     const plan = benchPlan(flags);
-    refuseUnlessMeant(selectMode(this.input, await clientConfig(this.input)), flags.yes);
+    requireYesForRemote(selectMode(this.input, await clientConfig(this.input)), flags.yes);
     const signal = this.interruptible();
     const connection = await this.connect();
     const { benchJson, benchText, runBench } = await import("../cli/bench/run-bench.ts");

@@ -60,9 +60,9 @@ export default class Dequeue extends BaseCommand {
     }
     const asJson = flags.json || flags.output === "json";
     const named = payloadPath === "-" ? "" : payloadPath;
-    const told = asJson ? jsonText(deliveryJson(delivery, named)) : deliveryLines(delivery, named);
+    const text = asJson ? jsonText(deliveryJson(delivery, named)) : deliveryLines(delivery, named);
     if (file === undefined) note(`payload written to ${payloadPath}`);
-    if (payloadPath === "-") note(told);
-    else await writeOut(told);
+    if (payloadPath === "-") note(text);
+    else await writeOut(text);
   }
 }

@@ -47,7 +47,7 @@ export default class Top extends BaseCommand {
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     await topLoop({
-      look: () => lockd.observation.overview(request, call),
+      poll: () => lockd.observation.overview(request, call),
       refreshMs: flags.once ? undefined : refreshMs,
       asJson: flags.json,
       signal: call.signal,

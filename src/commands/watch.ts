@@ -33,11 +33,11 @@ export default class Watch extends BaseCommand {
     const namespace = flags.namespace ?? process.env.LOCKD_CLIENT_NAMESPACE;
     const plan = watchPlan({ ...flags, namespace }, args.key);
     // Confirm the start on a terminal, so that a quiet key does not look like a hang.
-    const isTold = flags.verbose || process.stderr.isTTY === true;
+    const announces = flags.verbose || process.stderr.isTTY === true;
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     await showChanges(lockd.observation, plan, call, () => {
-      if (isTold) note("watching; Ctrl-C ends it");
+      if (announces) note("watching; Ctrl-C ends it");
     });
   }
 }

@@ -43,7 +43,7 @@ export function benchPlan(flags: {
 }
 
 /** A benchmark loads the server, so a remote one needs `--yes`. @throws UsageError */
-export function refuseUnlessMeant(mode: Mode, yes: boolean): void {
+export function requireYesForRemote(mode: Mode, yes: boolean): void {
   if (mode.kind === "inline" || yes) return;
   const away = mode.endpoints.split(",").find((endpoint) => !isOnThisMachine(endpoint.trim()));
   if (away === undefined) return;

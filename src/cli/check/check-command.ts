@@ -69,7 +69,7 @@ function rangesOf(
 export interface Probe {
   readonly flags: ConnectFlags & ThresholdFlags & { readonly json?: boolean | undefined };
   readonly metrics: readonly string[];
-  readonly look: (lockd: Lockd, call: LockdCall) => Promise<CheckFacts>;
+  readonly collect: (lockd: Lockd, call: LockdCall) => Promise<CheckFacts>;
 }
 
 /**
@@ -83,18 +83,18 @@ export abstract class CheckCommand extends BaseCommand {
   protected abstract plan(): Promise<Probe>;
 
   protected override async run(): Promise<void> {
-    const { flags, metrics, look } = await this.plan();
+    const { flags, metrics, collect } = await this.plan();
     const thresholds = thresholdsOf(flags, metrics);
     const timeout = flags.timeout ?? timeoutDefault;
     const retries = flags.retries ?? retriesDefault;
     const limitMs = parseTimeLimit(timeout, "--timeout");
     const call = { correlationId: this.correlationId, timeoutMs: limitMs || undefined };
     const { lockd } = await this.connect({ ...this.input, flags: { ...flags, timeout, retries } });
-    const result = judge(this.#name, await look(lockd, call), thresholds);
+    const result = judge(this.#name, await collect(lockd, call), thresholds);
     await print(result, flags.json === true);
   }
 
-  protected override async tell(error: unknown): Promise<void> {
+  protected override async reportFailure(error: unknown): Promise<void> {
     const report = failureReport(parseFailure(error, this.context.id));
     const status = report.exitCode === exitCodes.usage ? "UNKNOWN" : this.unreachable;
     const [line = ""] = report.text.replace(/^lockd: /, "").split("\n");

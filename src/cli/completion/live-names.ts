@@ -33,7 +33,7 @@ export async function liveNames(
   if (mode.kind === "inline" && !(await storeIsMade(mode.storeUrl))) return [];
   const { lockd } = await connect(input);
   try {
-    return (await askedOf(lockd, question, env, limitMs)).slice(0, candidatesMax);
+    return (await fetchNames(lockd, question, env, limitMs)).slice(0, candidatesMax);
   } finally {
     await lockd.close();
   }
@@ -67,7 +67,7 @@ function connectInput(
   };
 }
 
-async function askedOf(
+async function fetchNames(
   lockd: Lockd,
   { source, prefix, typed }: NameQuestion,
   env: NodeJS.ProcessEnv,

@@ -90,7 +90,7 @@ const variables = [
 ] as const;
 
 /** Warns when variables of this shell, such as those `acquire` exports, override the context. */
-export function noteWhatGoesBefore(context: string, env: NodeJS.ProcessEnv): void {
+export function noteContextOverrides(context: string, env: NodeJS.ProcessEnv): void {
   const given = (name: string): string | undefined => firstGiven(env[name]);
   const set = variables.filter((name) => given(name) !== undefined && given(name) !== context);
   if (set.length === 0) return;

@@ -17,7 +17,7 @@ export interface ServerToExamine {
   readonly version: string;
 }
 
-export interface ServerLook {
+export interface ServerSample {
   readonly overview: Overview;
   readonly sentAtMs: number;
   readonly answeredAtMs: number;
@@ -30,21 +30,21 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    return lookFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
+    return sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
   } catch (error) {
     const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
     return [failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix)];
   }
 }
 
-export function lookFindings(label: string, version: string, look: ServerLook): Finding[] {
-  const { overview, sentAtMs, answeredAtMs } = look;
+export function sampleFindings(label: string, version: string, sample: ServerSample): Finding[] {
+  const { overview, sentAtMs, answeredAtMs } = sample;
   const tripMs = answeredAtMs - sentAtMs;
   const findings = [
     tripMs > latencyMsWarn
       ? warned("server", `${label} takes ${tripMs} ms`, "look for load, or a slow network")
       : fine("server", `${label} answers in ${tripMs} ms, up ${spanText(overview.uptimeMs)}`),
-    clockFinding(label, look),
+    clockFinding(label, sample),
     versionFinding(label, version, overview.version),
   ];
   if (overview.draining) {
@@ -56,7 +56,7 @@ export function lookFindings(label: string, version: string, look: ServerLook): 
   return findings;
 }
 
-function clockFinding(label: string, { overview, sentAtMs, answeredAtMs }: ServerLook): Finding {
+function clockFinding(label: string, { overview, sentAtMs, answeredAtMs }: ServerSample): Finding {
   const offsetMs = overview.nowUnixMs - (sentAtMs + answeredAtMs) / 2;
   const surelyMs = Math.abs(offsetMs) - (answeredAtMs - sentAtMs) / 2;
   const side = offsetMs < 0 ? "behind" : "ahead of";

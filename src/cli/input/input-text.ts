@@ -28,7 +28,7 @@ export function fileText(bytes: Uint8Array, name: string): string {
  *   UTF-8 nor marked as UTF-16
  */
 export function utf8Of(bytes: Uint8Array, name: string): Uint8Array {
-  const { decoder, rest } = begun(bytes);
+  const { decoder, rest } = detectEncoding(bytes);
   const utf8 = decoder === undefined ? rest : fromUtf16(decoder, rest, { name });
   if (isText(utf8)) return utf8;
   let line = 1;
@@ -54,7 +54,7 @@ export async function* utf8Chunks(
     if (start !== undefined) {
       start = Buffer.concat([start, chunk]);
       if (start.length < markBytesMax) continue;
-      ({ decoder, rest: bytes } = begun(start));
+      ({ decoder, rest: bytes } = detectEncoding(start));
       start = undefined;
     }
     yield decoder === undefined ? bytes : fromUtf16(decoder, bytes, { name, stream: true });
@@ -70,7 +70,7 @@ export function lineText(bytes: Uint8Array): string {
 }
 
 /** Strips the byte-order mark and picks a decoder; UTF-8 needs none. */
-function begun(bytes: Uint8Array): { decoder: TextDecoder | undefined; rest: Uint8Array } {
+function detectEncoding(bytes: Uint8Array): { decoder: TextDecoder | undefined; rest: Uint8Array } {
   const mark = marks.find((one) => one.bytes.equals(bytes.subarray(0, one.bytes.length)));
   if (mark === undefined) return { decoder: undefined, rest: bytes };
   const isPlain = mark.encoding === "utf-8";

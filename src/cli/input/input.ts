@@ -65,7 +65,7 @@ export interface FileBody {
 /** Opens `file`, or standard input for `-`. @throws UsageError when it cannot be read */
 export async function openFileBody(file: string): Promise<FileBody> {
   if (file === "-") {
-    const body = await begun(process.stdin, "stdin");
+    const body = await nonEmpty(process.stdin, "stdin");
     // An undrained pipe would keep the process waiting for its writer.
     return { body, size: undefined, close: async () => void process.stdin.destroy() };
   }
@@ -79,7 +79,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
     if (!found.isFile()) {
       const stream = opened.createReadStream({ autoClose: false }) as AsyncIterable<Uint8Array>;
       // An empty pipe suggests that its writer failed; /dev/null is empty on purpose.
-      const body = found.isFIFO() ? await begun(stream, file) : stream;
+      const body = found.isFIFO() ? await nonEmpty(stream, file) : stream;
       return { body, size: undefined, close };
     }
     return { body: replayable(file, opened, found.size), size: found.size, close };
@@ -90,7 +90,7 @@ export async function openFileBody(file: string): Promise<FileBody> {
 }
 
 /** Waits for the first chunk, then returns the whole stream. @throws UsageError when it is empty */
-export async function begun(
+export async function nonEmpty(
   source: AsyncIterable<Uint8Array>,
   name: string,
 ): Promise<AsyncIterable<Uint8Array>> {

@@ -1,7 +1,7 @@
 /** Input of `lockd fence check`: flags, then the variables that `run` and `acquire` export. */
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
-import { begun } from "../input/input.ts";
+import { nonEmpty } from "../input/input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
 import { firstGiven, leaseOf } from "./lease-input.ts";
@@ -56,5 +56,5 @@ async function stage(file: string, source: string): Promise<string> {
 
 /** Opens the source lazily, so that a failure reaches the code that reads it. */
 async function* contentOf(source: string): AsyncGenerator<Uint8Array> {
-  yield* source === "-" ? await begun(process.stdin, "stdin") : createReadStream(source);
+  yield* source === "-" ? await nonEmpty(process.stdin, "stdin") : createReadStream(source);
 }

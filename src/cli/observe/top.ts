@@ -19,7 +19,7 @@ const wrapOff = "\u001b[?7l";
 const wrapOn = "\u001b[?7h";
 
 export interface TopOptions {
-  readonly look: () => Promise<Overview>;
+  readonly poll: () => Promise<Overview>;
   /** Undefined: print once. */
   readonly refreshMs: number | undefined;
   readonly asJson: boolean;
@@ -30,9 +30,9 @@ const jsonOf = (overview: Overview) => writeMembers(observationCalls.overview.an
 
 /** Prints later lockd errors and keeps polling. @throws the first poll's error, Interrupted */
 export async function topLoop(options: TopOptions): Promise<void> {
-  const { look, refreshMs, asJson, signal } = options;
+  const { poll, refreshMs, asJson, signal } = options;
   if (refreshMs === undefined) {
-    const overview = await look();
+    const overview = await poll();
     const { columns } = process.stdout;
     await writeOut(asJson ? jsonText(jsonOf(overview)) : overviewText(overview, columns));
     return;
@@ -42,7 +42,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
   try {
     while (!signal.aborted) {
       try {
-        const overview = await look();
+        const overview = await poll();
         begun = true;
         if (screen !== undefined) await screen.show(overview);
         else await writeOut(`${asJson ? printJson(jsonOf(overview)) : overviewText(overview)}\n`);

@@ -31,12 +31,12 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
     if (names.length === 0) throw failure("not_found", `${store} has no namespaces yet`);
     for (const name of names) {
       const normal = normalizeNamespace(name, "default");
-      const told = dryRun
+      const result = dryRun
         ? { namespace: normal, rebuilt: false, dry_run: true }
         : await rebuild(engine, name, plan);
-      const facts = Object.entries(told).map(([fact, value]) => `${fact}=${value}`);
+      const facts = Object.entries(result).map(([fact, value]) => `${fact}=${value}`);
       const text = dryRun ? `namespace=${normal} would be rebuilt` : facts.join(" ");
-      await writeOut(`${asJson ? JSON.stringify(told) : text}\n`);
+      await writeOut(`${asJson ? JSON.stringify(result) : text}\n`);
     }
   } finally {
     await engine.close();

@@ -36,8 +36,8 @@ export async function runBulk(
     throw new UsageError(`--parallel may be ${bulkParallelMax} at most`);
   }
   let done = 0;
-  const tell = (): void => note(`${done} enqueued`);
-  const progress = process.stderr.isTTY ? setInterval(tell, progressMs) : undefined;
+  const noteProgress = (): void => note(`${done} enqueued`);
+  const progress = process.stderr.isTTY ? setInterval(noteProgress, progressMs) : undefined;
   try {
     const input = commandInput(flags.jsonl);
     const { enqueued, failed, error } = await bulkEnqueue(input.stream(), {

@@ -121,7 +121,7 @@ export interface LetterWork {
 export async function changeLetters(queues: Queues, work: LetterWork): Promise<number> {
   const { kind, address, chosen, progress: mode, stop } = work;
   const call = { signal: abortLater(stop, graceMs), correlationId: work.correlationId };
-  const total = chosen?.length ?? (await deadIn(queues, address, mode, call));
+  const total = chosen?.length ?? (await countLetters(queues, address, mode, call));
   const label = `${kind} ${address.queue}`;
   const progress = new Progress({ label, total, counted: "letters" }, mode);
   const damaged: DamagedLetter[] = [];
@@ -172,7 +172,7 @@ async function* steps(
 }
 
 /** The total for the progress display; undefined when progress is off or the count is not exact. */
-async function deadIn(
+async function countLetters(
   queues: Queues,
   { namespace, queue }: QueueAddress,
   mode: ProgressMode,

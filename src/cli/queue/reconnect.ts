@@ -7,7 +7,7 @@ import { exitCodeOf } from "../output/failure-report.ts";
 const pauseMsFirst = 250;
 const pauseMsMax = 30_000;
 
-const passingExits: ReadonlySet<number> = new Set([
+const transientExits: ReadonlySet<number> = new Set([
   exitCodes.unavailable,
   exitCodes.throttled,
   exitCodes.timeout,
@@ -17,7 +17,7 @@ const passingExits: ReadonlySet<number> = new Set([
 export function isPassing(error: unknown): boolean {
   if (!(error instanceof LockdError)) return false;
   if (error instanceof LockdApiError && error.status >= 500 && error.status !== 501) return true;
-  return passingExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
+  return transientExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
 }
 
 /** Backoff after consecutive failures; honours the server's retry delay, up to the maximum. */

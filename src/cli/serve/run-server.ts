@@ -72,7 +72,7 @@ export async function runServer(options: RunServerOptions): Promise<number> {
       listeners: await listeners(plan, telemetry),
       onBug: () => bug.resolve(1),
     });
-    outliveStrays(server, telemetry, () => bug.resolve(1));
+    logUnhandledRejections(server, telemetry, () => bug.resolve(1));
     ready = true;
     const idleMs = () => (served.isRestoring() ? 0 : server.idleMs());
     void idleSweep({ plan, clock, telemetry, engine, idleMs }, ending.signal);
@@ -135,7 +135,11 @@ function endSignal(): Promise<void> {
  * Logs unhandled rejections and keeps serving, so that no request can crash the server. A failed
  * assertion still stops it.
  */
-function outliveStrays(server: RunningServer, telemetry: Telemetry, onBug: () => void): void {
+function logUnhandledRejections(
+  server: RunningServer,
+  telemetry: Telemetry,
+  onBug: () => void,
+): void {
   process.on("unhandledRejection", (reason) => {
     telemetry.error("server.lifecycle.core", "rejection.unhandled", {
       error: reason instanceof Error ? reason.stack : String(reason),

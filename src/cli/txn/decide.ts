@@ -57,7 +57,7 @@ export async function decide(
   call: Call,
   flags: FormFlags,
 ): Promise<void> {
-  const result = await persist(() => lockd.transactions.decide(request, call), call.signal);
+  const result = await withRetries(() => lockd.transactions.decide(request, call), call.signal);
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
   if (formOf(flags) !== "json") await noteParticipants(lockd, result, call);
@@ -74,10 +74,10 @@ async function noteParticipants(
   { txnId, state }: TxnResult,
   call: Call,
 ): Promise<void> {
-  const told = await lockd.transactions.explain({ txnId }, call).catch(() => undefined);
-  if (told === undefined) return;
+  const txn = await lockd.transactions.explain({ txnId }, call).catch(() => undefined);
+  if (txn === undefined) return;
   const done = state === "commit" ? "committed" : "rolled back";
-  const { participants } = told;
+  const { participants } = txn;
   if (participants.length > 0) note(`${done} and released: ${namesText(participants)}`);
   else note(`nothing was changed under transaction ${txnId}`);
 }
@@ -85,11 +85,11 @@ async function noteParticipants(
 /** Retry backoff: first pause, longest pause, and the limit for all attempts together. */
 const pauseMsMin = 100;
 const pauseMsMax = 1_000;
-const persistMsMax = 10_000;
+const retryMsMax = 10_000;
 
 /** Retries on transient errors; `send` must be idempotent, as decisions are. */
-export async function persist<T>(send: () => Promise<T>, signal: AbortSignal): Promise<T> {
-  const endMs = performance.now() + persistMsMax;
+export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  const endMs = performance.now() + retryMsMax;
   for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMs * 2, pauseMsMax)) {
     try {
       return await send();

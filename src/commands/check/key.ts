@@ -31,7 +31,7 @@ export default class CheckKey extends CheckCommand {
     const { keyFacts, keyMetrics } = await import("../../cli/check/facts.ts");
     const { namespace, key = "" } = keyInput(flags, args.key, process.env);
     const probe = { namespace, key, expect: flags.expect, owner: firstGiven(flags.owner) };
-    const look: Probe["look"] = (lockd, call) => keyFacts(lockd, probe, call);
-    return { flags, metrics: keyMetrics, look };
+    const collect: Probe["collect"] = (lockd, call) => keyFacts(lockd, probe, call);
+    return { flags, metrics: keyMetrics, collect };
   }
 }

@@ -19,7 +19,7 @@ export default class CheckQueue extends CheckCommand {
     const { flags, args } = await this.parse(CheckQueue);
     const { queueFacts, queueMetrics } = await import("../../cli/check/facts.ts");
     const probe = queueInput(flags, args.queue, process.env);
-    const look: Probe["look"] = (lockd, call) => queueFacts(lockd, probe, call);
-    return { flags, metrics: queueMetrics, look };
+    const collect: Probe["collect"] = (lockd, call) => queueFacts(lockd, probe, call);
+    return { flags, metrics: queueMetrics, collect };
   }
 }

@@ -25,7 +25,7 @@ export default class CheckServer extends CheckCommand {
     const { flags } = await this.parse(CheckServer);
     const { serverFacts, serverMetrics } = await import("../../cli/check/facts.ts");
     const probe = { namespace: firstGiven(flags.namespace), write: flags.write };
-    const look: Probe["look"] = (lockd, call) => serverFacts(lockd, probe, call);
-    return { flags, metrics: serverMetrics, look };
+    const collect: Probe["collect"] = (lockd, call) => serverFacts(lockd, probe, call);
+    return { flags, metrics: serverMetrics, collect };
   }
 }

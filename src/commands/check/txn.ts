@@ -18,6 +18,6 @@ export default class CheckTxn extends CheckCommand {
     const { txnFacts, txnMetrics } = await import("../../cli/check/facts.ts");
     // A default: the last range of a metric wins, so the user's own overrides it.
     const warning = ["in-doubt=0", ...(flags.warning ?? [])];
-    return { flags: { ...flags, warning }, metrics: txnMetrics, look: txnFacts };
+    return { flags: { ...flags, warning }, metrics: txnMetrics, collect: txnFacts };
   }
 }

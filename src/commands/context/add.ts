@@ -1,6 +1,6 @@
 import { failure } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { contextInput, noteWhatGoesBefore } from "../../cli/connection/context-settings.ts";
+import { contextInput, noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { type ContextFile, changeContexts, contextName } from "../../cli/connection/contexts.ts";
 import { Args, destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
@@ -41,7 +41,7 @@ export default class ContextAdd extends BaseCommand {
     };
     const dry = flags["dry-run"];
     const { current } = await changeContexts(process.env, withNew, { dryRun: dry });
-    if (flags.use && !dry) noteWhatGoesBefore(name, process.env);
+    if (flags.use && !dry) noteContextOverrides(name, process.env);
     const json = { dry_run: dry || undefined, added: name, replaced, current: current ?? null };
     const verb = replaced ? "replace" : "add";
     const done = dry ? `would ${verb}` : `${verb.replace(/e$/, "")}ed`;

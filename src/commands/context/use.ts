@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { noteWhatGoesBefore } from "../../cli/connection/context-settings.ts";
+import { noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Args, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
@@ -27,7 +27,7 @@ export default class ContextUse extends BaseCommand {
       return { ...file, current: args.name };
     });
     const current = args.name ?? null;
-    if (current !== null) noteWhatGoesBefore(current, process.env);
+    if (current !== null) noteContextOverrides(current, process.env);
     const text = current === null ? "no context is used\n" : `using context ${current}\n`;
     await writeResult(flags, { current }, text);
   }

@@ -17,7 +17,7 @@ export default class TxnExplain extends BaseCommand {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
     const { lockd } = await this.connect();
-    const told = await lockd.transactions.explain({ txnId }, this.call);
-    await writeResult(flags, writeMembers(txnCalls.explain.answer, told), explanationText(told));
+    const txn = await lockd.transactions.explain({ txnId }, this.call);
+    await writeResult(flags, writeMembers(txnCalls.explain.answer, txn), explanationText(txn));
   }
 }

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { persist } from "../../cli/txn/decide.ts";
+import { withRetries } from "../../cli/txn/decide.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { writeOutcome } from "../../cli/txn/txn-output.ts";
 
@@ -17,7 +17,7 @@ export default class TxnReplay extends BaseCommand {
     const txnId = txnIdInput(flags, args.txn, process.env);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
-    const result = await persist(() => lockd.transactions.replay({ txnId }, call), call.signal);
+    const result = await withRetries(() => lockd.transactions.replay({ txnId }, call), call.signal);
     await writeOutcome(flags, result);
   }
 }

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import {
   benchPlan,
   isOnThisMachine,
-  refuseUnlessMeant,
+  requireYesForRemote,
 } from "../../../src/cli/bench/bench-plan.ts";
 import { load, loadOf } from "../../../src/cli/bench/load.ts";
 
@@ -24,9 +24,9 @@ test.each([
 test("a remote server needs --yes", () => {
   const server = (endpoints: string) => ({ kind: "server", endpoints, source: "x" }) as const;
   const both = server("http://127.0.0.1:1, http://locks:9341");
-  expect(() => refuseUnlessMeant(both, false)).toThrow(/http:\/\/locks:9341 is not on this/);
-  refuseUnlessMeant(both, true);
-  refuseUnlessMeant(server("http://127.0.0.1:1"), false);
+  expect(() => requireYesForRemote(both, false)).toThrow(/http:\/\/locks:9341 is not on this/);
+  requireYesForRemote(both, true);
+  requireYesForRemote(server("http://127.0.0.1:1"), false);
 });
 
 test("clients and seconds are limited", () => {

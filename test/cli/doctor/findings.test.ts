@@ -13,7 +13,7 @@ import {
   nodeVersionMin,
   openFilesFinding,
 } from "../../../src/cli/doctor/machine-findings.ts";
-import { lookFindings } from "../../../src/cli/doctor/server-findings.ts";
+import { sampleFindings } from "../../../src/cli/doctor/server-findings.ts";
 import {
   fileSystemFinding,
   freeBytesFail,
@@ -189,7 +189,7 @@ describe("servers", () => {
     trouble: [],
   } as unknown as Overview;
   const levels = (change: Partial<Overview>, sentAtMs = 9_995, answeredAtMs = 10_005) =>
-    lookFindings("s", "1.0.0", {
+    sampleFindings("s", "1.0.0", {
       overview: { ...overview, ...change },
       sentAtMs,
       answeredAtMs,
