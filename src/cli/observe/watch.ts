@@ -85,7 +85,7 @@ export async function showChanges(
     correlationId: call.correlationId,
     onInterruption: (error: unknown) =>
       note(
-        `watching again: ${error instanceof Error ? error.message : "the server closed the stream"}`,
+        `watching again: ${error instanceof Error ? error.message : "the stream ended"}`,
       ),
   };
   let shown = 0;

@@ -142,5 +142,6 @@ export async function sendAttachment(
 function watched(body: AsyncIterable<Uint8Array>, progress: Progress): BodyIn {
   if (!isReplayable(body)) return progress.of(body);
   const size = "size" in body ? body.size : undefined;
-  return { replayable: true, size, [Symbol.asyncIterator]: () => progress.of(body) };
+  const again = { replayable: true as const, size };
+  return { ...again, [Symbol.asyncIterator]: () => progress.of(body) };
 }
