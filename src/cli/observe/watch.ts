@@ -84,9 +84,7 @@ export async function showChanges(
     signal: AbortSignal.any([call.signal, over.signal]),
     correlationId: call.correlationId,
     onInterruption: (error: unknown) =>
-      note(
-        `watching again: ${error instanceof Error ? error.message : "the stream ended"}`,
-      ),
+      note(`watching again: ${error instanceof Error ? error.message : "the stream ended"}`),
   };
   let shown = 0;
   try {
