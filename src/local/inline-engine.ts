@@ -1,22 +1,15 @@
 import type { RestoreResult } from "../api/backups.ts";
 import { failure } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
-import { normalizeNamespace } from "../api/names.ts";
 import type { Engine } from "../engine/engine.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
-  readonly defaultNamespace?: string | undefined;
   readonly jsonBytesMax?: number | undefined;
   readonly defaultTtlSeconds?: number | undefined;
   readonly maxTtlSeconds?: number | undefined;
-  readonly acquireBlockSeconds?: number | undefined;
-  /** Called with a stable event name for what an operator should know. */
-  readonly onNotice?:
-    | ((event: string, fields: Readonly<Record<string, string | number>>) => void)
-    | undefined;
 }
 
 /**
@@ -42,13 +35,10 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     import("../indexing/open-index.ts"),
     import("../engine/backup/restore-mark.ts"),
   ]);
-  const { onNotice } = options;
-  const defaultNamespace = normalizeNamespace(options.defaultNamespace, "default");
-  const notices = onNotice === undefined ? {} : { onNotice };
-  const opened = await openStore(store, { gear: "shared", ...notices });
+  const opened = await openStore(store, { gear: "shared" });
   const clock = await StoreClock.open({ store: opened, machine: new SystemClock() });
   const random = systemRandom();
-  const island = await backendHash({ store: opened, storeUrl: store, random, ...notices });
+  const island = await backendHash({ store: opened, storeUrl: store, random });
   // The index is updated only on demand, as most inline processes are short-lived.
   const index = {
     store: opened,
@@ -65,11 +55,11 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     index: () => indexing.openIndex(index),
     queryEngineDefault: indexing.queryEngineDefault(store),
     transactions: { backendHash: island },
-    defaultNamespace,
+    defaultNamespace: "default",
     jsonBytesMax: options.jsonBytesMax ?? limits.jsonBytesMaxDefault,
     defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
-    acquireBlockSeconds: options.acquireBlockSeconds ?? limits.acquireBlockSecondsDefault,
+    acquireBlockSeconds: limits.acquireBlockSecondsDefault,
     async restore(source, call) {
       try {
         return await restoreInline(store, source, call);

@@ -39,7 +39,9 @@ export async function acquireForUpdate<T>(
       const { lease, state } = await attempts.start();
       const session = client.adopt(new Session(lease, "handler"));
       const context: UpdateContext = Object.assign(new StateCalls(lease), {
-        ...{ session, state, attempt: attempts.count },
+        session,
+        state,
+        attempt: attempts.count,
         signal: anySignal(call.signal, session.signal),
         keepAlive: session.keepAlive.bind(session),
       });
@@ -107,12 +109,12 @@ async function runUnder<T>(
   await rollBack(session);
   if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
   // If the handler only reacted to its aborted signal, report the lost lease instead.
-  if (lost !== undefined && (result !== undefined || speaksOf(thrown, lost.error))) {
-    const again = result !== undefined || mayPass(lost.error);
+  if (lost !== undefined && (result !== undefined || isCausedBy(thrown, lost.error))) {
+    const again = result !== undefined || isWorthRerun(lost.error);
     return { kind: "failed", error: lost.error, again };
   }
   // After an update-and-commit of unknown outcome, a retry might apply the change twice.
-  const again = lease.raisedHere(thrown) && mayPass(thrown) && !lease.commitUnknown;
+  const again = lease.raisedHere(thrown) && isWorthRerun(thrown) && !lease.commitUnknown;
   return { kind: "failed", error: thrown, again };
 }
 
@@ -149,19 +151,19 @@ async function commit<T>(session: Session, value: T): Promise<Outcome<T>> {
         if (committed === true) return { kind: "done", value };
       }
       lease.end();
-      return { kind: "failed", error, again: !isPassive && mayPass(error) };
+      return { kind: "failed", error, again: !isPassive && isWorthRerun(error) };
     }
   }
 }
 
-function speaksOf(thrown: unknown, reason: unknown): boolean {
+function isCausedBy(thrown: unknown, reason: unknown): boolean {
   if (thrown === reason) return true;
   if (!(thrown instanceof Error)) return false;
-  return thrown.name === "AbortError" || speaksOf(thrown.cause, reason);
+  return thrown.name === "AbortError" || isCausedBy(thrown.cause, reason);
 }
 
 /** Failures after which a new attempt may succeed. */
-function mayPass(error: unknown): boolean {
+function isWorthRerun(error: unknown): boolean {
   if (error instanceof LeaseLostError) return true;
   return isPassing(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
 }
@@ -171,7 +173,7 @@ function isPassingStart(error: unknown): boolean {
   // The acquire has already retried failed connections.
   const acquiring = error instanceof LockdError && error.operation === "acquire";
   if (acquiring && error instanceof LockdTransportError) return error.code === "truncated";
-  return mayPass(error);
+  return isWorthRerun(error);
 }
 
 /** The attempts of one call: each acquires the lease anew, after a pause. */

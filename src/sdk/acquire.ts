@@ -44,7 +44,10 @@ export async function acquireLease(
     await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     const facts = {
       ...result,
-      ...{ endpoint: noting.endpoint, ttlSeconds, hold, joined: txnId !== undefined },
+      endpoint: noting.endpoint,
+      ttlSeconds,
+      hold,
+      joined: txnId !== undefined,
       correlationId: result.correlationId || undefined,
     };
     return { lease: new HeldLease(client, facts), state };
@@ -85,7 +88,6 @@ function acquireFailure(error: unknown, waitSeconds: number, waitedMs: number): 
   if (error.code !== "waiting" && !(passing && over)) return error;
   const { outcomeUnknown, endpoint, correlationId } = error;
   const message = `not acquired within ${waitSeconds} s (${error.message})`;
-  return new LockdTimeoutError("acquire_timeout", message, {
-    ...{ operation: "acquire", cause: error, outcomeUnknown, endpoint, correlationId },
-  });
+  const details = { operation: "acquire", cause: error, outcomeUnknown, endpoint, correlationId };
+  return new LockdTimeoutError("acquire_timeout", message, details);
 }

@@ -38,7 +38,10 @@ function msOf(seconds: number | undefined): number | undefined {
 export function keyDescription(result: DescribeResult): KeyDescription {
   const { namespace, key, version, owner, leaseId, expiresAtUnix, updatedAtUnix } = result;
   return {
-    ...{ namespace, key, version, stateEtag: result.stateEtag ?? "" },
+    namespace,
+    key,
+    version,
+    stateEtag: result.stateEtag ?? "",
     ...given({ owner, leaseId }),
     ...given({ expiresAt: dateOf(expiresAtUnix), updatedAt: dateOf(updatedAtUnix) }),
     ...result.metadata,
@@ -48,24 +51,23 @@ export function keyDescription(result: DescribeResult): KeyDescription {
 
 export function attachmentInfo(info: WireAttachment): AttachmentInfo {
   const { id, name, size, sha256, contentType, createdAtUnix, updatedAtUnix } = info;
-  return {
-    ...{ id, name, size },
-    ...given({ sha256, contentType }),
-    ...given({
-      createdAt: dateOf(createdAtUnix || undefined),
-      updatedAt: dateOf(updatedAtUnix || undefined),
-    }),
-  };
+  const createdAt = dateOf(createdAtUnix || undefined);
+  const updatedAt = dateOf(updatedAtUnix || undefined);
+  return { id, name, size, ...given({ sha256, contentType, createdAt, updatedAt }) };
 }
 
 export function enqueued(result: wire.EnqueueResult): EnqueueResult {
-  const { namespace, queue, messageId, attempts, maxAttempts, payloadBytes, duplicate } = result;
-  const { correlationId, txnId } = result;
   return {
-    ...{ namespace, queue, messageId, attempts, maxAttempts, payloadBytes, duplicate },
+    namespace: result.namespace,
+    queue: result.queue,
+    messageId: result.messageId,
+    attempts: result.attempts,
+    maxAttempts: result.maxAttempts,
+    payloadBytes: result.payloadBytes,
+    duplicate: result.duplicate,
     notVisibleUntil: dateOf(result.notVisibleUntilUnix),
     visibilityMs: result.visibilityTimeoutSeconds * 1_000,
-    ...given({ correlationId, txnId }),
+    ...given({ correlationId: result.correlationId, txnId: result.txnId }),
   };
 }
 
@@ -75,7 +77,9 @@ export function queueStats(result: wire.QueueStats): QueueStats {
   return {
     ...known,
     ...given({
-      ...{ pendingAtLeast, headMessageId, correlationId },
+      pendingAtLeast,
+      headMessageId,
+      correlationId,
       headEnqueuedAt: dateOf(headEnqueuedAtUnix),
       headNotVisibleUntil: dateOf(headNotVisibleUntilUnix),
       headAgeMs: msOf(headAgeSeconds),
@@ -91,40 +95,44 @@ export function queueEvent(event: wire.QueueWatchEvent): QueueWatchEvent {
 
 export function queueSummary(result: wire.QueueSummary): QueueSummary {
   const { namespace, queue, ready, delayed, inFlight, dead, oldestAgeSeconds, atLeast } = result;
-  return {
-    ...{ namespace, queue, ready, delayed, inFlight, dead },
-    ...given({ oldestAgeMs: msOf(oldestAgeSeconds), atLeast }),
-  };
+  const oldestAgeMs = msOf(oldestAgeSeconds);
+  return { namespace, queue, ready, delayed, inFlight, dead, ...given({ oldestAgeMs, atLeast }) };
 }
 
 export function deadLetter(letter: wire.DeadLetter): DeadLetter {
-  const { messageId, attempts, failureAttempts, maxAttempts, payloadBytes, correlationId } = letter;
   return {
-    ...{ messageId, attempts, failureAttempts, maxAttempts, payloadBytes },
+    messageId: letter.messageId,
+    attempts: letter.attempts,
+    failureAttempts: letter.failureAttempts,
+    maxAttempts: letter.maxAttempts,
+    payloadBytes: letter.payloadBytes,
     enqueuedAt: dateOf(letter.enqueuedAtUnix),
     diedAt: dateOf(letter.diedAtUnix),
     attributes: plainJson(letter.attributes) as Record<string, unknown>,
     contentType: letter.payloadContentType,
-    ...given({ correlationId, lastError: plainJson(letter.lastError) }),
+    ...given({ correlationId: letter.correlationId, lastError: plainJson(letter.lastError) }),
   };
 }
 
 export function txnInfo(txn: TxnSummary): TxnInfo {
-  const { txnId, state, participants, inDoubt } = txn;
   return {
-    ...{ txnId, state, participants: participants.map(txnParticipant) },
+    txnId: txn.txnId,
+    state: txn.state,
+    participants: txn.participants.map(txnParticipant),
     createdAt: dateOf(txn.createdAtUnix),
     updatedAt: dateOf(txn.updatedAtUnix),
     expiresAt: dateOf(txn.expiresAtUnix),
-    inDoubt,
+    inDoubt: txn.inDoubt,
   };
 }
 
 export function txnStory(txn: TxnExplanation): TxnStory {
-  const { txnId, state, record, participants, story } = txn;
   return {
-    ...{ txnId, state, record, story },
-    participants: participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
+    txnId: txn.txnId,
+    state: txn.state,
+    record: txn.record,
+    story: txn.story,
+    participants: txn.participants.map(({ now, owner, leaseExpiresAtUnix, ...participant }) => ({
       ...txnParticipant(participant),
       now,
       ...given({ owner, leaseExpiresAt: dateOf(leaseExpiresAtUnix) }),

@@ -40,6 +40,13 @@ export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
   return waitMs === "none" || waitMs === 0 ? -1 : wireSeconds("waitMs", waitMs);
 }
 
+/** The rest of a wait in the wire's seconds: -1 once it is over; 0 and -1 stay as they are. */
+export function blockSecondsLeft(seconds: number, waitedMs: number): number {
+  if (seconds <= 0) return seconds;
+  const left = Math.ceil(seconds - waitedMs / 1_000);
+  return left > 0 ? left : -1;
+}
+
 /** @throws LockdConfigError when the owner is missing or blank */
 export function checkOwner(owner: unknown, who: "acquire" | "a consumer"): void {
   if (typeof owner === "string" && owner.trim() !== "") return;

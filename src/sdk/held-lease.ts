@@ -172,14 +172,14 @@ export class HeldLease {
    * staged changes were lost, and aborts the session's signal.
    */
   remember(error: unknown): unknown {
-    const told =
+    const marked =
       error instanceof LeaseLostError && this.dirty && !error.staged
         ? retold(error, { staged: true })
         : error;
     // A call that was in flight during the release does not mean that the lease was lost.
-    if (told instanceof LeaseLostError && !this.#over) this.abort.abort(told);
-    if (typeof told === "object" && told !== null) this.#raised.add(told);
-    return told;
+    if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
+    if (typeof marked === "object" && marked !== null) this.#raised.add(marked);
+    return marked;
   }
 
   raisedHere(error: unknown): boolean {

@@ -109,7 +109,7 @@ export class LeaseKeeper {
   start(): void {
     if (this.#mode !== "resting") return;
     this.#mode = "keeping";
-    this.#look();
+    this.#check();
   }
 
   /** Resolves when no renewal is under way any more. */
@@ -123,19 +123,19 @@ export class LeaseKeeper {
   letEnd(): void {
     if (this.#mode === "lost") return;
     this.#mode = "ending";
-    this.#look();
+    this.#check();
   }
 
   /** Adopts a renewal that was made elsewhere, even one that shortened the lease. */
   renewed(hold: Hold): void {
     this.#holdOn(hold);
-    if (this.#isWatching) this.#look();
+    if (this.#isWatching) this.#check();
   }
 
   /** Renews at once: the machine slept or its clock was set, so the lease may be gone. */
   doubt(): void {
     this.#renewAt = this.#options.clock.monotonicMs();
-    if (this.#isWatching) this.#look();
+    if (this.#isWatching) this.#check();
   }
 
   /** True when the lease ended while this thread was too busy to renew it. */
@@ -165,7 +165,7 @@ export class LeaseKeeper {
   }
 
   /** Does what is due, and sets the timer for what comes next. */
-  #look(): void {
+  #check(): void {
     const now = this.#options.clock.monotonicMs();
     const { sentAt, ttlMs } = this.#hold;
     const mayRenew = this.#mode === "keeping" && !this.#isRenewing;
@@ -192,7 +192,7 @@ export class LeaseKeeper {
     this.#due = { at, busyMs: clock.busyMs?.() ?? 0 };
     this.#timer = clock.schedule(delayMs, () => {
       const isLate = clock.monotonicMs() - at > unreadMs;
-      if (!isLate || isSecond || !this.#isRenewing) this.#look();
+      if (!isLate || isSecond || !this.#isRenewing) this.#check();
       else {
         this.#noteStarved();
         this.#wake(unreadMs, true);
@@ -222,7 +222,7 @@ export class LeaseKeeper {
       if (isLost(error)) this.#lose(error);
       else if (this.#isWatching) failed?.(error);
     }
-    if (this.#isWatching) this.#look();
+    if (this.#isWatching) this.#check();
   }
 
   #lose(error: unknown): void {

@@ -114,9 +114,9 @@ export class Session extends StateCalls implements LeaseSession {
         return heldNow();
       },
       lost: (error) => {
-        const told = lease.remember(error);
-        onLost?.(told);
-        lease.abort.abort(told);
+        const reason = lease.remember(error);
+        onLost?.(reason);
+        lease.abort.abort(reason);
       },
     });
     lease.keeper = keeper;

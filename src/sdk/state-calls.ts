@@ -103,7 +103,9 @@ export class StateCalls implements StateAccess {
     const mutations = openFile === undefined ? withAbsoluteFiles(given, baseDir) : given;
     return await lease.change("mutate", o, async () => {
       const local = {
-        ...{ lease: lease.address(), mutations, queryHidden },
+        lease: lease.address(),
+        mutations,
+        queryHidden,
         openFile: openFile ?? openLocalFile,
         conditions: (fetched: StateResult) => {
           lease.sawToken(fetched.fencingToken);

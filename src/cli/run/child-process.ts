@@ -24,8 +24,8 @@ const goneMsMax = 1_000;
 const leftoverMs = 50;
 
 /** Milliseconds between checks for such processes, before and after they are reported. */
-const goneLookMs = 5;
-const survivorLookMs = 500;
+const gonePollMs = 5;
+const survivorPollMs = 500;
 
 /** Forwarded to all of the command's processes, as a terminal would send them. */
 const groupSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGINT", "SIGQUIT", "SIGTERM"]);
@@ -138,17 +138,17 @@ export class RunningChild {
     const leftovers = all() ? [] : await this.#leftovers();
     if (leftovers.length > 0) onLeftovers(leftovers);
     const until = performance.now() + goneMsMax;
-    let isTold = false;
+    let isReported = false;
     for (;;) {
       if (all()) killTree(this.#tree);
       const left = all() ? members(this.#tree) : sweepTree(this.#tree);
       if (left.length === 0) return;
       if (performance.now() > until) {
-        if (!isTold) onSurvivors(left);
-        isTold = true;
+        if (!isReported) onSurvivors(left);
+        isReported = true;
         if (this.#isAbandoned || !waits()) return;
       }
-      const pauseMs = isTold ? survivorLookMs : goneLookMs;
+      const pauseMs = isReported ? survivorPollMs : gonePollMs;
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
   }
@@ -159,7 +159,7 @@ export class RunningChild {
     for (;;) {
       const left = leftovers(this.#tree);
       if (left.length === 0 || performance.now() > until) return left;
-      await new Promise((resolve) => setTimeout(resolve, goneLookMs));
+      await new Promise((resolve) => setTimeout(resolve, gonePollMs));
     }
   }
 }

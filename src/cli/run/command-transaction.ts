@@ -128,7 +128,7 @@ export class CommandTransaction {
   }
 
   /** After a nack, which rolled back the changed keys: releases the unchanged ones too. */
-  async letGo(): Promise<void> {
+  async releaseKeys(): Promise<void> {
     if (this.keys.keys.length > 0) await this.rollBack();
   }
 
@@ -159,7 +159,7 @@ export class CommandTransaction {
 }
 
 /** Milliseconds between reads of the notes on acquired and released keys. */
-const lookMs = 500;
+const pollMs = 500;
 
 /** Timeout of the last renewal before a commit. */
 const lastRenewalMsMax = 5_000;
@@ -204,7 +204,7 @@ export class KeptKeys {
   /** `onLost` is called once, when a key is gone that the command believes to hold. */
   start(onLost: (error: LockdError) => void): void {
     this.#onLost = onLost;
-    this.#timer = setInterval(() => void this.#read(), lookMs);
+    this.#timer = setInterval(() => void this.#read(), pollMs);
   }
 
   /** Resolves when no renewal is under way any more, all keys are known, and the file is gone. */
@@ -243,7 +243,7 @@ export class KeptKeys {
     const keeper = new LeaseKeeper({
       clock,
       // The key was acquired at some time since the previous read.
-      hold: heldSince(clock.nowMs() - lookMs, key.ttlSeconds * 1000),
+      hold: heldSince(clock.nowMs() - pollMs, key.ttlSeconds * 1000),
       what: `the lease of ${key.key}`,
       isEndless: true,
       renew: (limitMs) => this.#renew(key, limitMs),
@@ -268,7 +268,7 @@ export class KeptKeys {
     try {
       await lockd.keepAlive(key, { signal: AbortSignal.timeout(limitMs) });
     } catch (error) {
-      if (!(error instanceof LockdError) || !saysLost(error)) throw error;
+      if (!saysLost(error)) throw error;
       const text = `the lease of ${key.key}, acquired in the transaction, is gone`;
       throw failure("lease_expired", text, { cause: error });
     }

@@ -8,6 +8,7 @@ import type { AcquireRequest, AcquireResult, LeaseAddress, Lockd } from "../../a
 import type { ClientClock } from "../../host/client-ports.ts";
 import { LeaseClock } from "../../host/lease-clock.ts";
 import { abortLater } from "../../host/pause.ts";
+import { blockSecondsLeft } from "../../sdk/call-options.ts";
 import {
   clockRateShare,
   type Hold,
@@ -177,6 +178,7 @@ class JudgedLease {
 export class LeaseSet implements HeldLease {
   /** With the lease time that was granted, which may be less than what was asked for. */
   timing: LeaseTiming;
+  readonly isLost = saysLost;
   readonly #parts: LeaseParts;
   readonly #members: JudgedLease[] = [];
 
@@ -235,10 +237,6 @@ export class LeaseSet implements HeldLease {
     if (failures.length > 0) throw failures.find(saysLost) ?? failures[0];
     return this.hold;
   }
-
-  isLost(error: unknown): boolean {
-    return saysLost(error);
-  }
 }
 
 interface TakingParts extends LeaseParts {
@@ -267,13 +265,16 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
     for (const acquire of parts.acquires) {
       const sentAt = clock.nowMs();
       // The wait limit applies to all keys together.
-      const blockSeconds = leftOf(acquire.blockSeconds ?? 0, sentAt - startedAt);
+      const blockSeconds = blockSecondsLeft(acquire.blockSeconds ?? 0, sentAt - startedAt);
       const lease = await lockd.acquire({ ...acquire, blockSeconds }, { signal: calledOff });
       leases.add({ lease, sentAt });
       signal.throwIfAborted();
       // Renew the granted leases while waiting for the next one.
       keeper ??= new LeaseKeeper({
-        ...{ clock, hold: leases.hold, what: "the lease", renewShare },
+        clock,
+        hold: leases.hold,
+        what: "the lease",
+        renewShare,
         // The deadline is checked before the command starts.
         isEndless: true,
         renew: (limitMs) => leases.renew(AbortSignal.timeout(limitMs)),
@@ -292,10 +293,4 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
     if (leases.leases.length > 0) await parts.giveUp(leases);
     throw error;
   }
-}
-
-function leftOf(blockSeconds: number, waitedMs: number): number {
-  if (blockSeconds <= 0) return blockSeconds;
-  const left = Math.ceil(blockSeconds - waitedMs / 1000);
-  return left > 0 ? left : -1;
 }

@@ -98,7 +98,7 @@ export async function noteOwnKey(
   env: Env,
 ): Promise<void> {
   try {
-    await tell(lease.txnId, keptKeyLine({ ...lease, ttlSeconds }), env);
+    await appendNote(lease.txnId, keptKeyLine({ ...lease, ttlSeconds }), env);
   } catch (error) {
     note(`the lease of ${lease.key} is not renewed for this command: ${reasonOf(error)}`);
   }
@@ -115,15 +115,15 @@ function noteLine(note: Note): string {
 
 /** Notes a release, so that the lease is no longer renewed. */
 export async function noteReleased({ txnId, leaseId }: LeaseAddress, env: Env): Promise<void> {
-  await tell(txnId, noteLine({ released: leaseId }), env).catch(() => {});
+  await appendNote(txnId, noteLine({ released: leaseId }), env).catch(() => {});
 }
 
 /** Notes that the command rolled back on purpose, so that this is not reported as a failure. */
 export async function noteRollback(txnId: string | undefined, env: Env): Promise<void> {
-  await tell(txnId, noteLine({ rolled_back: true }), env).catch(() => {});
+  await appendNote(txnId, noteLine({ rolled_back: true }), env).catch(() => {});
 }
 
-async function tell(txnId: string | undefined, line: string, env: Env): Promise<void> {
+async function appendNote(txnId: string | undefined, line: string, env: Env): Promise<void> {
   if (txnId === undefined) return;
   const files = [env[ownKeysVariable], env[runKeysVariable]];
   const file = files.find((one) => one !== undefined && path.basename(one) === notesName(txnId));
@@ -138,15 +138,15 @@ export function notesOf(text: string, txnId: string) {
   const released = new Set<string>();
   let rolledBack = false;
   for (const line of text.split("\n")) {
-    const told = parsedNote(line);
-    rolledBack ||= told.rolled_back === true;
-    if (told.released !== undefined) {
-      keys.delete(told.released);
-      released.add(told.released);
+    const entry = parsedNote(line);
+    rolledBack ||= entry.rolled_back === true;
+    if (entry.released !== undefined) {
+      keys.delete(entry.released);
+      released.add(entry.released);
     }
-    const { namespace = "", key = "", lease_id: leaseId, ttl_seconds: ttlSeconds = 0 } = told;
+    const { namespace = "", key = "", lease_id: leaseId, ttl_seconds: ttlSeconds = 0 } = entry;
     if (leaseId === undefined) continue;
-    const fencingToken = told.fencing_token ?? 0;
+    const fencingToken = entry.fencing_token ?? 0;
     keys.set(leaseId, { namespace, key, leaseId, fencingToken, txnId, ttlSeconds });
     released.delete(leaseId);
   }
@@ -218,7 +218,7 @@ export async function ownLease(
     const { correlationId = "" } = call;
     return { ...alive, namespace, key, leaseId, txnId, owner, correlationId, state: undefined };
   } catch (error) {
-    if (error instanceof LockdError && saysLost(error)) return undefined;
+    if (saysLost(error)) return undefined;
     throw error;
   }
 }

@@ -222,9 +222,14 @@ export function procEntry(pid: number): ProcessEntry | undefined {
     const fields = stat.slice(nameEnd + 2).split(" ");
     const [state = "", parent, group, session] = fields;
     return {
-      ...{ pid, parent: Number(parent), group: Number(group), session: Number(session) },
-      ...{ name: stat.slice(stat.indexOf("(") + 1, nameEnd), born: fields[bornField] ?? "" },
-      ...{ zombie: state === "Z" || state === "X", blocked: state === "D" },
+      pid,
+      parent: Number(parent),
+      group: Number(group),
+      session: Number(session),
+      name: stat.slice(stat.indexOf("(") + 1, nameEnd),
+      born: fields[bornField] ?? "",
+      zombie: state === "Z" || state === "X",
+      blocked: state === "D",
     };
   } catch {
     return undefined;
@@ -242,9 +247,14 @@ function psTable(): ProcessEntry[] {
       const [pid, parent, group, state = "", ...name] = line.trim().split(/\s+/);
       if (pid === undefined || parent === undefined) return [];
       return {
-        ...{ pid: Number(pid), parent: Number(parent), group: Number(group), session: 0 },
-        ...{ name: name.join(" "), born: "" },
-        ...{ zombie: state.startsWith("Z"), blocked: state.startsWith("U") },
+        pid: Number(pid),
+        parent: Number(parent),
+        group: Number(group),
+        session: 0,
+        name: name.join(" "),
+        born: "",
+        zombie: state.startsWith("Z"),
+        blocked: state.startsWith("U"),
       };
     });
   } catch {

@@ -13,8 +13,8 @@ export const nohupVariable = "LOCKD_NOHUP";
 /** A prefix that makes a command ignore SIGHUP. */
 const withoutHangup = ["/bin/sh", "-c", 'trap "" HUP; exec "$@"', "sh"] as const;
 
-export function isHangupIgnored(env: NodeJS.ProcessEnv = process.env): boolean {
-  return env[nohupVariable] === "1";
+function isHangupIgnored(): boolean {
+  return process.env[nohupVariable] === "1";
 }
 
 /** The command line to spawn: under nohup, the command ignores SIGHUP too. */

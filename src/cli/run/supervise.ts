@@ -181,7 +181,7 @@ function nextKillAt({ killedAt, kills, hold, killNotAfter = Infinity }: Supervis
 const wallJumpMs = 1_000;
 
 /** Milliseconds between checks of the clocks: timers fire late after the machine has slept. */
-const lookMs = 250;
+const pollMs = 250;
 
 /** The command as the supervisor sees it. */
 export interface SupervisedChild {
@@ -227,7 +227,7 @@ class Supervisor {
   #wallAheadMs = Number.POSITIVE_INFINITY;
   /** The last renewal failed. */
   #isFailing = false;
-  #isTold = false;
+  #survivorsReported = false;
 
   constructor(parts: SuperviseParts) {
     const { held, clock, halted } = parts;
@@ -235,7 +235,10 @@ class Supervisor {
     this.#parts = parts;
     this.#state = startSupervising(held.timing, hold);
     this.#keeper = new LeaseKeeper({
-      ...{ clock, hold, what: "the lease", renewShare },
+      clock,
+      hold,
+      what: "the lease",
+      renewShare,
       // Keep trying past the deadline: a child that cannot be killed still needs its lease.
       isEndless: true,
       renew: (limitMs) => held.renew(AbortSignal.timeout(limitMs)),
@@ -247,7 +250,7 @@ class Supervisor {
     const halt = (): void => this.#step({ kind: "stop", reason: halted.reason as HaltReason });
     halted.addEventListener("abort", halt);
     if (halted.aborted) halt();
-    else this.#look();
+    else this.#poll();
   }
 
   /** The child has ended; the lease is kept until what it left behind is gone as well. */
@@ -258,7 +261,7 @@ class Supervisor {
       onLeftovers: (left) => {
         if (!left.some(isForeign)) this.#parts.say(leftoverText(left));
       },
-      onSurvivors: (survivors) => this.#tell(survivors),
+      onSurvivors: (survivors) => this.#reportSurvivors(survivors),
     });
     this.#step({ kind: "child_ended" });
     return this.#state;
@@ -273,12 +276,12 @@ class Supervisor {
     if (mayRenew(state)) this.#keeper.start();
     else void this.#keeper.stop();
     if (state.ended) return;
-    const waitMs = Math.min(lookMs, Math.max(0, wakeAt - clock.nowMs()));
-    this.#timer = setTimeout(() => this.#look(), waitMs);
+    const waitMs = Math.min(pollMs, Math.max(0, wakeAt - clock.nowMs()));
+    this.#timer = setTimeout(() => this.#poll(), waitMs);
   }
 
   /** If the wall clock jumped ahead (it was set, or the machine slept), renew at once. */
-  #look(): void {
+  #poll(): void {
     const { upMs, wallMs } = this.#parts.clock.read();
     if (wallMs - upMs - this.#wallAheadMs > wallJumpMs) this.#keeper.doubt();
     this.#wallAheadMs = wallMs - upMs;
@@ -290,14 +293,14 @@ class Supervisor {
     if (effect.kind === "say") say(effect.text);
     else if (effect.kind === "terminate") child.terminate();
     else if (effect.kind === "kill") child.kill();
-    else if (effect.kind === "tell_survivors") this.#tell(child.survivors());
+    else if (effect.kind === "tell_survivors") this.#reportSurvivors(child.survivors());
     else guard.tell({ killAt: effect.killAt });
   }
 
   /** Reports survivors, at most once. */
-  #tell(survivors: readonly ProcessEntry[]): void {
-    if (this.#isTold || survivors.length === 0) return;
-    this.#isTold = true;
+  #reportSurvivors(survivors: readonly ProcessEntry[]): void {
+    if (this.#survivorsReported || survivors.length === 0) return;
+    this.#survivorsReported = true;
     const isLost = this.#state.stopping === "lease_lost";
     const then = isLost ? "others can get the key meanwhile" : "the lease is kept until it ends";
     this.#parts.say(`${survivorText(survivors)}; ${then}`);

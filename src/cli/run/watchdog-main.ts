@@ -23,10 +23,10 @@ import {
 import type { GuardedLease, GuardNews, KeepingPlan } from "./watchdog.ts";
 
 /** Milliseconds between checks whether an unkillable command is still alive. */
-const survivorLookMs = 1_000;
+const survivorPollMs = 1_000;
 
 /** Milliseconds between checks of the clock (the machine may have slept), and between kills. */
-const lookMs = 250;
+const pollMs = 250;
 
 /** Kills before giving up: a process that survives ten seconds of SIGKILL will survive more. */
 const killsMax = 40;
@@ -87,7 +87,7 @@ class WatchedLease {
     if (pid !== undefined) this.#tree = { ...this.#tree, pid, born: procEntry(pid)?.born };
     // Start over, even if killing was given up.
     this.#kills = 0;
-    this.#look();
+    this.#poll();
   }
 
   forget(): void {
@@ -106,18 +106,18 @@ class WatchedLease {
     }
     const { killAt = Number.POSITIVE_INFINITY, graceMs } = this.#lease;
     this.#lease = { ...this.#lease, killAt: Math.min(killAt, clock.nowMs() + graceMs) };
-    this.#look();
+    this.#poll();
   }
 
-  #look(): void {
+  #poll(): void {
     clearTimeout(this.#timer);
     const { killAt } = this.#lease;
     if (killAt === undefined) return;
     const leftMs = killAt - clock.nowMs();
     if (leftMs <= 0) this.#kill();
     if (this.#kills >= killsMax) return;
-    const pauseMs = this.#kills > 1 && this.#keeper !== undefined ? survivorLookMs : lookMs;
-    this.#timer = setTimeout(() => this.#look(), leftMs <= 0 ? pauseMs : Math.min(leftMs, lookMs));
+    const pauseMs = this.#kills > 1 && this.#keeper !== undefined ? survivorPollMs : pollMs;
+    this.#timer = setTimeout(() => this.#poll(), leftMs <= 0 ? pauseMs : Math.min(leftMs, pollMs));
   }
 
   #keep(): void {

@@ -162,8 +162,11 @@ export function keepingPlan(
   return {
     commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId }) => [
       ...keepAlive,
-      ...[`--key=${key}`, `--namespace=${namespace}`, `--lease=${leaseId}`],
-      ...[`--fencing-token=${fencingToken}`, `--txn-id=${txnId}`],
+      `--key=${key}`,
+      `--namespace=${namespace}`,
+      `--lease=${leaseId}`,
+      `--fencing-token=${fencingToken}`,
+      `--txn-id=${txnId}`,
     ]),
     everyMs: Math.max(1, Math.floor(ttlSeconds / 3)) * 1_000,
     env: Object.fromEntries(reaching),

@@ -31,6 +31,7 @@ export class HeldMessage implements HeldLease {
   readonly delivery: Delivery;
   readonly message: Message;
   readonly timing: LeaseTiming;
+  readonly isLost = isNotOurs;
   /** The transaction in which the message was dequeued, if any. */
   readonly transaction: CommandTransaction | undefined;
 
@@ -81,13 +82,9 @@ export class HeldMessage implements HeldLease {
     return this.hold;
   }
 
-  isLost(error: unknown): boolean {
-    return isNotOurs(error);
-  }
-
   /** Returns the message to the queue and releases the keys of its transaction. */
   async giveBack(why: { readonly failed: boolean }): Promise<void> {
     await this.message.giveBack(why);
-    await this.transaction?.letGo();
+    await this.transaction?.releaseKeys();
   }
 }

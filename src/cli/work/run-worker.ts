@@ -37,7 +37,10 @@ export async function runWorker(parts: RunWorkerParts): Promise<number> {
     worker.end();
   });
   try {
-    return exitCodeOfWorker(await worker.run(), last);
+    const { forced } = await worker.run();
+    // A worker that is asked to stop succeeds if its commands finish in time.
+    if (!forced) return exitCodes.ok;
+    return last === "SIGINT" ? exitCodes.interrupted : exitCodes.terminated;
   } finally {
     signals.stop();
     watchdog.close();
@@ -55,13 +58,4 @@ async function removeAbandoned(parent: string, say: (text: string) => void): Pro
       say(`${directory} of a killed worker cannot be removed: ${(error as Error).message}`);
     }
   }
-}
-
-/** A worker that is asked to stop succeeds if its commands finish in time. */
-function exitCodeOfWorker(
-  { forced }: { readonly forced: boolean },
-  last: NodeJS.Signals | undefined,
-): number {
-  if (!forced) return exitCodes.ok;
-  return last === "SIGINT" ? exitCodes.interrupted : exitCodes.terminated;
 }

@@ -1,6 +1,7 @@
 /** One message from the moment it is ours until it is settled. */
 import { LockdError } from "../../api/errors.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
+import { isOutcomeUnknown } from "../../sdk/held-lease.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { rolledBackBy } from "../run/command-transaction.ts";
@@ -77,14 +78,12 @@ export class MessageWork {
   async #runCommand(): Promise<unknown | undefined> {
     const held = this.#held;
     const { transaction, timing } = held;
+    const { leaseId } = held.delivery;
     const { clock, watchdog } = this.#parts;
     const halt = new AbortController();
     const say = (text: string): void => this.#say(text);
     const guard = watchdog.guard(
-      {
-        ...{ leaseId: held.delivery.leaseId, scope: "group", graceMs: timing.termGraceMs },
-        killAt: killAt(held.hold),
-      },
+      { leaseId, scope: "group", graceMs: timing.termGraceMs, killAt: killAt(held.hold) },
       () => halt.abort("unguarded" satisfies HaltReason),
     );
     const command = new MessageCommand(this.#parts, held, (pid) => guard.tell({ pid }));
@@ -129,11 +128,11 @@ export class MessageWork {
         await transaction.commit({ messages, correlationId: correlationId || undefined });
         return;
       }
-      await this.#tell(end);
-      await transaction?.letGo();
+      await this.#ackOrNack(end);
+      await transaction?.releaseKeys();
     } catch (error) {
       // Do not roll back while the commit or nack may still take effect.
-      const isOver = end.kind === "ack" ? !isUnknown(error) : isNotOurs(error);
+      const isOver = end.kind === "ack" ? !isOutcomeUnknown(error) : isNotOurs(error);
       const recorded = isOver ? await transaction?.rollBack() : undefined;
       // The command may have decided the transaction itself, which settled the message.
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
@@ -143,7 +142,7 @@ export class MessageWork {
   }
 
   /** @throws what ack and nack throw */
-  async #tell(end: MessageEnd): Promise<void> {
+  async #ackOrNack(end: MessageEnd): Promise<void> {
     const { message } = this.#held;
     const { nackDelayMs: delayMs } = this.#parts;
     if (end.kind === "ack") await message.ackSurely();
@@ -164,7 +163,7 @@ export class MessageWork {
 /** What became of a message that could not be settled. */
 function unsettled(end: MessageEnd, error: unknown, txnId: string | undefined): string {
   if (end.kind === "ack" && txnId !== undefined) {
-    return isUnknown(error)
+    return isOutcomeUnknown(error)
       ? `it was done, and nobody could tell whether it is committed (lockd txn replay ${txnId})`
       : "it was done, but nothing of it is committed, and it comes again";
   }
@@ -176,10 +175,6 @@ function decidedBefore(state: "commit" | "rollback", txnId: string | undefined):
   return state === "commit"
     ? `its command has committed transaction ${txnId}: it is gone, and what was done in it stands`
     : `transaction ${txnId} was rolled back before, ${rolledBackBy}: it comes again`;
-}
-
-function isUnknown(error: unknown): boolean {
-  return error instanceof LockdError && error.outcomeUnknown;
 }
 
 /** EX_TEMPFAIL of sysexits.h: not now, but nothing is wrong with the message. */

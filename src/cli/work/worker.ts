@@ -16,11 +16,11 @@ import { MessageWork, type MessageWorkParts } from "./work-on-message.ts";
 const waitSecondsMax = 30;
 
 /** Milliseconds to pause after a dequeue that returned at once without a message. */
-const lookMs = 250;
+const pollMs = 250;
 
 /** Milliseconds between checks for lost payloads, and the timeout of one check. */
-const lostLookMs = 60_000;
-const lostLookMsMax = 5_000;
+const lostCheckMs = 60_000;
+const lostCheckMsMax = 5_000;
 
 export interface WorkPlan {
   readonly concurrency: number;
@@ -55,11 +55,11 @@ export class Worker {
   readonly #later = new Set<string>();
   #taken = 0;
   #idleSince: number;
-  #lookedForLostAt = Number.NEGATIVE_INFINITY;
+  #lostCheckedAt = Number.NEGATIVE_INFINITY;
   /** First the timer that stops the commands, then the one that kills them. */
   #timer: NodeJS.Timeout | undefined;
   /** True once the user has asked to stop, as opposed to an error ending the worker. */
-  #isTold = false;
+  #wasAskedToStop = false;
   #isForced = false;
   #failure: { readonly error: unknown } | undefined;
 
@@ -87,11 +87,11 @@ export class Worker {
 
   /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
-    if (this.#isTold && this.#works.size > 0) {
+    if (this.#wasAskedToStop && this.#works.size > 0) {
       this.#parts.say("told to end once more; killing the commands");
       this.#kill();
     } else this.#letEnd();
-    this.#isTold = true;
+    this.#wasAskedToStop = true;
   }
 
   #letEnd(): void {
@@ -136,10 +136,10 @@ export class Worker {
       }
       const now = clock.nowMs();
       if (this.#works.size === 0 && now - this.#idleSince >= plan.idleExitMs) break;
-      if (now - askedAt < lookMs) await pause(clock, lookMs, waiting);
+      if (now - askedAt < pollMs) await pause(clock, pollMs, waiting);
       return;
     }
-    this.#tellLater();
+    this.#reportDelayed();
     this.#ending.abort();
   }
 
@@ -180,7 +180,7 @@ export class Worker {
       // If a message was taken unseen, a rollback requeues it before its lease expires.
       const mayBeTaken = !(error instanceof LockdError) || error.outcomeUnknown;
       if (waiting.aborted || mayBeTaken) await transaction?.rollBack();
-      if (isEmptyQueue(error)) await this.#tellLost();
+      if (isEmptyQueue(error)) await this.#reportLost();
       if (waiting.aborted || isEmptyQueue(error) || isNotOurs(error)) return undefined;
       throw error;
     } finally {
@@ -215,7 +215,7 @@ export class Worker {
   }
 
   /** Warns a user of --idle-exit that the queue is not really empty. */
-  #tellLater(): void {
+  #reportDelayed(): void {
     const count = this.#later.size;
     if (count === 0) return;
     const what = count === 1 ? "1 message that failed comes" : `${count} messages that failed come`;
@@ -223,12 +223,12 @@ export class Worker {
   }
 
   /** Reports messages whose payload is lost, as they are never delivered. */
-  async #tellLost(): Promise<void> {
+  async #reportLost(): Promise<void> {
     const { queues, take, clock, say } = this.#parts;
-    if (clock.nowMs() - this.#lookedForLostAt < lostLookMs) return;
-    this.#lookedForLostAt = clock.nowMs();
+    if (clock.nowMs() - this.#lostCheckedAt < lostCheckMs) return;
+    this.#lostCheckedAt = clock.nowMs();
     const { namespace, queue } = take;
-    const call = { signal: AbortSignal.timeout(lostLookMsMax) };
+    const call = { signal: AbortSignal.timeout(lostCheckMsMax) };
     // Ignore errors: the next dequeue reports any real problem with the queue.
     const found = await checkedQueues(queues, { namespace, queue }, call).catch(() => []);
     for (const line of lostPayloadLines(found)) say(line);

@@ -94,8 +94,10 @@ export function observationOf(client: ClientBase): ObservationApi {
       const forget = client.atClose(async () => closing.abort(closedError()));
       try {
         yield* followChanges(client.lockd.observation, request, {
-          ...{ clock: client.options.clock, signal: anySignal(signal, closing.signal) },
-          ...{ correlationId, onInterruption },
+          clock: client.options.clock,
+          signal: anySignal(signal, closing.signal),
+          correlationId,
+          onInterruption,
         });
       } finally {
         forget();

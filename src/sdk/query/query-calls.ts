@@ -80,7 +80,11 @@ export class QueryCalls extends QueueCalls implements QueryMethods {
 
 function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys): KeysResult {
   return {
-    ...{ namespace, keys, cursor, indexSeq, metadata },
+    namespace,
+    keys,
+    cursor,
+    indexSeq,
+    metadata,
     [Symbol.iterator]: () => keys[Symbol.iterator](),
     forEach: async (visit) => {
       for (const key of keys) await visit(key);

@@ -264,10 +264,15 @@ export class Message implements QueueMessage {
 
   /** The ids that prove the right to settle or extend this delivery. */
   address(): MessageAddress {
-    const { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag } = this;
     const { state } = this.#parts.delivery;
     return {
-      ...{ namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag },
+      namespace: this.namespace,
+      queue: this.queue,
+      messageId: this.messageId,
+      leaseId: this.leaseId,
+      fencingToken: this.fencingToken,
+      txnId: this.txnId,
+      metaEtag: this.metaEtag,
       stateLeaseId: state?.leaseId,
       stateFencingToken: this.state?.fencingToken ?? state?.fencingToken,
     };

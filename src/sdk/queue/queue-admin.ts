@@ -1,5 +1,5 @@
 import { pagesOf } from "../../api/pages.ts";
-import type { DamagedLetter, DeadLetterChange, MessageAddress } from "../../api/queues.ts";
+import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import * as answers from "../answers.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
@@ -37,19 +37,8 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
       return { ...answers.deadLetter(letter), payload: body };
     },
 
-    redrive(queue, choice, o) {
-      const all = { ...addressOf(client, queue, o), ...choice };
-      return changeAll(queue, (cursor) =>
-        queues().redrive({ ...all, cursor }, client.carrierCall(o)),
-      );
-    },
-
-    purge(queue, choice, o) {
-      const all = { ...addressOf(client, queue, o), ...choice };
-      return changeAll(queue, (cursor) =>
-        queues().purge({ ...all, cursor }, client.carrierCall(o)),
-      );
-    },
+    redrive: changeAll(client, "redrive"),
+    purge: changeAll(client, "purge"),
 
     async ack(ids, o) {
       const { stateEtag } = callOptions(o);
@@ -90,24 +79,24 @@ function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
   return { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag, ...state };
 }
 
-/** Changes dead letters until there are no more. @throws store_corrupt */
-async function changeAll(
-  queue: string,
-  change: (cursor: string | undefined) => Promise<DeadLetterChange>,
-): Promise<number> {
-  const damaged: DamagedLetter[] = [];
-  let changed = 0;
-  let cursor: string | undefined;
-  for (;;) {
-    const step = await change(cursor);
-    changed += step.changed;
-    damaged.push(...step.damaged);
-    cursor = step.cursor;
-    // Older servers send no cursor; stop when a step changes nothing, or this would never end.
-    if (!step.more || (cursor === undefined && step.changed === 0)) break;
-  }
-  throwIfAny(queue, damaged);
-  return changed;
+/** A call that changes dead letters step by step until there are no more. */
+function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["redrive"] {
+  return async (queue, choice, o) => {
+    const all = { ...addressOf(client, queue, o), ...choice };
+    const damaged: DamagedLetter[] = [];
+    let changed = 0;
+    let cursor: string | undefined;
+    for (;;) {
+      const step = await client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
+      changed += step.changed;
+      damaged.push(...step.damaged);
+      cursor = step.cursor;
+      // Older servers send no cursor; stop when a step changes nothing, or this would never end.
+      if (!step.more || (cursor === undefined && step.changed === 0)) break;
+    }
+    throwIfAny(queue, damaged);
+    return changed;
+  };
 }
 
 /** Reports damaged letters after all others were handled. @throws store_corrupt */

@@ -107,10 +107,15 @@ export class QueueCalls extends ClientBase implements QueueClient {
 }
 
 function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
-  const { namespace, maxAttempts, attributes, priority, group, dedupeKey, txnId } = o;
-  const { maxDeliveries = maxDeliveriesDefault } = o;
+  const { dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
   return {
-    ...{ namespace, queue, maxAttempts, attributes, priority, group, txnId },
+    namespace: o.namespace,
+    queue,
+    maxAttempts: o.maxAttempts,
+    attributes: o.attributes,
+    priority: o.priority,
+    group: o.group,
+    txnId: o.txnId,
     delaySeconds: secondsOf("delayMs", o.delayMs),
     visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
     ttlSeconds: secondsOf("ttlMs", o.ttlMs),

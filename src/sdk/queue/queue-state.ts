@@ -10,11 +10,16 @@ import type { QueueStateHandle } from "./queue-types.ts";
 /** The state of one delivery. Its lease is extended and released with the message's. */
 export class QueueState extends StateCalls implements QueueStateHandle {
   constructor(client: ClientBase, delivery: Delivery, state: DeliveredState, endpoint: string) {
-    const { leaseId, txnId, fencingToken, leaseExpiresAtUnix: expiresAtUnix } = state;
-    const { namespace, correlationId } = delivery;
     const facts = {
-      ...{ namespace, key: stateKeyOf(delivery), leaseId, txnId, fencingToken, expiresAtUnix },
-      ...{ endpoint, joined: true, correlationId: correlationId || undefined },
+      namespace: delivery.namespace,
+      key: stateKeyOf(delivery),
+      leaseId: state.leaseId,
+      txnId: state.txnId,
+      fencingToken: state.fencingToken,
+      expiresAtUnix: state.leaseExpiresAtUnix,
+      endpoint,
+      joined: true,
+      correlationId: delivery.correlationId || undefined,
     };
     super(new HeldLease(client, facts));
   }

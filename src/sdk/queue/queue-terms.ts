@@ -2,6 +2,7 @@
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
+import { saysLost } from "../lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
 
 /** Deliveries after which a message enqueued by the library or CLI becomes a dead letter. */
@@ -21,18 +22,10 @@ export function consumerTerms(queue: string, o: DequeueOptions) {
   };
 }
 
-const notOursCodes = new Set([
-  "not_found",
-  "queue_message_lease_mismatch",
-  "lease_expired",
-  "lease_required",
-  "fencing_mismatch",
-  "txn_mismatch",
-]);
-
 /** True when the message is somebody else's by now, or gone. */
 export function isNotOurs(error: unknown): boolean {
-  return error instanceof LockdApiError && notOursCodes.has(error.code);
+  if (!(error instanceof LockdApiError)) return false;
+  return saysLost(error) || ["not_found", "queue_message_lease_mismatch"].includes(error.code);
 }
 
 /**

@@ -21,28 +21,23 @@ export function redeliveryPauseMs(failures: number, random: ClientRandom): numbe
   return Math.min(redeliveryMsMax, grown * (1 + random.fraction() * redeliveryJitter));
 }
 
-const restartDefault = {
+const restartDefault: Readonly<RestartPolicy> = {
   immediateRetries: 3,
   baseMs: 250,
   multiplier: 2,
   maxMs: 300_000,
   jitterMs: 0,
   maxFailures: 0,
-} as const;
-
-/** The smallest value of each. */
-const restartLeast = {
-  ...{ immediateRetries: 0, baseMs: 1, multiplier: 1 },
-  ...{ maxMs: 1, jitterMs: 0, maxFailures: 0 },
-} as const satisfies RestartPolicy;
+};
 
 /** Fills in the defaults. @throws LockdConfigError for values out of range */
 export function restartPolicy(given: Partial<RestartPolicy> = {}): RestartPolicy {
   const policy: RestartPolicy = { ...restartDefault };
-  for (const name of Object.keys(restartLeast) as (keyof RestartPolicy)[]) {
-    const value = given[name] ?? restartDefault[name];
-    if (typeof value !== "number" || !(value >= restartLeast[name])) {
-      const message = `restart.${name} must be a number of at least ${restartLeast[name]}`;
+  for (const name of Object.keys(policy) as (keyof RestartPolicy)[]) {
+    const value = given[name] ?? policy[name];
+    const least = name === "baseMs" || name === "multiplier" || name === "maxMs" ? 1 : 0;
+    if (typeof value !== "number" || !(value >= least)) {
+      const message = `restart.${name} must be a number of at least ${least}`;
       throw new LockdConfigError("invalid_option", message);
     }
     policy[name] = value;

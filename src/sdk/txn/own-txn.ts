@@ -38,7 +38,7 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
       const isOpen = error instanceof LockdApiError && openCodes.has(error.code);
       if (!isOpen && !isPassing(error)) throw error;
       const pauseMs = updatePauseMs(retry, undefined);
-      if (clock.monotonicMs() + pauseMs >= endMs) throw notTold(request, error);
+      if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
       await pause(clock, pauseMs, undefined);
     }
   }
@@ -47,7 +47,10 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
 /** Codes that leave the outcome open, although their status is not 5xx. */
 const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
 
-function notTold({ txnId, state }: SureDecision["request"], cause: unknown): LockdTransportError {
+function outcomeUnknownError(
+  { txnId, state }: SureDecision["request"],
+  cause: unknown,
+): LockdTransportError {
   const message =
     `it is not known whether the ${state} of transaction ${txnId} was recorded; ` +
     "ask with txn.replay(id) or lockd txn replay";

@@ -65,7 +65,7 @@ async function runOnce<T>(
     }
     // A commit of unknown outcome may have happened: a retry could apply it twice.
     const isOpen = isCommitting && isOutcomeUnknown(error);
-    if (isOpen || !isPassing(error)) return { kind: "failed", error, again: false };
+    if (isOpen || !isWorthRerun(error)) return { kind: "failed", error, again: false };
     if (starved === undefined) return { kind: "failed", error, again: true };
     // A body that blocked the event loop until its leases expired would do so again.
     return { kind: "failed", error: tooBusy(starved, error), again: false };
@@ -73,7 +73,7 @@ async function runOnce<T>(
 }
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
-const passingCodes: ReadonlySet<string> = new Set([
+const rerunCodes: ReadonlySet<string> = new Set([
   "waiting",
   "txn_conflict",
   "lease_required",
@@ -81,9 +81,9 @@ const passingCodes: ReadonlySet<string> = new Set([
   "fencing_mismatch",
 ]);
 
-function isPassing(error: unknown): boolean {
+function isWorthRerun(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
-  if (error instanceof LockdApiError && passingCodes.has(error.code)) return true;
+  if (error instanceof LockdApiError && rerunCodes.has(error.code)) return true;
   return isRetryable(error);
 }
 

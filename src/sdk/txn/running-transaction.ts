@@ -81,7 +81,7 @@ export class RunningTransaction implements Transaction {
         found.set(name, await this.#take(request, callOptions(o)));
       }
     } catch (error) {
-      await Promise.all(fresh.map((name) => this.#letGo(name)));
+      await Promise.all(fresh.map((name) => this.#release(name)));
       throw error;
     }
     return asked.flatMap((request) => found.get(nameOf(request)) ?? []);
@@ -110,7 +110,7 @@ export class RunningTransaction implements Transaction {
     }
     try {
       if (!this.#isDirty()) {
-        await Promise.all([...this.#granted.keys()].map((name) => this.#letGo(name)));
+        await Promise.all([...this.#granted.keys()].map((name) => this.#release(name)));
         return;
       }
       const state = await this.#decide("commit", commitMsMax);
@@ -126,7 +126,7 @@ export class RunningTransaction implements Transaction {
     const { closeTimeoutMs, logger } = this.#client.options;
     try {
       if (this.#isDirty() || this.#unheard.size > 0) await this.#decide("rollback", closeTimeoutMs);
-      else await Promise.all([...this.#granted.keys()].map((name) => this.#letGo(name)));
+      else await Promise.all([...this.#granted.keys()].map((name) => this.#release(name)));
     } catch (error) {
       const fields = { txn_id: this.txnId, error: String(error) };
       logger.warn("client.transaction.rollback_failed", fields);
@@ -175,7 +175,7 @@ export class RunningTransaction implements Transaction {
     const session = this.#client.adopt(new TransactionSession(lease));
     this.#granted.set(name, session);
     if (this.#over) {
-      await this.#letGo(name);
+      await this.#release(name);
       this.#assertOpen("acquire");
     }
     session.startKeepAlive();
@@ -200,7 +200,7 @@ export class RunningTransaction implements Transaction {
   }
 
   /** Releases an unchanged key without deciding the transaction. */
-  async #letGo(name: string): Promise<void> {
+  async #release(name: string): Promise<void> {
     const granted = this.#granted.get(name);
     this.#granted.delete(name);
     this.#taken.delete(name);
