@@ -396,18 +396,3 @@ test("a dequeue that nobody waited for is not acknowledged unseen", async () => 
   await Promise.all(unwatched);
   expect(await drained(client, "out")).toEqual([]);
 });
-
-test("a message that arrives after the rollback is given back, not extended", async () => {
-  const { client, clock } = fixture();
-  let late: Promise<unknown> | undefined;
-  const work = client.transaction(async (tx) => {
-    late = tx.dequeue("in").catch((error: unknown) => error);
-    throw new Error("enough");
-  });
-  await expect(work).rejects.toThrow("enough");
-  await client.enqueue("in", "x");
-  await advancing(clock, Promise.resolve(late));
-  const again = await client.dequeue("in", { owner: "w", waitMs: "none" });
-  expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
-  expect(await late).toMatchObject({ code: "session_closed" });
-});

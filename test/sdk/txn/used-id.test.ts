@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { sessionFixture } from "../session-fixture.ts";
+import { advancing, sessionFixture } from "../session-fixture.ts";
 
 const txnId = "000000000000000000v0";
 
@@ -12,4 +12,19 @@ test("a transaction that is over takes no more keys, and the key is given back",
   await expect(late).rejects.toMatchObject({ code: "txn_conflict" });
   expect(lockd.verbs).toBe("acquire update release acquire release");
   expect((await client.describe("b")).leaseId).toBeUndefined();
+});
+
+test("a message that arrives after the rollback is given back, not extended", async () => {
+  const { client, clock } = sessionFixture();
+  let late: Promise<unknown> | undefined;
+  const work = client.transaction(async (tx) => {
+    late = tx.dequeue("in").catch((error: unknown) => error);
+    throw new Error("enough");
+  });
+  await expect(work).rejects.toThrow("enough");
+  await client.enqueue("in", "x");
+  await advancing(clock, Promise.resolve(late));
+  const again = await client.dequeue("in", { owner: "w", waitMs: "none" });
+  expect(again).toMatchObject({ attempts: 2, failureAttempts: 0 });
+  expect(await late).toMatchObject({ code: "session_closed" });
 });
