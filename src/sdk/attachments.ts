@@ -153,7 +153,7 @@ export function verifiedBody(body: BodyOut, info: WireInfo): BodyOutStream {
       throw damaged(`${size} of ${info.size} bytes arrived`);
     }
     if (hash !== undefined && hash.digest("hex") !== info.sha256?.toLowerCase()) {
-      throw damaged("its SHA-256 is another one than at its upload");
+      throw damaged("its SHA-256 differs from that of the upload");
     }
   }
   return {

@@ -50,7 +50,7 @@ async function* chunksOf(source: BodySource): AsyncGenerator<Uint8Array> {
     for await (const chunk of source) {
       if (chunk instanceof Uint8Array) yield chunk;
       else if (typeof chunk === "string") yield Buffer.from(chunk);
-      else throw invalid("the body stream yields something else than bytes");
+      else throw invalid("the body stream yields something other than bytes");
     }
   } else throw invalid("a body must be text, bytes, a Blob or a stream");
 }

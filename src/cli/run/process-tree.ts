@@ -175,7 +175,7 @@ export function survivorText(survivors: readonly ProcessEntry[]): string {
   const who = processNames(others.length > 0 ? others : survivors);
   if (others.length === 0) {
     const isBlocked = survivors.some(({ blocked }) => blocked);
-    return isBlocked ? `${who} cannot end before the system lets go of it` : `${who} does not end`;
+    return isBlocked ? `${who} is stuck in a system call` : `${who} does not end`;
   }
   const pids = others.map(({ pid }) => pid).join(" ");
   return `${who} belongs to another user and cannot be killed from here (sudo kill ${pids})`;

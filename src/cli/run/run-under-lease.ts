@@ -94,7 +94,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     relay.waiting.throwIfAborted();
     // This process may have been paused since the lease was granted.
     if (clock.nowMs() >= termAt(hold, timing)) {
-      const text = `the lease of ${leases.names} was all but over before the start`;
+      const text = `the lease of ${leases.names} was about to expire before the command started`;
       throw failure("self_fenced", text);
     }
     const env = runEnvironment(main, leases.leases, run);

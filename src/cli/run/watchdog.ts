@@ -67,7 +67,7 @@ export class Watchdog {
     this.#process = this.#start();
     if (this.#process.pid !== undefined) return;
     this.#closed = true;
-    throw notStarted("the system gives no process");
+    throw notStarted("no process could be created");
   }
 
   /**
@@ -76,7 +76,7 @@ export class Watchdog {
    * @throws LockdError if that has happened already
    */
   guard(lease: GuardedLease, onLost: () => void): Guard {
-    if (this.#lost) throw notStarted("it ended again and again");
+    if (this.#lost) throw notStarted("it keeps exiting");
     const { leaseId } = lease;
     const guarded = { lease, onLost };
     this.#guarded.set(leaseId, guarded);
@@ -123,7 +123,7 @@ export class Watchdog {
     if (this.#closed || this.#lost) return;
     this.#replacements += 1;
     try {
-      if (this.#replacements > replacementsMax) throw notStarted("it ended again and again");
+      if (this.#replacements > replacementsMax) throw notStarted("it keeps exiting");
       this.#process = this.#start();
       for (const { lease } of this.#guarded.values()) this.#write(lease);
     } catch {

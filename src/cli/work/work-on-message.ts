@@ -168,7 +168,8 @@ function unsettled(end: MessageEnd, error: unknown, txnId: string | undefined): 
       : "it was done, but nothing of it is committed, and it comes again";
   }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";
-  return `${what}, ${isNotOurs(error) ? "others may have it" : "it comes back with its lease"}`;
+  const then = isNotOurs(error) ? "others may have it" : "it is redelivered when its lease expires";
+  return `${what}, ${then}`;
 }
 
 function decidedBefore(state: "commit" | "rollback", txnId: string | undefined): string {

@@ -88,7 +88,7 @@ export class Worker {
   /** Stops taking messages and lets commands finish for a while; a second call kills them. */
   end(): void {
     if (this.#wasAskedToStop && this.#works.size > 0) {
-      this.#parts.say("told to end once more; killing the commands");
+      this.#parts.say("asked to stop again; killing the commands");
       this.#kill();
     } else this.#letEnd();
     this.#wasAskedToStop = true;
