@@ -1,5 +1,6 @@
 /** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
 import { LeaseLostError, LockdApiError, LockdError, LockdTransportError } from "../api/errors.ts";
+import { withDetails } from "../api/with-details.ts";
 import { AcquirePauses } from "../host/backoff.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
@@ -54,6 +55,8 @@ export async function acquireForUpdate<T>(
       });
       if (outcome.kind === "done") return outcome.value;
       const { error, again } = outcome;
+      // A second run might apply the change twice.
+      if (lease.commitUnknown) throw maybeCommitted(error);
       if (again && lease.keeper?.starved === true) throw tooBusy(lease, error);
       if (!again || !retryHandler || !(await attempts.next(error))) throw error;
     }
@@ -80,6 +83,11 @@ export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostE
     `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
     "it; nothing is committed. Take a longer ttlMs, or do such work in a thread or process";
   return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
+}
+
+/** After an unanswered update-and-commit, a lost lease does not mean that nothing was committed. */
+function maybeCommitted(error: unknown): unknown {
+  return error instanceof LeaseLostError ? withDetails(error, { outcomeUnknown: true }) : error;
 }
 
 /** Runs `work` once while renewing the lease, then commits or rolls back. */
@@ -113,8 +121,7 @@ async function runUnder<T>(
     const again = result !== undefined || isWorthRerun(lost.error);
     return { kind: "failed", error: lost.error, again };
   }
-  // After an update-and-commit of unknown outcome, a retry might apply the change twice.
-  const again = lease.raisedHere(thrown) && isWorthRerun(thrown) && !lease.commitUnknown;
+  const again = lease.raisedHere(thrown) && isWorthRerun(thrown);
   return { kind: "failed", error: thrown, again };
 }
 

@@ -2,7 +2,7 @@ import type { AttachmentInfo } from "../api/attachments.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
 import type { LeaseAddress, Lockd } from "../api/lockd.ts";
-import { retold } from "../api/retold.ts";
+import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import { type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
@@ -54,6 +54,8 @@ export class HeldLease {
   dirty = false;
   /** True after an update-and-commit whose outcome is unknown. */
   commitUnknown = false;
+  /** Settles with the last update-and-commit; never rejects. */
+  committing: Promise<unknown> | undefined;
   /** Version and etag after the last confirmed change: what a commit would publish. */
   staged: ExpectedState | undefined;
   /** Staged attachments by name, to check later whether they were committed. */
@@ -174,7 +176,7 @@ export class HeldLease {
   remember(error: unknown): unknown {
     const marked =
       error instanceof LeaseLostError && this.dirty && !error.staged
-        ? retold(error, { staged: true })
+        ? withDetails(error, { staged: true })
         : error;
     // A call that was in flight during the release does not mean that the lease was lost.
     if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);

@@ -3,7 +3,7 @@ import { ServerDrainingError } from "../api/errors.ts";
 import { attachmentStore } from "./attachments.ts";
 import { callOptions, wireSeconds } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
-import { type Hold, LeaseKeeper } from "./lease-keeper.ts";
+import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
 import { releaseLease } from "./release.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
@@ -82,14 +82,19 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   /** Returns undefined when the lease time is not known to this process. */
-  #renew(o: Call<{ ttlMs?: number | undefined }> | undefined): Promise<Hold | undefined> {
+  #renew(o?: Call<{ ttlMs?: number | undefined }>, isTimed = false): Promise<Hold | undefined> {
     const { lease } = this;
     return lease.guarded("keep it alive", async () => {
       const { ttlMs } = callOptions(o);
       const ttlSeconds = ttlMs === undefined ? lease.facts.ttlSeconds : wireSeconds("ttlMs", ttlMs);
       const sentAt = lease.options.clock.monotonicMs();
       const request = { ...lease.address(), ttlSeconds };
-      const result = await lease.lockd.keepAlive(request, lease.carrierCall(o));
+      const renewing = lease.lockd.keepAlive(request, lease.carrierCall(o));
+      const result = await renewing.catch(async (error: unknown) => {
+        // Our own commit may be what ended the lease: wait for its answer.
+        if (isTimed && saysLost(error)) await lease.committing;
+        throw error;
+      });
       lease.sawToken(result.fencingToken);
       lease.expiresAtUnix = result.expiresAtUnix;
       if (ttlSeconds !== undefined) lease.heldFor(sentAt, ttlSeconds * 1_000);
@@ -110,7 +115,7 @@ export class Session extends StateCalls implements LeaseSession {
       hold: heldNow(),
       what: `the lease of "${this.key}"`,
       renew: async (limitMs) => {
-        await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) });
+        await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) }, true);
         return heldNow();
       },
       lost: (error) => {

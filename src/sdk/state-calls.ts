@@ -157,23 +157,22 @@ export class StateCalls implements StateAccess {
   async #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     const call = lease.carrierCall(o);
-    try {
-      return await lease.change("update", o, async () => {
-        const request: UpdateRequest = { ...this.#request(o), release: "commit" };
-        const updating = lease.lockd.update(request, body, call);
-        const result = await updating.catch((error: unknown) => {
-          lease.commitUnknown ||= isOutcomeUnknown(error);
-          throw error;
-        });
+    const committing = lease.change("update", o, async () => {
+      const request: UpdateRequest = { ...this.#request(o), release: "commit" };
+      try {
+        const result = await lease.lockd.update(request, body, call);
         const answer = staged(lease, result);
         if (result.released) lease.end();
         else await releaseLease(lease, call);
         return answer;
-      });
-    } catch (error) {
-      if (!lease.over) lease.keeper?.letEnd();
-      throw error;
-    }
+      } catch (error) {
+        lease.commitUnknown ||= isOutcomeUnknown(error) || call.signal?.aborted === true;
+        throw error;
+      }
+    });
+    // The lease is renewed meanwhile, as the upload may be long; after a failure it is not.
+    lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
+    return await committing;
   }
 
   #request(o: Call<UpdateOptions> | undefined): UpdateRequest {

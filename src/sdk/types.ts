@@ -194,7 +194,7 @@ export interface StateAccess {
   remove(o?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }>;
   /**
    * Replace the state, commit and release, in one round trip where the server can. The session is
-   * released afterwards; there is no rolling back.
+   * released afterwards; there is no rolling back. If it fails, the lease is no longer renewed.
    * @throws ConflictError, LeaseLostError
    */
   updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult>;

@@ -5,6 +5,7 @@ import {
   LeaseLostError,
   LockdTransportError,
 } from "../../src/api/errors.ts";
+import { pause } from "../../src/host/pause.ts";
 import { lostReleaseRetries } from "../../src/sdk/release.ts";
 import { failureOf } from "../http/http-fixture.ts";
 import {
@@ -252,6 +253,32 @@ describe("acquireForUpdate", () => {
     expect(error).toBeInstanceOf(LockdTransportError);
     expect(error).toMatchObject({ outcomeUnknown: true });
     expect(runs).toBe(1);
+  });
+
+  /** Increments by `saveAndRelease`, whose commit is answered only after `answerMs`. */
+  function slowCommit(answerMs: number) {
+    const { client, lockd, clock } = sessionFixture();
+    lockd.next("update", async ({ call }, through) => {
+      const answer = await through();
+      await pause(clock, answerMs, call.signal);
+      return answer;
+    });
+    const update = client.acquireForUpdate(request, async (context) => {
+      await context.saveAndRelease((await context.loadOr(0)) + 1, context.signal);
+    });
+    return { client, done: advancing(clock, update) };
+  }
+
+  it("does not take a renewal that crosses its own commit for a lost lease", async () => {
+    const { client, done } = slowCommit(20_000);
+    await done;
+    expect(await client.load("orders/1")).toBe(1);
+  });
+
+  it("reports an unknown outcome when the lease ends while a commit is unanswered", async () => {
+    const { client, done } = slowCommit(60_000);
+    expect(await failureOf(done)).toMatchObject({ code: "lease_expired", outcomeUnknown: true });
+    expect(await client.load("orders/1")).toBe(1);
   });
 
   it("reruns when the release finds the lease gone with staged work", async () => {
