@@ -88,6 +88,8 @@ export class MessageWork {
     );
     const command = new MessageCommand(this.#parts, held, (pid) => guard.tell({ pid }));
     this.#command = command;
+    // A stop that comes after the command has ended does not change what it achieved.
+    const calledOff = command.ended.then(() => this.#calledOff);
     transaction?.keys.start(({ message }) => {
       // Whatever the command does now is rolled back: it need not go on.
       say(`${message}; stopping the command`);
@@ -99,7 +101,7 @@ export class MessageWork {
       await transaction?.keys.stop();
     });
     const exitCode = await command.exitCode;
-    const end = messageEnd({ exitCode, stopped, calledOff: this.#calledOff });
+    const end = messageEnd({ exitCode, stopped, calledOff: await calledOff });
     if (command.failure === undefined) {
       await this.#settle(end);
       return undefined;

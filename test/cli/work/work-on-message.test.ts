@@ -38,6 +38,7 @@ interface Story {
   readonly visibilitySeconds?: number;
   /** How an extension is answered; by default with what it asks for. */
   readonly extend?: () => never;
+  readonly onSay?: () => void;
 }
 
 async function workOn(story: Story): Promise<MessageWork> {
@@ -74,7 +75,12 @@ async function workOn(story: Story): Promise<MessageWork> {
   const parts = {
     ...{ command: story.command, directory, env: process.env, clock, watchdog },
     mode: { kind: "server", endpoints: "http://127.0.0.1:1", source: "" } as const,
-    ...{ nackDelayMs: 4_000, maxDeliveries: 3, say: (text: string) => void said.push(text) },
+    nackDelayMs: 4_000,
+    maxDeliveries: 3,
+    say(text: string) {
+      said.push(text);
+      story.onSay?.();
+    },
   };
   return new MessageWork(parts, held);
 }
@@ -85,6 +91,13 @@ describe("a command that ends by itself", () => {
   test("exit code 0 acks", async () => {
     expect(await (await workOn({ command: exits(0) })).done).toBeUndefined();
     expect([told, said]).toEqual([[["ack", {}]], []]);
+  });
+
+  test("it is acked although the worker stops while its leftovers are killed", async () => {
+    const command = ["sh", "-c", "sleep 600 &"];
+    const work: MessageWork = await workOn({ command, onSay: () => work.stop() });
+    await work.done;
+    expect([told, said.join()]).toEqual([[["ack", {}]], expect.stringContaining("sleep")]);
   });
 
   test("exit code 75 defers by the configured delay", async () => {
