@@ -95,10 +95,10 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, ...rest } = options;
   const seconds = (ms: number | undefined) =>
     ms === undefined ? undefined : Math.ceil(ms / 1_000);
-  const local: { lockd?: InstanceType<typeof LocalLockd> } = {};
+  let local: InstanceType<typeof LocalLockd> | undefined;
   const open = (onDraining: DrainListener): Lockd => {
     const { closeTimeoutMs, keepAliveTimeoutMs, clock, random } = rest;
-    local.lockd = new LocalLockd({
+    local = new LocalLockd({
       store,
       jsonBytesMax,
       clock,
@@ -112,14 +112,14 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
         traceContext: activeTraceContext,
       },
     });
-    return local.lockd;
+    return local;
   };
   // The thread that extends messages cannot reach a store in this thread's memory.
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
   const client = alone ? clientOver(open, rest) : clientOver(open, rest, { kind: "local", store });
   try {
-    await local.lockd?.open();
+    await local?.open();
   } catch (error) {
     await client.close();
     throw error;

@@ -25,23 +25,6 @@ export interface CarrierCall extends LockdCall {
   readonly backoff?: Partial<AcquireBackoff> | undefined;
 }
 
-/** Timeout of one keepalive: a hung server must not use up the rest of the lease. */
-export const keepAliveTimeoutMsDefault = 5_000;
-
-/** Milliseconds that closing may spend on releases and running requests. */
-export const closeTimeoutMsDefault = 5_000;
-
-/** Retries after a transport failure. */
-export const failureRetriesDefault = 5;
-
-/** Backoff between two attempts of an acquire. */
-export const acquireBackoffDefault = {
-  baseMs: 1_000,
-  maxMs: 5_000,
-  multiplier: 1.2,
-  jitterMs: 100,
-} as const;
-
 /** The error of calls on a closed client. */
 export function closedError(): LockdConfigError {
   return new LockdConfigError("invalid_option", "this client was closed");

@@ -4,6 +4,7 @@
  *
  * As everywhere in `Lockd`, the engine validates requests.
  */
+import { failure } from "./errors.ts";
 import type { BodyOut, LockdCall } from "./lockd.ts";
 
 export interface QueryRequest {
@@ -126,4 +127,15 @@ export interface Queries {
     request: SetNamespaceConfigRequest,
     call?: LockdCall,
   ): Promise<NamespaceConfig>;
+}
+
+/**
+ * The return mode a caller asks for; keys when none is named.
+ * @throws invalid_return
+ */
+export function parseReturnMode(text: string | undefined): "keys" | "documents" {
+  const word = text?.trim().toLowerCase() ?? "";
+  if (word === "" || word === "keys") return "keys";
+  if (word === "documents" || word === "document" || word === "docs") return "documents";
+  throw failure("invalid_return", `return "${word.slice(0, 40)}" must be keys or documents`);
 }

@@ -3,10 +3,11 @@ import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxnId } from "../cli/lease/acquire.ts";
-import { defaultOwner, firstGiven, typedKey } from "../cli/lease/lease-input.ts";
+import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines } from "../cli/lease/lease-output.ts";
 import { note, writeResult } from "../cli/output/output.ts";
 import { parseBlockSeconds, parseTtlSeconds } from "../cli/values.ts";
+import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Acquire extends BaseCommand {
   static override summary = "Take the exclusive lease of a key";

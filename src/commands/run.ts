@@ -1,9 +1,10 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, keyFlags } from "../cli/flags.ts";
-import { defaultOwner, keyInput } from "../cli/lease/lease-input.ts";
+import { keyInput } from "../cli/lease/lease-input.ts";
 import { note } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runAcquires, runPlan, splitCommand } from "../cli/run/run-plan.ts";
+import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";

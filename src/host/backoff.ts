@@ -1,10 +1,5 @@
 import type { AcquireBackoff } from "../api/carrier-call.ts";
-
 import type { ClientRandom } from "./client-ports.ts";
-
-/** First and longest pause between two attempts of an update; it doubles in between. */
-const updatePauseMsMin = 10;
-const updatePauseMsMax = 500;
 
 /** Pauses of a waiting acquire: growing, jittered, and never below what the server asks for. */
 export class AcquirePauses {
@@ -27,12 +22,14 @@ export class AcquirePauses {
   }
 }
 
-/** Pause before retry `retry` (from 1) of an update; a server's hint is honoured up to the cap. */
-export function updatePauseMs(retry: number, hintMs: number | undefined): number {
-  const doublings = Math.min(retry - 1, 16);
-  const pauseMs = Math.min(updatePauseMsMin * 2 ** doublings, updatePauseMsMax);
-  return Math.max(pauseMs, Math.min(hintMs ?? 0, updatePauseMsMax));
+/** Pauses that double with each retry (from 1) up to `maxMs`, which caps a server's hint too. */
+export function doublingPauses(firstMs: number, maxMs: number) {
+  return (retry: number, hintMs = 0): number =>
+    Math.min(maxMs, Math.max(hintMs, firstMs * 2 ** (retry - 1)));
 }
+
+/** Milliseconds before a short call, such as an update or a renewal, is sent again. */
+export const updatePauseMs = doublingPauses(10, 500);
 
 /** Cap on a server's retry hint, so that a server with a wrong clock cannot stall the client. */
 export const retryHintMsMax = 600_000;

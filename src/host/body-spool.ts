@@ -2,12 +2,13 @@ import { randomUUID } from "node:crypto";
 import { type FileHandle, open, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ReplayableBody } from "../api/replayable-body.ts";
+import type { ReplayableBody } from "../api/bodies.ts";
 
 /** One-shot bodies up to this size are kept in memory for a retry, longer ones in a file. */
 const bufferedBodyBytesMax = 4 * 1024 * 1024;
 
-const readBytes = 64 * 1024;
+/** Bytes read from a file at a time. */
+const readBytes = 256 * 1024;
 
 /** A buffered body that can be sent several times. */
 export interface KeptBody {
@@ -44,7 +45,8 @@ export async function keepBody(
   }
   if (file === undefined) return { body: Buffer.concat(chunks), dispose: () => Promise.resolve() };
   const handle = file;
-  return { body: fileBody(handle, bytes), dispose: () => handle.close() };
+  const cut = () => new Error("the temporary file of the body became shorter");
+  return { body: fileBody(handle, bytes, cut), dispose: () => handle.close() };
 }
 
 async function openUnnamed(): Promise<FileHandle> {
@@ -54,15 +56,17 @@ async function openUnnamed(): Promise<FileHandle> {
   return file;
 }
 
-function fileBody(file: FileHandle, size: number): ReplayableBody {
+/** The first `size` bytes of an open file; `cut` makes the error for a file that has shrunk. */
+export function fileBody(file: FileHandle, size: number, cut: () => Error): ReplayableBody {
   return {
     replayable: true,
     size,
     async *[Symbol.asyncIterator]() {
       for (let position = 0; position < size; ) {
         const length = Math.min(readBytes, size - position);
-        const { bytesRead, buffer } = await file.read(Buffer.alloc(length), 0, length, position);
-        if (bytesRead === 0) throw new Error("the temporary file of the body became shorter");
+        const buffer = Buffer.allocUnsafe(length);
+        const { bytesRead } = await file.read(buffer, 0, length, position);
+        if (bytesRead === 0) throw cut();
         position += bytesRead;
         yield buffer.subarray(0, bytesRead);
       }

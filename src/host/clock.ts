@@ -1,6 +1,7 @@
 import { readFileSync, readlinkSync } from "node:fs";
 // Not the global one: programs replace that in their tests.
 import { performance } from "node:perf_hooks";
+import { orUndefined } from "../api/or-undefined.ts";
 import type {
   Instant,
   MachineClock,
@@ -59,17 +60,7 @@ export class SystemClock implements MachineClock {
 
 /** Identifies the boot. Includes the time namespace: a container may count uptime differently. */
 function bootOfMachine(): string {
-  const parts = [
-    () => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim(),
-    () => readlinkSync("/proc/self/ns/time"),
-  ];
-  return parts.map(unlessMissing).join(" ").trim();
-}
-
-function unlessMissing(read: () => string): string {
-  try {
-    return read();
-  } catch {
-    return "";
-  }
+  const boot = orUndefined(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
+  const times = orUndefined(() => readlinkSync("/proc/self/ns/time"));
+  return `${boot ?? ""} ${times ?? ""}`.trim();
 }

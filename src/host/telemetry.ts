@@ -1,5 +1,5 @@
 import { printJson } from "../api/json-text.ts";
-import type { LogFields, Telemetry } from "../engine/ports/telemetry.ts";
+import { type LogFields, type Telemetry, telemetryOf } from "../engine/ports/telemetry.ts";
 
 export const logLevels = ["trace", "debug", "info", "warn", "error", "fatal", "none"] as const;
 export type LogLevel = (typeof logLevels)[number];
@@ -31,18 +31,11 @@ export function openTelemetry(options: TelemetryOptions): Telemetry {
   const write = options.write ?? ((line: string) => process.stderr.write(line));
   const render =
     options.mode === "console" ? consoleLine : options.verboseFields ? verboseLine : jsonLine;
-  const line = (lvl: LogLevel): Telemetry["info"] => {
+  return telemetryOf((lvl) => {
     if (logLevels.indexOf(lvl) < logLevels.indexOf(options.level)) return () => {};
     return (sys, event, fields) =>
       write(`${render({ ts: new Date().toISOString(), lvl, msg: event }, { sys, ...fields })}\n`);
-  };
-  return {
-    trace: line("trace"),
-    debug: line("debug"),
-    info: line("info"),
-    warn: line("warn"),
-    error: line("error"),
-  };
+  });
 }
 
 interface Head {

@@ -1,4 +1,4 @@
-import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
+import type { BodyOutStream } from "../api/lockd.ts";
 import type { AnswerController } from "./exchange.ts";
 import type { AnswerHeaders } from "./read-answer.ts";
 
@@ -145,9 +145,4 @@ export class PartStream implements BodyOutStream {
     this.#isTaken = true;
     return Promise.resolve();
   }
-}
-
-export async function* chunksOf(body: BodyOut): AsyncGenerator<Uint8Array> {
-  if (!(body instanceof Uint8Array)) yield* body;
-  else if (body.length > 0) yield body;
 }

@@ -1,18 +1,11 @@
-import {
-  type AcquireBackoff,
-  acquireBackoffDefault,
-  closeTimeoutMsDefault,
-  failureRetriesDefault,
-  keepAliveTimeoutMsDefault,
-} from "../api/carrier-call.ts";
+import type { AcquireBackoff } from "../api/carrier-call.ts";
 import { LockdConfigError } from "../api/errors.ts";
+import type { CommonOptions, Complete, ServerOptions } from "../host/client-ports.ts";
 import {
-  type CommonOptions,
-  type Complete,
-  type ServerOptions,
-  systemClientRandom,
-} from "../host/client-ports.ts";
-import { SystemClock } from "../host/clock.ts";
+  type ResolvedCommonOptions,
+  resolveCommonOptions,
+  timeLimit,
+} from "../host/common-options.ts";
 import type { HttpLibrary } from "./connections.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
 
@@ -36,12 +29,10 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
 
 /** The options, validated and with defaults applied. */
 export interface ResolvedHttpOptions
-  extends Complete<
-      CommonOptions & Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs">
-    >,
+  extends ResolvedCommonOptions,
+    Complete<Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs">>,
     Pick<HttpLockdOptions, "onDraining" | "traceContext"> {
   readonly endpoints: readonly Endpoint[];
-  readonly backoff: AcquireBackoff;
 }
 
 /** @throws LockdConfigError for values that make no sense */
@@ -51,34 +42,18 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
       ? parseEndpoints(options.endpoints ?? "", options)
       : [socketEndpoint(options.socketPath)];
   const several = endpoints.length > 1 ? httpTimeoutMsSeveral : httpTimeoutMsDefault;
-  const closeTimeoutMs = positive("closeTimeoutMs", options.closeTimeoutMs, closeTimeoutMsDefault);
-  const keepAlive = positive(
-    "keepAliveTimeoutMs",
-    options.keepAliveTimeoutMs,
-    keepAliveTimeoutMsDefault,
-  );
-  const failureRetries = options.failureRetries ?? failureRetriesDefault;
-  if (!Number.isInteger(failureRetries)) {
+  const common = resolveCommonOptions(options);
+  if (!Number.isInteger(common.failureRetries)) {
     throw new LockdConfigError("invalid_option", "failureRetries must be an integer");
   }
   return {
+    ...common,
     endpoints,
     shuffle: options.shuffle ?? true,
     httpLibrary: options.httpLibrary ?? "undici",
-    httpTimeoutMs: positive("httpTimeoutMs", options.httpTimeoutMs, several),
-    keepAliveTimeoutMs: Math.min(keepAlive, closeTimeoutMs),
-    closeTimeoutMs,
-    failureRetries,
-    backoff: { ...acquireBackoffDefault, failureRetries, ...options.backoff },
-    clock: options.clock ?? new SystemClock(),
-    random: options.random ?? systemClientRandom,
+    httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
+    backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
     traceContext: options.traceContext,
   };
-}
-
-function positive(name: string, value: number | undefined, fallback: number): number {
-  if (value === undefined) return fallback;
-  if (value > 0) return value;
-  throw new LockdConfigError("invalid_option", `${name} must be more than 0 milliseconds`);
 }

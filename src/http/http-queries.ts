@@ -1,8 +1,9 @@
+import { chunksOf } from "../api/bodies.ts";
 import { LockdProtocolError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
 import { CarriedQueries, queryCalls } from "../api/operations/queries.ts";
 import type { DocumentRow, Queries, QueryDocuments, QueryEnd, QueryKeys } from "../api/queries.ts";
-import { AnswerStream, chunksOf } from "./answer-stream.ts";
+import { AnswerStream } from "./answer-stream.ts";
 import type { HttpAnswer } from "./exchange.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
 import {

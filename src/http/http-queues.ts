@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { chunksOf, isReplayable, type ReplayableBody } from "../api/bodies.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LockdApiError, LockdError, LockdProtocolError } from "../api/errors.ts";
 import { printJson } from "../api/json-text.ts";
@@ -7,8 +8,6 @@ import { writeMembers } from "../api/operations/fields.ts";
 import type { Operation } from "../api/operations/operation.ts";
 import { CarriedQueues, queueCalls } from "../api/operations/queues.ts";
 import type { EnqueueRequest, EnqueueResult, Queues, QueueWatchEvent } from "../api/queues.ts";
-import { isReplayable, type ReplayableBody } from "../api/replayable-body.ts";
-import { chunksOf } from "./answer-stream.ts";
 import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpAnswer } from "./exchange.ts";

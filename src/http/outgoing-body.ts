@@ -1,5 +1,5 @@
+import { isReplayable } from "../api/bodies.ts";
 import type { BodyIn } from "../api/lockd.ts";
-import { isReplayable } from "../api/replayable-body.ts";
 
 /** A request body that tracks whether reading has begun and whether its source failed. */
 export class OutgoingBody {

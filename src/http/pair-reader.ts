@@ -1,3 +1,4 @@
+import { chunksOf } from "../api/bodies.ts";
 import { LockdProtocolError, LockdTransportError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
 import { keepBody } from "../host/body-spool.ts";
@@ -8,7 +9,7 @@ import {
   parseHeaderValue,
   TruncatedMultipart,
 } from "../multipart/part-headers.ts";
-import { AnswerStream, chunksOf, PartStream } from "./answer-stream.ts";
+import { AnswerStream, PartStream } from "./answer-stream.ts";
 import type { HttpAnswer } from "./exchange.ts";
 import { headerText } from "./read-answer.ts";
 

@@ -1,4 +1,5 @@
 /** Extracts the terms of a document in one pass over its parsed JSON. */
+import { isJsonObject } from "../api/json-text.ts";
 import type { ObjectStream } from "../engine/ports/store.ts";
 import type { StoredState } from "../engine/record/key-record.ts";
 import { parseTemporal } from "../lql/temporal.ts";
@@ -59,7 +60,7 @@ export async function stateTerms(
   try {
     const value: unknown = JSON.parse(text);
     // Only the match-all selector lists documents whose root is not an object.
-    if (!isObject(value)) return { terms: [], parts: { short: "", long: "" } };
+    if (!isJsonObject(value)) return { terms: [], parts: { short: "", long: "" } };
     const walk = new DocumentWalk(paths);
     walk.object(value, root, 0);
     // The matcher sees both values of a duplicate member, but JSON.parse keeps only the last.
@@ -85,10 +86,6 @@ async function readWhole(name: string, open: OpenState): Promise<Uint8Array | un
 }
 
 type JsonObject = Readonly<Record<string, unknown>>;
-
-function isObject(value: unknown): value is JsonObject {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
 
 class DocumentWalk {
   readonly terms: Term[] = [];

@@ -1,6 +1,7 @@
-import { type Stats, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { join } from "node:path";
 import { LockdTransportError } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import type { HttpLockdOptions } from "../http/http-options.ts";
 
@@ -57,13 +58,8 @@ export class OwnerSocket {
   }
 
   #identity(): string | undefined {
-    let stats: Stats | undefined;
-    try {
-      stats = statSync(this.path, { throwIfNoEntry: false });
-    } catch {
-      // Treat a socket that we may not access as absent.
-      return undefined;
-    }
+    // Treat a socket that we may not access as absent.
+    const stats = orUndefined(() => statSync(this.path, { throwIfNoEntry: false }));
     if (stats === undefined || !stats.isSocket()) return undefined;
     return `${stats.ino}:${stats.ctimeMs}`;
   }

@@ -5,7 +5,7 @@ import { AcquirePauses } from "../host/backoff.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
 import { acquireLease } from "./acquire.ts";
-import { anySignal, callOptions, isPassing, limitedSignal } from "./call-options.ts";
+import { anySignal, callOptions, isTransient, limitedSignal } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { Snapshot } from "./once-body.ts";
@@ -172,11 +172,11 @@ function isCausedBy(thrown: unknown, reason: unknown): boolean {
 /** Failures after which a new attempt may succeed. */
 function isWorthRerun(error: unknown): boolean {
   if (error instanceof LeaseLostError) return true;
-  return isPassing(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
+  return isTransient(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
 }
 
 /** Whether a failure of the acquire or the first read is worth a retry. */
-function isPassingStart(error: unknown): boolean {
+function isTransientStart(error: unknown): boolean {
   // The acquire has already retried failed connections.
   const acquiring = error instanceof LockdError && error.operation === "acquire";
   if (acquiring && error instanceof LockdTransportError) return error.code === "truncated";
@@ -205,7 +205,7 @@ class Attempts {
       try {
         return await this.#startOnce();
       } catch (error) {
-        const again = this.#call.signal?.aborted !== true && isPassingStart(error);
+        const again = this.#call.signal?.aborted !== true && isTransientStart(error);
         if (!again || !(await this.next(error))) throw error;
       }
     }

@@ -1,6 +1,6 @@
+import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
-import { isReplayable, type ReplayableBody } from "../api/replayable-body.ts";
 import { type KeptBody, keepBody } from "../host/body-spool.ts";
 import type { BodyInput, BodySource } from "./types.ts";
 

@@ -47,6 +47,11 @@ export function blockSecondsLeft(seconds: number, waitedMs: number): number {
   return left > 0 ? left : -1;
 }
 
+/** The owner of leases when the caller names none: this process. */
+export function defaultOwner(): string {
+  return `${process.getBuiltinModule("node:os").hostname() || "lockd"}-${process.pid}`;
+}
+
 /** @throws LockdConfigError when the owner is missing or blank */
 export function checkOwner(owner: unknown, who: "acquire" | "a consumer"): void {
   if (typeof owner === "string" && owner.trim() !== "") return;
@@ -75,7 +80,7 @@ export function anySignal(first: AbortSignal | undefined, second: AbortSignal): 
 }
 
 /** True for transient failures: no answer, or a server that is overloaded or failing. */
-export function isPassing(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
   if (error instanceof LockdTransportError) return !error.fatal;
   return error instanceof LockdApiError && (error.status === 429 || error.status >= 500);

@@ -218,7 +218,7 @@ export class LeaseKeeper {
       this.#isRenewing = false;
       this.#lastError = error;
       this.#failures += 1;
-      this.#renewAt = clock.monotonicMs() + updatePauseMs(this.#failures, undefined);
+      this.#renewAt = clock.monotonicMs() + updatePauseMs(this.#failures);
       if (isLost(error)) this.#lose(error);
       else if (this.#isWatching) failed?.(error);
     }

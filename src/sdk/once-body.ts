@@ -1,6 +1,7 @@
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import type { BodyOut, BodyOutStream, StateResult } from "../api/lockd.ts";
+import { chunksOf } from "../api/bodies.ts";
+import type { BodyOut, StateResult } from "../api/lockd.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { OnceBody, StateSnapshot } from "./types.ts";
 
@@ -91,9 +92,4 @@ export class Snapshot extends ReadOnceBody implements StateSnapshot {
     this.etag = state.etag;
     this.version = state.version;
   }
-}
-
-async function* chunksOf(body: Uint8Array | BodyOutStream): AsyncGenerator<Uint8Array> {
-  if (!(body instanceof Uint8Array)) yield* body;
-  else if (body.byteLength > 0) yield body;
 }

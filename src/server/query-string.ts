@@ -1,3 +1,4 @@
+import { orUndefined } from "../api/or-undefined.ts";
 /** The query of a request target: form decoding, first value wins. */
 export class Query {
   readonly #text: string;
@@ -34,9 +35,5 @@ export function nonBlank(text: string | undefined): string | undefined {
 
 function decode(text: string): string | undefined {
   if (!text.includes("%") && !text.includes("+")) return text;
-  try {
-    return decodeURIComponent(text.replaceAll("+", " "));
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => decodeURIComponent(text.replaceAll("+", " ")));
 }

@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { PassThrough, Readable } from "node:stream";
 import { describe, expect, it } from "vitest";
-import { isReplayable } from "../../src/api/replayable-body.ts";
+import { isReplayable } from "../../src/api/bodies.ts";
 import { oneShotBody, replayableBody } from "../../src/sdk/body-input.ts";
 import { ReadOnceBody } from "../../src/sdk/once-body.ts";
 import type { BodyInput } from "../../src/sdk/types.ts";

@@ -4,6 +4,7 @@ import { readFileSync, statSync } from "node:fs";
 import { userInfo } from "node:os";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { fileText } from "../input/input-text.ts";
 import { UsageError } from "../usage-error.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
@@ -14,12 +15,8 @@ import type { ActiveContext, ContextSetting } from "./contexts.ts";
  */
 export function homeDirectory(env: NodeJS.ProcessEnv): string | undefined {
   if (path.isAbsolute(env.HOME ?? "")) return env.HOME;
-  try {
-    const { homedir } = userInfo();
-    return path.isAbsolute(homedir) ? homedir : undefined;
-  } catch {
-    return undefined;
-  }
+  const homedir = orUndefined(() => userInfo().homedir) ?? "";
+  return path.isAbsolute(homedir) ? homedir : undefined;
 }
 
 /** Directory of configuration, certificates and the default store; undefined without a home. */
@@ -80,7 +77,7 @@ export async function loadConfig(
 }
 
 function readText(file: string, mustExist: boolean): string | undefined {
-  if (!mustExist && !isFile(file)) return undefined;
+  if (!mustExist && orUndefined(() => statSync(file).isFile()) !== true) return undefined;
   let bytes: Uint8Array;
   try {
     bytes = readFileSync(file);
@@ -89,14 +86,6 @@ function readText(file: string, mustExist: boolean): string | undefined {
     throw new UsageError(`the config file ${file} cannot be read: ${reasonOf(error)}`, error);
   }
   return fileText(bytes, `the config file ${file}`);
-}
-
-function isFile(file: string): boolean {
-  try {
-    return statSync(file).isFile();
-  } catch {
-    return false;
-  }
 }
 
 async function parseConfig(file: string, text: string): Promise<Record<string, unknown>> {

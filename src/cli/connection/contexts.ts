@@ -7,6 +7,7 @@ import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { failure, LockdError } from "../../api/errors.ts";
+import { isJsonObject } from "../../api/json-text.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 import { nearest } from "../suggestion.ts";
@@ -88,9 +89,7 @@ function parseContexts(value: unknown): ContextFile {
 }
 
 function asObject(value: unknown, what: string): Record<string, unknown> {
-  if (typeof value === "object" && value !== null && !Array.isArray(value)) {
-    return value as Record<string, unknown>;
-  }
+  if (isJsonObject(value)) return value;
   throw new Error(`${what} must be an object`);
 }
 

@@ -2,6 +2,7 @@
 
 import { readdirSync, type Stats, statSync } from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { knownConfigDirectory, type LoadedConfig, reasonOf } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { servePlan } from "../serve/serve-plan.ts";
@@ -116,20 +117,12 @@ function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
 }
 
 export function statOf(file: string): Stats | undefined {
-  try {
-    return statSync(file);
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => statSync(file));
 }
 
 /** Undefined when the directory cannot be listed. */
 export function namesIn(directory: string): readonly string[] | undefined {
-  try {
-    return readdirSync(directory);
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => readdirSync(directory));
 }
 
 export function modeText({ mode }: Stats): string {

@@ -1,6 +1,8 @@
 /** Checks this machine: clock, limits, leftover files and versions. */
+
 import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { abandonedDirectories } from "../work/owned-directories.ts";
@@ -45,11 +47,7 @@ export function openFilesFinding(limits: string | undefined): Finding[] {
 }
 
 export function readLimits(): string | undefined {
-  try {
-    return readFileSync("/proc/self/limits", "utf8");
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => readFileSync("/proc/self/limits", "utf8"));
 }
 
 /** Finds directories of killed workers, which the next `lockd work` also removes. */

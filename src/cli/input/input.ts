@@ -1,7 +1,9 @@
 /** Command input from files, pipes and standard input. */
+
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
-import type { ReplayableBody } from "../../api/replayable-body.ts";
+import type { ReplayableBody } from "../../api/bodies.ts";
+import { fileBody } from "../../host/body-spool.ts";
 import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
@@ -50,9 +52,6 @@ export async function* untilAborted(
   }
 }
 
-/** Bytes read from the file at a time. */
-const readBytes = 256 * 1024;
-
 /** A file opened for upload. A regular file can be resent, up to its size when opened. */
 export interface FileBody {
   /** Pipes and standard input cannot be read twice, so they are not a `ReplayableBody`. */
@@ -82,7 +81,8 @@ export async function openFileBody(file: string): Promise<FileBody> {
       const body = found.isFIFO() ? await nonEmpty(stream, file) : stream;
       return { body, size: undefined, close };
     }
-    return { body: replayable(file, opened, found.size), size: found.size, close };
+    const cut = () => new UsageError(`${file} became shorter while it was sent`);
+    return { body: fileBody(opened, found.size, cut), size: found.size, close };
   } catch (error) {
     await handle?.close();
     throw error instanceof UsageError ? error : unreadableFile(file, error);
@@ -105,21 +105,4 @@ export async function nonEmpty(
       await chunks.return?.();
     }
   })();
-}
-
-function replayable(file: string, handle: FileHandle, size: number): ReplayableBody {
-  return {
-    replayable: true,
-    size,
-    async *[Symbol.asyncIterator]() {
-      for (let position = 0; position < size; ) {
-        const length = Math.min(readBytes, size - position);
-        const buffer = Buffer.allocUnsafe(length);
-        const { bytesRead } = await handle.read(buffer, 0, length, position);
-        if (bytesRead === 0) throw new UsageError(`${file} became shorter while it was sent`);
-        position += bytesRead;
-        yield buffer.subarray(0, bytesRead);
-      }
-    },
-  };
 }

@@ -1,5 +1,3 @@
-/** Key and lease of a command: flags, then the environment that acquire exported. */
-import { hostname } from "node:os";
 import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
@@ -121,10 +119,4 @@ export function keyName({ namespace, key }: KeyAddress): string {
 
 export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
   return keyName(one) === keyName(other);
-}
-
-/** `<hostname>-<pid>`: says which process of which machine holds the key. */
-export function defaultOwner(): string {
-  const host = hostname();
-  return host === "" ? `lockd-${process.pid}` : `${host}-${process.pid}`;
 }

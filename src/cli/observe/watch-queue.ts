@@ -9,7 +9,7 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, note, writeOut } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { queueInput, wholeInput } from "../queue/queue-input.ts";
-import { isPassing, reconnectPauseMs } from "../queue/reconnect.ts";
+import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseTimeLimit } from "../values.ts";
 import type { watchFlags } from "./watch.ts";
@@ -100,7 +100,7 @@ export async function watchQueue(
         }
       } catch (error) {
         signal.throwIfAborted();
-        if (!isPassing(error)) throw error;
+        if (!mayRetry(error)) throw error;
         if (failures === 0) note(`lockd watch: ${reasonOf(error)}`);
       }
       await pauseOrAbort(reconnectPauseMs(failures), signal);

@@ -1,6 +1,7 @@
 /** `lockd enqueue --jsonl`: many messages, one JSON object a line. */
+
 import { LockdError } from "../../api/errors.ts";
-import { JsonText, parseJson, plainJson } from "../../api/json-text.ts";
+import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
 import type { Given } from "../flags.ts";
@@ -155,12 +156,8 @@ function lineFields(text: string): Fields {
   } catch (error) {
     throw new UsageError(`not JSON: ${error instanceof Error ? error.message : error}`, error);
   }
-  if (!isObject(value)) throw new UsageError("not a JSON object");
+  if (!isJsonObject(value)) throw new UsageError("not a JSON object");
   return value;
-}
-
-function isObject(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function payloadOf(payload: unknown, given: unknown): Uint8Array {
@@ -197,7 +194,7 @@ function secondsOf(value: unknown, name: string): number | undefined {
 }
 
 function objectOf(value: unknown, name: string): unknown {
-  if (isObject(plainJson(value))) return value;
+  if (isJsonObject(plainJson(value))) return value;
   throw new UsageError(`${name} must be an object`);
 }
 

@@ -1,16 +1,18 @@
 /** `lockd subscribe`: messages as lines of JSON. */
+
 import { isUtf8 } from "node:buffer";
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
+import { addressOf } from "../../sdk/queue/queue-terms.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { collected } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { deliveryJson } from "./delivery-output.ts";
-import { isPassing, reconnectPauseMs } from "./reconnect.ts";
-import { addressOf, endEmpty, isEmptyQueue, writePayload } from "./take-message.ts";
+import { mayRetry, reconnectPauseMs } from "./reconnect.ts";
+import { endEmpty, isEmptyQueue, writePayload } from "./take-message.ts";
 
 /** Largest payload that is printed as text rather than base64. */
 const textBytesMax = 64 * 1024;
@@ -45,7 +47,7 @@ export async function printDeliveries(queues: Queues, terms: PrintTerms): Promis
         await stream.close();
       }
     } catch (error) {
-      if (!signal.aborted && !isEmptyQueue(error) && !isPassing(error)) throw error;
+      if (!signal.aborted && !isEmptyQueue(error) && !mayRetry(error)) throw error;
       failure = error;
     }
     if (printed >= max || signal.aborted) return exitCodes.ok;

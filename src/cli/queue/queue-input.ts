@@ -1,7 +1,9 @@
 /** Queue and delivery of a command: flags, then the environment that dequeue exported. */
+
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
+import { defaultOwner } from "../../sdk/call-options.ts";
 import { Args, Flags, type Given } from "../flags.ts";
-import { defaultOwner, firstGiven } from "../lease/lease-input.ts";
+import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseWhole } from "../values.ts";
 

@@ -1,11 +1,12 @@
 /** Retry policy for broken connections and unavailable servers. */
+
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { doublingPauses } from "../../host/backoff.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 
 /** The pause doubles with each consecutive failure, up to the maximum. */
-const pauseMsFirst = 250;
-const pauseMsMax = 30_000;
+const pauseMs = doublingPauses(250, 30_000);
 
 const transientExits: ReadonlySet<number> = new Set([
   exitCodes.unavailable,
@@ -14,7 +15,7 @@ const transientExits: ReadonlySet<number> = new Set([
 ]);
 
 /** True for transient errors, after which the same request may succeed. */
-export function isPassing(error: unknown): boolean {
+export function mayRetry(error: unknown): boolean {
   if (!(error instanceof LockdError)) return false;
   if (error instanceof LockdApiError && error.status >= 500 && error.status !== 501) return true;
   return transientExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
@@ -22,7 +23,5 @@ export function isPassing(error: unknown): boolean {
 
 /** Backoff after consecutive failures; honours the server's retry delay, up to the maximum. */
 export function reconnectPauseMs(failures: number, error?: unknown): number {
-  const own = Math.min(pauseMsMax, pauseMsFirst * 2 ** Math.min(failures, 30));
-  const asked = error instanceof LockdApiError ? (error.retryAfterMs ?? 0) : 0;
-  return Math.max(own, Math.min(pauseMsMax, asked));
+  return pauseMs(failures + 1, error instanceof LockdApiError ? error.retryAfterMs : 0);
 }

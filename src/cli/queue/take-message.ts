@@ -1,13 +1,16 @@
 /** Dequeues a message and writes its payload; returns the message to the queue if that fails. */
+
 import { randomUUID } from "node:crypto";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { chunksOf } from "../../api/bodies.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure, LockdError } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
-import type { Delivery, DequeueRequest, MessageAddress, Queues } from "../../api/queues.ts";
+import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { abortLater } from "../../host/pause.ts";
+import { addressOf } from "../../sdk/queue/queue-terms.ts";
 import { note, writeOut } from "../output/output.ts";
 import { writing } from "../output/replace-file.ts";
 
@@ -50,22 +53,6 @@ export async function giveBack(queues: Queues, delivery: Delivery): Promise<void
   }
 }
 
-/** The fields that identify a delivery to ack, nack and extend. */
-export function addressOf(delivery: Delivery): MessageAddress {
-  const { namespace, queue, messageId, leaseId, fencingToken, metaEtag, state } = delivery;
-  return {
-    namespace,
-    queue,
-    messageId,
-    leaseId,
-    fencingToken,
-    metaEtag,
-    txnId: delivery.txnId === "" ? undefined : delivery.txnId,
-    stateLeaseId: state?.leaseId,
-    stateFencingToken: state?.fencingToken,
-  };
-}
-
 /** A unique temporary path, for when the user named no payload file. */
 export function newPayloadPath(): string {
   return path.join(tmpdir(), `lockd-queue-${randomUUID()}.bin`);
@@ -90,10 +77,6 @@ export async function writePayload(payload: BodyOut, file: string): Promise<void
     await closePayload(payload);
     throw error;
   }
-}
-
-function chunksOf(payload: BodyOut): Iterable<Uint8Array> | AsyncIterable<Uint8Array> {
-  return payload instanceof Uint8Array ? [payload] : payload;
 }
 
 /** Discards a payload, closing its stream if it has one. */

@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
 import { failure } from "../../api/errors.ts";
-import type { ProcessEntry } from "./process-tree.ts";
 import {
   type ChildScope,
   killTree,
   leftovers,
   members,
+  type ProcessEntry,
   type ProcessTree,
   sendTo,
   signalTree,

@@ -3,6 +3,7 @@
  * enclosing transaction. The worker has its own variables, because LOCKD_QUEUE_TXN_ID and
  * LOCKD_CLIENT_TXN_ID are also set where nobody would commit what is sent under them.
  */
+
 import { appendFile, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
 import { failure, LockdError } from "../../api/errors.ts";
@@ -13,6 +14,7 @@ import type {
   Lockd,
   LockdCall,
 } from "../../api/lockd.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { saysLost } from "../../sdk/lease-keeper.ts";
 import { reasonOf } from "../connection/config-file.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
@@ -138,7 +140,8 @@ export function notesOf(text: string, txnId: string) {
   const released = new Set<string>();
   let rolledBack = false;
   for (const line of text.split("\n")) {
-    const entry = parsedNote(line);
+    // A line that is still being written is ignored.
+    const entry = orUndefined(() => JSON.parse(line) as Note) ?? {};
     rolledBack ||= entry.rolled_back === true;
     if (entry.released !== undefined) {
       keys.delete(entry.released);
@@ -151,15 +154,6 @@ export function notesOf(text: string, txnId: string) {
     released.delete(leaseId);
   }
   return { keys: [...keys.values()], released, rolledBack };
-}
-
-/** Ignores a line that is still being written. */
-function parsedNote(line: string): Note {
-  try {
-    return JSON.parse(line) as Note;
-  } catch {
-    return {};
-  }
 }
 
 /**

@@ -3,8 +3,10 @@
  * some: by process group, by ancestry, and by an inherited environment variable, the "mark" (only
  * where there is a /proc).
  */
+
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
+import { orUndefined } from "../../api/or-undefined.ts";
 
 /** Lease ids of the runs that a process works under, the outermost first, joined by colons. */
 export const runLeasesVariable = "LOCKD_RUN_LEASES";
@@ -131,12 +133,8 @@ function isMarked({ pid }: ProcessEntry, leaseId: string): boolean {
 
 /** A variable of the environment a process was started with; undefined when it cannot be read. */
 export function startVariable(pid: number, name: string): string | undefined {
-  try {
-    const entries = readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
-    return entries.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
-  } catch {
-    return undefined;
-  }
+  const entries = orUndefined(() => readFileSync(`/proc/${pid}/environ`, "utf8").split("\0"));
+  return entries?.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
 }
 
 /** A process and everything below it, parents first. */
@@ -201,12 +199,8 @@ const psMsMax = 2_000;
 
 /** All processes that can be seen, our own among them. */
 export function processTable(): ProcessEntry[] {
-  let names: string[];
-  try {
-    names = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
-  } catch {
-    return psTable();
-  }
+  const names = orUndefined(() => readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
+  if (names === undefined) return psTable();
   return names.flatMap((name) => procEntry(Number(name)) ?? []);
 }
 
@@ -215,25 +209,22 @@ const bornField = 19;
 
 /** One process; undefined when it is gone, or when there is no /proc. */
 export function procEntry(pid: number): ProcessEntry | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // The name in parentheses may hold anything; state, parent, group, session follow it.
-    const nameEnd = stat.lastIndexOf(")");
-    const fields = stat.slice(nameEnd + 2).split(" ");
-    const [state = "", parent, group, session] = fields;
-    return {
-      pid,
-      parent: Number(parent),
-      group: Number(group),
-      session: Number(session),
-      name: stat.slice(stat.indexOf("(") + 1, nameEnd),
-      born: fields[bornField] ?? "",
-      zombie: state === "Z" || state === "X",
-      blocked: state === "D",
-    };
-  } catch {
-    return undefined;
-  }
+  const stat = orUndefined(() => readFileSync(`/proc/${pid}/stat`, "utf8"));
+  if (stat === undefined) return undefined;
+  // The name in parentheses may hold anything; state, parent, group, session follow it.
+  const nameEnd = stat.lastIndexOf(")");
+  const fields = stat.slice(nameEnd + 2).split(" ");
+  const [state = "", parent, group, session] = fields;
+  return {
+    pid,
+    parent: Number(parent),
+    group: Number(group),
+    session: Number(session),
+    name: stat.slice(stat.indexOf("(") + 1, nameEnd),
+    born: fields[bornField] ?? "",
+    zombie: state === "Z" || state === "X",
+    blocked: state === "D",
+  };
 }
 
 function psTable(): ProcessEntry[] {

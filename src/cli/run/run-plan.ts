@@ -1,5 +1,5 @@
-import { closeTimeoutMsDefault } from "../../api/carrier-call.ts";
 import type { AcquireRequest, KeyAddress } from "../../api/lockd.ts";
+import { closeTimeoutMsDefault } from "../../host/common-options.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";

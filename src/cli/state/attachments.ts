@@ -9,10 +9,10 @@ import type {
   DeleteAttachmentResult,
   RetrievedAttachment,
 } from "../../api/attachments.ts";
+import { isReplayable } from "../../api/bodies.ts";
 import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
-import { isReplayable } from "../../api/replayable-body.ts";
 import { verifiedBody } from "../../sdk/attachments.ts";
 import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";

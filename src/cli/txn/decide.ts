@@ -1,4 +1,5 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
+
 import { failure, type LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type {
@@ -7,12 +8,13 @@ import type {
   TxnResult,
   TxnState,
 } from "../../api/transactions.ts";
+import { doublingPauses } from "../../host/backoff.ts";
 import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
-import { isPassing } from "../queue/reconnect.ts";
+import { mayRetry } from "../queue/reconnect.ts";
 import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";
 import { participantFlags, participantsInput, txnArgs, txnFlags, txnIdInput } from "./txn-input.ts";
 import { namesText, writeOutcome } from "./txn-output.ts";
@@ -82,18 +84,18 @@ async function noteParticipants(
   else note(`nothing was changed under transaction ${txnId}`);
 }
 
-/** Retry backoff: first pause, longest pause, and the limit for all attempts together. */
-const pauseMsMin = 100;
-const pauseMsMax = 1_000;
+/** Milliseconds before each retry, and for all attempts together. */
+const retryPauseMs = doublingPauses(100, 1_000);
 const retryMsMax = 10_000;
 
 /** Retries on transient errors; `send` must be idempotent, as decisions are. */
 export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal): Promise<T> {
   const endMs = performance.now() + retryMsMax;
-  for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(pauseMs * 2, pauseMsMax)) {
+  for (let retry = 1; ; retry += 1) {
     try {
       return await send();
     } catch (error) {
+      const pauseMs = retryPauseMs(retry);
       const late = performance.now() + pauseMs > endMs;
       if (late || !isTransient(error) || !(await pauseOrAbort(pauseMs, signal))) throw error;
     }
@@ -102,7 +104,7 @@ export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal
 
 function isTransient(error: unknown): boolean {
   if (error instanceof LockdTransportError) return !error.fatal;
-  return isPassing(error) || (error instanceof LockdError && error.code === "tc_not_leader");
+  return mayRetry(error) || (error instanceof LockdError && error.code === "tc_not_leader");
 }
 
 /** The result of a dry run. */

@@ -5,11 +5,13 @@
  * a process id means nothing. `born` distinguishes processes with the same id: in a container,
  * every worker may be process 1.
  */
+
 import { createHash } from "node:crypto";
 import { lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { mkdtemp } from "node:fs/promises";
 import { hostname } from "node:os";
 import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { procEntry, processTable, startVariable } from "../run/process-tree.ts";
 
 export async function makeOwnedDirectory(parent: string): Promise<string> {
@@ -23,7 +25,7 @@ export async function makeOwnedDirectory(parent: string): Promise<string> {
  */
 export function abandonedDirectories(parent: string): string[] {
   const form = new RegExp(`^lockd-work-${placeTag()}-(\\d+)-(\\d*)-`);
-  const names = attempt(() => readdirSync(parent)) ?? [];
+  const names = orUndefined(() => readdirSync(parent)) ?? [];
   const dead = names
     .filter((name) => {
       const [, pid, born = ""] = form.exec(name) ?? [];
@@ -31,7 +33,7 @@ export function abandonedDirectories(parent: string): string[] {
     })
     .map((name) => path.join(parent, name))
     .filter((directory) => {
-      const found = attempt(() => lstatSync(directory));
+      const found = orUndefined(() => lstatSync(directory));
       return found?.isDirectory() === true && found.uid === (process.getuid?.() ?? found.uid);
     });
   if (dead.length === 0) return dead;
@@ -41,8 +43,8 @@ export function abandonedDirectories(parent: string): string[] {
 
 /** Eight digits that stand for this machine since it was started, and this container on it. */
 function placeTag(): string {
-  const boot = attempt(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
-  const container = attempt(() => readlinkSync("/proc/self/ns/pid"));
+  const boot = orUndefined(() => readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim());
+  const container = orUndefined(() => readlinkSync("/proc/self/ns/pid"));
   const parts = [hostname(), boot ?? "", container ?? ""];
   return createHash("sha256").update(parts.join("\n")).digest("hex").slice(0, 8);
 }
@@ -56,13 +58,4 @@ function isAlive(pid: number, born: string): boolean {
   }
   const entry = procEntry(pid);
   return entry === undefined || (!entry.zombie && (born === "" || entry.born === born));
-}
-
-/** Returns undefined when the read fails, as for a missing or forbidden file. */
-function attempt<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

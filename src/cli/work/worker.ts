@@ -1,12 +1,15 @@
 /** Takes messages and runs a command for each, using the library's consumer loop. */
+
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
 import type { DequeueRequest, Queues } from "../../api/queues.ts";
 import { abortLater, pause } from "../../host/pause.ts";
 import { Consumer } from "../../sdk/queue/consumer.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { reasonOf } from "../connection/config-file.ts";
+import { numbered } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
-import { isPassing, reconnectPauseMs } from "../queue/reconnect.ts";
+import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
 import { giveBack, isEmptyQueue } from "../queue/take-message.ts";
 import { CommandTransaction, type TransactionParts } from "../run/command-transaction.ts";
 import { HeldMessage, type MessageParts } from "./held-message.ts";
@@ -99,8 +102,9 @@ export class Worker {
     const running = this.#works.size;
     this.#ending.abort(new Error("told to end"));
     if (running === 0) return;
-    const commands = running === 1 ? "1 command" : `${running} commands`;
-    this.#parts.say(`ending; ${commands} may go on for ${closeTimeoutMs / 1000}s`);
+    this.#parts.say(
+      `ending; ${numbered(running, "command")} may go on for ${closeTimeoutMs / 1000}s`,
+    );
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#stop(), closeTimeoutMs);
   }
@@ -202,15 +206,13 @@ export class Worker {
 
   /** @returns the pause before the next request for a message */
   async #recover(error: unknown, failures: number): Promise<number> {
-    if (!isPassing(error)) {
+    if (!mayRetry(error)) {
       this.#fail(error);
       return 0;
     }
     // One line for all failures in a row.
-    if (failures === 1) {
-      const text = error instanceof Error ? error.message : String(error);
-      this.#parts.say(`no messages can be taken: ${text}; trying again`);
-    }
+    if (failures === 1)
+      this.#parts.say(`no messages can be taken: ${reasonOf(error)}; trying again`);
     return reconnectPauseMs(failures - 1, error);
   }
 
@@ -218,7 +220,7 @@ export class Worker {
   #reportDelayed(): void {
     const count = this.#later.size;
     if (count === 0) return;
-    const what = count === 1 ? "1 message that failed comes" : `${count} messages that failed come`;
+    const what = numbered(count, "message that failed comes", "messages that failed come");
     this.#parts.say(`${what} again later; --nack-delay 0 tries them at once`);
   }
 

@@ -12,11 +12,16 @@ export interface Telemetry {
   error(sys: string, event: string, fields?: LogFields): void;
 }
 
+/** Builds a logger from a function that makes the method of each level. */
+export function telemetryOf(at: (level: keyof Telemetry) => Telemetry["info"]): Telemetry {
+  return {
+    trace: at("trace"),
+    debug: at("debug"),
+    info: at("info"),
+    warn: at("warn"),
+    error: at("error"),
+  };
+}
+
 /** Drops everything; for callers that did not ask for logs. */
-export const silentTelemetry: Telemetry = {
-  trace() {},
-  debug() {},
-  info() {},
-  warn() {},
-  error() {},
-};
+export const silentTelemetry: Telemetry = telemetryOf(() => () => {});

@@ -1,8 +1,9 @@
 /** A query request, checked in a fixed order: the first fault is the one that is reported. */
+
 import { failure } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
-import type { QueryEngine, QueryRequest } from "../../api/queries.ts";
-import { parseReturnMode } from "../../api/query-words.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { parseReturnMode, type QueryEngine, type QueryRequest } from "../../api/queries.ts";
 import { checkSelector } from "../../lql/selector/check-selector.ts";
 
 /** Rows of a query's page when the caller names none, and at most. */
@@ -57,16 +58,8 @@ export function keyOfCursor(engine: QueryEngine, cursor: string | undefined): st
   }
   const key = Buffer.from(text.slice(prefix.length), "base64url").toString();
   // A cursor that does not round-trip is damaged.
-  if (cursorAfter(engine, key) !== text || !isKey(key)) {
+  if (cursorAfter(engine, key) !== text || orUndefined(() => normalizeKey(key)) !== key) {
     throw failure("invalid_cursor", "the cursor is damaged; start again without one");
   }
   return key;
-}
-
-function isKey(text: string): boolean {
-  try {
-    return normalizeKey(text) === text;
-  } catch {
-    return false;
-  }
 }

@@ -20,7 +20,7 @@ import {
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
 import { resourceFromAttributes } from "@opentelemetry/resources";
 import { BatchSpanProcessor, type SpanExporter, TracerProvider } from "@opentelemetry/sdk-trace";
-import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
+import { type Telemetry, telemetryOf } from "../../engine/ports/telemetry.ts";
 import type { RunningSpan, SpanStart, Tracing } from "../../engine/ports/tracing.ts";
 import { GrpcSpanExporter } from "./grpc-exporter.ts";
 import type { OtlpEndpoint } from "./otlp-endpoint.ts";
@@ -163,18 +163,9 @@ function loggingExporter(inner: SpanExporter, telemetry: Telemetry): SpanExporte
 
 /** Adds `trace_id` and `span_id` to lines that are written while a span is active. */
 export function tracedTelemetry(telemetry: Telemetry, tracing: Tracing): Telemetry {
-  const line =
-    (level: keyof Telemetry) =>
-    (sys: string, event: string, fields?: LogFields): void => {
-      const span = tracing.active();
-      const ids = span === undefined ? {} : { trace_id: span.traceId, span_id: span.spanId };
-      telemetry[level](sys, event, { ...fields, ...ids });
-    };
-  return {
-    trace: line("trace"),
-    debug: line("debug"),
-    info: line("info"),
-    warn: line("warn"),
-    error: line("error"),
-  };
+  return telemetryOf((level) => (sys, event, fields) => {
+    const span = tracing.active();
+    const ids = span === undefined ? {} : { trace_id: span.traceId, span_id: span.spanId };
+    telemetry[level](sys, event, { ...fields, ...ids });
+  });
 }

@@ -41,7 +41,7 @@ export function walkOutsideQuotes(
   for (let offset = 0; offset < text.length; offset += 1) {
     const character = text[offset] ?? "";
     if (character === '"' || character === "'") {
-      const end = quoteEnd(text, offset);
+      const end = closingQuote(text, offset);
       if (end === -1) {
         const start = after(piece, offset);
         throw syntaxError(start, `a ${character} without its partner`, `/name="it's"`);
@@ -63,7 +63,7 @@ export function walkOutsideQuotes(
 }
 
 /** Offset of the quote that closes the one at `from`, or -1. */
-export function quoteEnd(text: string, from: number): number {
+export function closingQuote(text: string, from: number): number {
   const quote = text[from];
   for (let offset = from + 1; offset < text.length; offset += 1) {
     if (text[offset] === "\\") offset += 1;
@@ -98,7 +98,7 @@ const literal = /^(true|false|null)$/i;
 export function unquoted(text: string): string | undefined {
   const quote = text[0];
   if (quote !== '"' && quote !== "'") return undefined;
-  if (quoteEnd(text, 0) !== text.length - 1) return undefined;
+  if (closingQuote(text, 0) !== text.length - 1) return undefined;
   return text.slice(1, -1).replace(/\\(["'\\])/g, "$1");
 }
 

@@ -1,4 +1,5 @@
 import { LqlSyntaxError } from "../../api/errors.ts";
+import { closingQuote } from "../mutation/lql-text.ts";
 
 /** One expression without the white space around it. */
 export interface Expression {
@@ -70,12 +71,9 @@ export function splitExpressions(text: string): readonly Expression[] {
  * @throws LqlSyntaxError when there is none
  */
 export function quoteEnd(text: string, from: number): number {
-  const quote = text[from];
-  for (let at = from + 1; at < text.length; at += 1) {
-    if (text[at] === "\\") at += 1;
-    else if (text[at] === quote) return at;
-  }
-  throw syntaxError(`the quote ${quote} is never closed`, from);
+  const end = closingQuote(text, from);
+  if (end !== -1) return end;
+  throw syntaxError(`the quote ${text[from]} is never closed`, from);
 }
 
 /** Strips the surrounding quotes; only `\"`, `\'` and `\\` are decoded. */

@@ -2,15 +2,15 @@ import { closedError } from "../../api/carrier-call.ts";
 import { errorEntry } from "../../api/error-registry.ts";
 import { LockdApiError } from "../../api/errors.ts";
 import type { ChangeEvent, ChangesRequest, Observation } from "../../api/observation.ts";
+import { doublingPauses } from "../../host/backoff.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
-import { anySignal, callOptions, isPassing } from "../call-options.ts";
+import { anySignal, callOptions, isTransient } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import type { ObservationApi } from "./observation-types.ts";
 
-/** Milliseconds. First and longest pause before a stream of changes is opened again. */
-const followPauseMsMin = 100;
-const followPauseMsMax = 5_000;
+/** Milliseconds before a stream of changes is opened again. */
+const followPauseMs = doublingPauses(100, 5_000);
 
 /** Keys whose last reported version is remembered; beyond that, duplicates are possible. */
 const followedVersionsMax = 100_000;
@@ -55,13 +55,12 @@ export async function* followChanges(
     } catch (error) {
       if (signal.aborted) return;
       const isRetryable = error instanceof LockdApiError && errorEntry(error.code)?.retryable;
-      if (!opened || !(isRetryable || isPassing(error))) throw error;
+      if (!opened || !(isRetryable || isTransient(error))) throw error;
       interruption = error;
     }
     if (signal.aborted) return;
     onInterruption?.(interruption);
-    const pauseMs = Math.min(followPauseMsMin * 2 ** Math.min(failures, 10), followPauseMsMax);
-    await pause(clock, pauseMs, signal).catch(() => {});
+    await pause(clock, followPauseMs(failures + 1), signal).catch(() => {});
   }
 }
 

@@ -140,11 +140,7 @@ export class ExtendingThread {
 
   async close(): Promise<void> {
     const worker = this.#worker;
-    this.#worker = undefined;
-    this.#isGone = true;
-    const runs = [...this.#runs.values()];
-    this.#runs.clear();
-    for (const { lost, stopped } of runs) {
+    for (const { lost, stopped } of this.#giveUp()) {
       lost(new LockdTransportError("transport", "the client was closed"));
       stopped(false);
     }
@@ -203,12 +199,16 @@ export class ExtendingThread {
   }
 
   #ended(worker: Worker): void {
-    if (this.#worker !== worker) return;
+    if (this.#worker === worker) for (const { stopped } of this.#giveUp()) stopped(true);
+  }
+
+  /** No thread is used from now on. @returns the runs that it had */
+  #giveUp(): readonly Run[] {
     this.#worker = undefined;
     this.#isGone = true;
     const runs = [...this.#runs.values()];
     this.#runs.clear();
-    for (const { stopped } of runs) stopped(true);
+    return runs;
   }
 }
 

@@ -21,7 +21,7 @@ import { ReadOnceBody } from "../once-body.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import type { Call } from "../types.ts";
 import { QueueState } from "./queue-state.ts";
-import { isNotOurs, isOldTag, withNewestTag } from "./queue-terms.ts";
+import { addressOf, isNotOurs, isOldTag, withNewestTag } from "./queue-terms.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
@@ -155,7 +155,7 @@ export class Message implements QueueMessage {
         await this.ack({ timeoutMs: Math.min(closeTimeoutMs, withinMs) });
         return;
       } catch (error) {
-        const pauseMs = updatePauseMs(tries, undefined);
+        const pauseMs = updatePauseMs(tries);
         const isLate = clock.monotonicMs() + pauseMs >= until;
         if (isLate || isNotOurs(error) || !isRetryable(error)) throw error;
         await pause(clock, pauseMs, undefined);
@@ -264,18 +264,9 @@ export class Message implements QueueMessage {
 
   /** The ids that prove the right to settle or extend this delivery. */
   address(): MessageAddress {
-    const { state } = this.#parts.delivery;
-    return {
-      namespace: this.namespace,
-      queue: this.queue,
-      messageId: this.messageId,
-      leaseId: this.leaseId,
-      fencingToken: this.fencingToken,
-      txnId: this.txnId,
-      metaEtag: this.metaEtag,
-      stateLeaseId: state?.leaseId,
-      stateFencingToken: this.state?.fencingToken ?? state?.fencingToken,
-    };
+    const first = addressOf(this.#parts.delivery);
+    const stateFencingToken = this.state?.fencingToken ?? first.stateFencingToken;
+    return { ...first, metaEtag: this.metaEtag, stateFencingToken };
   }
 
   async #settle(

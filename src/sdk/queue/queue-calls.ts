@@ -1,7 +1,7 @@
+import { isReplayable } from "../../api/bodies.ts";
 import type { CarrierCall } from "../../api/carrier-call.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
-import { isReplayable } from "../../api/replayable-body.ts";
 import { pause } from "../../host/pause.ts";
 import * as answers from "../answers.ts";
 import { streamedBody } from "../body-input.ts";

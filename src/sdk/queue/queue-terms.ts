@@ -1,6 +1,6 @@
 /** Request members and error checks shared by everything that takes or settles messages. */
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
+import type { DamagedLetter, Delivery, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
 import { saysLost } from "../lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
@@ -69,4 +69,20 @@ export function damagedLetters(
       : [`${damaged.length} dead letters`, "stay as they are"];
   const detail = `${some} of ${queue} cannot be read and ${stays}: `;
   return failure("store_corrupt", detail + [...named, ...more].join("; "));
+}
+
+/** The fields that identify a delivery to ack, nack and extend. */
+export function addressOf(delivery: Delivery): MessageAddress {
+  const { namespace, queue, messageId, leaseId, fencingToken, metaEtag, state } = delivery;
+  return {
+    namespace,
+    queue,
+    messageId,
+    leaseId,
+    fencingToken,
+    metaEtag,
+    txnId: delivery.txnId === "" ? undefined : delivery.txnId,
+    stateLeaseId: state?.leaseId,
+    stateFencingToken: state?.fencingToken,
+  };
 }

@@ -10,7 +10,7 @@ import { updatePauseMs } from "../../host/backoff.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
 import { encodeXid } from "../../ids/xid.ts";
-import { isPassing } from "../call-options.ts";
+import { isTransient } from "../call-options.ts";
 
 export interface SureDecision {
   readonly transactions: Transactions;
@@ -36,8 +36,8 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
       if (state !== "pending") return state;
     } catch (error) {
       const isOpen = error instanceof LockdApiError && openCodes.has(error.code);
-      if (!isOpen && !isPassing(error)) throw error;
-      const pauseMs = updatePauseMs(retry, undefined);
+      if (!isOpen && !isTransient(error)) throw error;
+      const pauseMs = updatePauseMs(retry);
       if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
       await pause(clock, pauseMs, undefined);
     }

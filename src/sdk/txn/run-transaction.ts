@@ -2,7 +2,7 @@ import { LockdApiError, LockdConfigError, LockdTimeoutError } from "../../api/er
 import { AcquirePauses } from "../../host/backoff.ts";
 import { pause, untilAborted } from "../../host/pause.ts";
 import { type Outcome, tooBusy } from "../acquire-for-update.ts";
-import { callOptions, limitedSignal, positiveMs } from "../call-options.ts";
+import { callOptions, defaultOwner, limitedSignal, positiveMs } from "../call-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
@@ -85,9 +85,4 @@ function isWorthRerun(error: unknown): boolean {
   if (error instanceof LockdTimeoutError) return true;
   if (error instanceof LockdApiError && rerunCodes.has(error.code)) return true;
   return isRetryable(error);
-}
-
-function defaultOwner(): string {
-  const { hostname } = process.getBuiltinModule("node:os");
-  return `${hostname()}-${process.pid}`;
 }

@@ -1,8 +1,9 @@
 /** Parses a query request from its URL and body. */
+
 import { failure } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
-import type { QueryRequest } from "../../api/queries.ts";
-import { parseReturnMode } from "../../api/query-words.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { parseReturnMode, type QueryRequest } from "../../api/queries.ts";
 import { parseKeepingDigits } from "../../lql/json/parse-keeping-digits.ts";
 import { selectorOfParameters } from "../../lql/selector/selector-parameters.ts";
 import type { Exchange } from "../exchange.ts";
@@ -114,9 +115,5 @@ function limitOf(text: string | undefined): number | undefined {
 
 function knownMode(mode: string | undefined): "keys" | "documents" | undefined {
   if (mode === undefined) return undefined;
-  try {
-    return parseReturnMode(mode);
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => parseReturnMode(mode));
 }

@@ -9,7 +9,7 @@ import {
   deliveryLines,
   settledLines,
 } from "../../../src/cli/queue/delivery-output.ts";
-import { isPassing, reconnectPauseMs } from "../../../src/cli/queue/reconnect.ts";
+import { mayRetry, reconnectPauseMs } from "../../../src/cli/queue/reconnect.ts";
 
 const delivery: Delivery = {
   ...{ namespace: "shop", queue: "jobs", messageId: "m", correlationId: "c" },
@@ -82,15 +82,15 @@ test("columns are as wide as their widest cell", () => {
 
 describe("retrying after a failure", () => {
   test("an unavailable or busy server is a transient failure; a refusal is not", () => {
-    expect(isPassing(new LockdTransportError("transport", "reset"))).toBe(true);
-    expect(isPassing(failure("queue_busy", ""))).toBe(true);
-    expect(isPassing(failure("throttled", ""))).toBe(true);
+    expect(mayRetry(new LockdTransportError("transport", "reset"))).toBe(true);
+    expect(mayRetry(failure("queue_busy", ""))).toBe(true);
+    expect(mayRetry(failure("throttled", ""))).toBe(true);
     const forbidden = apiErrorOf("namespace_forbidden", "", { status: 403 });
-    expect(isPassing(forbidden)).toBe(false);
+    expect(mayRetry(forbidden)).toBe(false);
     for (const code of ["invalid_queue", "queue_disabled"] as const) {
-      expect(isPassing(failure(code, ""))).toBe(false);
+      expect(mayRetry(failure(code, ""))).toBe(false);
     }
-    expect(isPassing(new Error("a bug"))).toBe(false);
+    expect(mayRetry(new Error("a bug"))).toBe(false);
   });
 
   test("pauses double up to 30 s, and are as long as the server asks", () => {

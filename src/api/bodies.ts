@@ -1,4 +1,4 @@
-import type { BodyIn } from "./lockd.ts";
+import type { BodyIn, BodyOut } from "./lockd.ts";
 
 /** A body that can be read again from its start, so that a request may be repeated. */
 export interface ReplayableBody extends AsyncIterable<Uint8Array> {
@@ -11,4 +11,10 @@ export interface ReplayableBody extends AsyncIterable<Uint8Array> {
 export function isReplayable(body: BodyIn): body is Uint8Array | ReplayableBody {
   if (body instanceof Uint8Array) return true;
   return "replayable" in body && body.replayable === true;
+}
+
+/** The chunks of a body, whether it came in one piece or as a stream. */
+export async function* chunksOf(body: BodyOut): AsyncGenerator<Uint8Array> {
+  if (!(body instanceof Uint8Array)) yield* body;
+  else if (body.length > 0) yield body;
 }
