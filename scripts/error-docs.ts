@@ -9,7 +9,7 @@ const file = path.join(import.meta.dirname, "..", "docs", "errors.md");
 export const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {
   ok: "success",
   error: "an unexpected failure, or one that has no code of its own",
-  usage: "a flag, argument, value, input file or config file is wrong; nothing was asked for",
+  usage: "a flag, argument, value, input file or config file is wrong; no request was made",
   notFound: "there is no such key, state or object",
   conflict: "a condition did not hold, the key exists already, or a target file exists",
   wouldBlock: "somebody else holds the key and the wait is over",
@@ -17,7 +17,7 @@ export const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {
   denied: "not allowed, or TLS refused the connection",
   unavailable: "no server, or no store, could be used",
   throttled: "the server sheds load; wait and try again",
-  timeout: "an own time limit passed",
+  timeout: "a time limit of the caller passed",
   verifyFailed: "a check of the store failed",
   rejected: "the engine or server refused the request as malformed",
   interrupted: "ended by SIGINT",

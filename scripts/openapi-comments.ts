@@ -49,9 +49,8 @@ export class Comments {
     const thrown = tags.filter((tag) => tag.name === "throws").map((tag) => displayed(tag.text));
     const words = thrown.join(" ").match(/\w+/g) ?? [];
     const [as, other = ""] = words;
-    const text = this.#text(method) ?? "";
     return {
-      text: text.replace(/^Extension: (.)/, (_, first) => first.toUpperCase()),
+      text: this.#text(method) ?? "",
       codes: as === "as" ? this.call(face, other).codes : words,
     };
   }

@@ -23,7 +23,7 @@ const offline = new Set([
 const busy = "somebody else holds the key, and the wait is over";
 const leaseGone = "the lease is gone; nothing was changed";
 const condition = "`--if-version` or `--if-etag` does not hold";
-const notThisDelivery = "the message is not in this delivery any more";
+const notThisDelivery = "this delivery is over: the message may belong to another consumer";
 const interrupted = { 130: "interrupted by SIGINT", 143: "ended by SIGTERM" } as const;
 
 /** `lockd check` always exits with the codes of a monitoring plugin. */
@@ -76,13 +76,13 @@ const particular: Readonly<Record<string, Notes>> = {
   },
   backup: {
     1: "the file is there, but lacks records that the store could not read; or a failure",
-    3: "a namespace that was named has nothing",
+    3: "a named namespace is empty",
     4: "the file exists, and there is no `--force`",
     ...interrupted,
   },
   restore: {
     4: "the store has data",
-    12: "it is no whole backup, or one of a newer lockd",
+    12: "the backup is damaged, incomplete or from a newer lockd",
     ...interrupted,
   },
   subscribe: interrupted,
@@ -92,14 +92,14 @@ const particular: Readonly<Record<string, Notes>> = {
   serve: { 0: "ended by SIGTERM or SIGINT after draining", 8: "the store cannot be served" },
   "config:gen": { 4: "the file exists; `--force` replaces it" },
   "namespace:set:query": { 4: "`--if-match` does not hold" },
-  "index:flush": { 4: "enough flushes are under way" },
+  "index:flush": { 4: "too many flushes are running" },
   "queue:dlq:show": { 3: "there is no such dead letter" },
-  "txn:commit": { 4: "the transaction is decided already, otherwise" },
-  "txn:rollback": { 4: "the transaction is decided already, otherwise" },
+  "txn:commit": { 4: "the transaction was already decided the other way" },
+  "txn:rollback": { 4: "the transaction was already decided the other way" },
   "txn:prepare": { 4: "the transaction is decided already" },
   "txn:explain": { 3: "no such transaction is recorded" },
   "txn:replay": { 3: "no such transaction is recorded" },
-  doctor: { 1: "something fails; with `--strict` also what is doubtful" },
+  doctor: { 1: "a check failed; with `--strict`, also a warning" },
   "fence:check": { 6: "a newer token was seen: the content stays as it is" },
   "verify:store": { 11: "a check failed" },
 };

@@ -11,7 +11,7 @@ export const purposes: readonly Purpose[] = [
     title: "Read and change its state",
     pages: ["get", "update", "mutate", "set", "edit", "remove", "describe", "attachments"],
   },
-  { title: "Several keys with one fate", pages: ["txn"] },
+  { title: "Transactions over keys and messages", pages: ["txn"] },
   {
     title: "Queues",
     pages: ["enqueue", "work", "subscribe", "dequeue", "ack", "nack", "extend", "stats", "queue"],
@@ -19,7 +19,7 @@ export const purposes: readonly Purpose[] = [
   { title: "Find documents", pages: ["query", "index", "namespace"] },
   { title: "See what happens", pages: ["top", "watch", "tui", "dev"] },
   {
-    title: "Serve and look after it",
+    title: "Run and maintain a server",
     pages: [
       "serve",
       "backup",

@@ -18,7 +18,7 @@ export default class Release extends BaseCommand {
   static override description =
     "With --rollback the staged changes are discarded. What other keys staged under the same " +
     "transaction is committed or discarded with it, and named; --dry-run previews it. A lease " +
-    "that is already gone is no error. Exit code 6: what was staged under it is lost.";
+    "that is already gone is not an error. Exit code 6: what was staged under it is lost.";
   static override examples = [
     "lockd release",
     "lockd release --rollback",

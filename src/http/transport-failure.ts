@@ -84,7 +84,7 @@ export function transportFailure(
   const what = fault.sent ? "the connection broke" : "no connection";
   const plain = endpoint?.replace(/^https/, "http");
   const why = isAnsweredWithoutTls(cause)
-    ? `what listens there speaks no TLS; for plain HTTP write ${plain}`
+    ? `the server there does not use TLS; for plain HTTP write ${plain}`
     : reason;
   const code = fault.reason === "truncated" ? "truncated" : "transport";
   return new LockdTransportError(code, `${at}: ${what} (${why})`, details);

@@ -6,7 +6,7 @@ import { Shelf } from "./query-cases.ts";
 
 const questions = [
   ...tableOfD.map(([text, answer]) => ({ text, document: documentD, answer })),
-  ...matchingCases.map(([_case, text, document, answer]) => ({ text, document, answer })),
+  ...matchingCases.map(([text, document, answer]) => ({ text, document, answer })),
 ];
 
 const documents = [...new Set(questions.map(({ document }) => document)), "[1,2]", "null"];

@@ -28,7 +28,7 @@ test.each([
   [["run"], "2 lockd: usage: there is no command to run; .* lockd run KEY -- ./backup.sh --all"],
   [
     ["mutate", "jobs/nightly", "/n++"],
-    '2 lockd: usage: "jobs/nightly" is no mutation .* named with -k',
+    '2 lockd: usage: "jobs/nightly" is not a mutation .* named with -k',
   ],
   [
     ["queue", "nosuch"],
@@ -63,7 +63,7 @@ test("TLS to a plain HTTP server suggests the right address", async () => {
   const { port } = server.address() as AddressInfo;
   try {
     expect(await told(["-s", `127.0.0.1:${port}`, "status", "a", "--timeout", "20s"])).toContain(
-      `speaks no TLS; for plain HTTP write http://127.0.0.1:${port})\nnext: `,
+      `does not use TLS; for plain HTTP write http://127.0.0.1:${port})\nnext: `,
     );
   } finally {
     server.close();

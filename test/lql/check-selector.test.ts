@@ -52,7 +52,7 @@ describe("selector JSON", () => {
     [{ eq: {} }, /^eq\.field: eq needs a field/],
     [{ eq: { field: "", value: 1 } }, /needs a field/],
     [{ eq: { field: 1 } }, /must be a path/],
-    [eq("a", 1), /^eq\.field: "a" is no path; a path begins with "\/": "\/a"/],
+    [eq("a", 1), /^eq\.field: "a" is not a path; a path begins with "\/": "\/a"/],
     [eq(" ", 1), /is no path/],
     [eq("/", 1), /whole document/],
     [eq("/a", {}), /^eq\.value: value must be/],

@@ -12,7 +12,7 @@ test.each(tableOfD)("%j on the sample document is %s", (text, expected) => {
   expect(matches(text, documentD)).toBe(expected);
 });
 
-test.each(matchingCases)("case %i: %j on %s is %s", (_case, text, document, expected) => {
+test.each(matchingCases)("%j on %s is %s", (text, document, expected) => {
   expect(matches(text, document)).toBe(expected);
 });
 

@@ -13,7 +13,7 @@ import { type ObservedServer, startObservedServer } from "../support/observed-se
  * The expected metrics, kept apart from the product's own table: name, type, and labels without
  * their `lockd_` prefix. Includes the engine's transaction metrics.
  */
-const contract = `
+const promised = `
 lockd_lease_acquire_total counter namespace lease_result lease_kind
 lockd_lease_keepalive_total counter namespace lease_result lease_kind
 lockd_lease_release_total counter namespace lease_result lease_kind
@@ -153,7 +153,7 @@ test("every expected metric is there, with its type", () => {
   const types = new Map(
     [...page.matchAll(/^# TYPE (\S+) (\S+)$/gm)].map(([, name = "", type = ""]) => [name, type]),
   );
-  const rows = contract.trim().split("\n");
+  const rows = promised.trim().split("\n");
   const missing = rows.filter((row) => {
     const [name = "", type] = row.split(" ");
     return types.get(name) !== type;
@@ -184,12 +184,12 @@ function declared(): string[] {
 test("every metric is declared with the expected labels, counted or not", () => {
   const further = /^lockd_(http_|storage_(operations|duration))/;
   const rows = declared().filter((row) => !further.test(row));
-  expect(rows.sort()).toEqual(contract.trim().split("\n").sort());
+  expect(rows.sort()).toEqual(promised.trim().split("\n").sort());
 });
 
 test("series carry the expected labels and no others", () => {
   const seen: string[] = [];
-  for (const row of contract.trim().split("\n")) {
+  for (const row of promised.trim().split("\n")) {
     const [name = "", , ...words] = row.split(" ");
     const labels = words.map((word) => `lockd_${word}`);
     const found = labelsOnPage(name);

@@ -164,7 +164,7 @@ export function knownContext({ contexts }: ContextFile, name: string): Context {
 export function contextName(text: string): string {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(text)) return text;
   const shape = "1 to 64 letters, digits and . _ -, starting with a letter or digit";
-  throw new UsageError(`"${text}" is no name for a context: ${shape}`);
+  throw new UsageError(`"${text}" is not a context name: ${shape}`);
 }
 
 /** Masks credentials in URLs, for display. */

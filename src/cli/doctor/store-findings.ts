@@ -45,7 +45,7 @@ export async function storeFindings(storeUrl: string): Promise<Finding[]> {
   const found = statOf(directory);
   if (found === undefined) return [await notThereYet(directory)];
   if (!found.isDirectory()) {
-    return [failed("store", `${directory} is no directory`, "name another --store")];
+    return [failed("store", `${directory} is not a directory`, "name another --store")];
   }
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);

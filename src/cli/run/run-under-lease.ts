@@ -206,5 +206,5 @@ function outcomeText(txnId: string, state: TxnState | undefined): string {
   if (state === "rollback") return "nothing that it changed in lockd is committed";
   // For example, one of its messages has gone to another consumer.
   if (state === "commit") return "not everything that it did in lockd could be committed";
-  return `nobody could tell whether its changes are committed (lockd txn replay ${txnId})`;
+  return `it is unknown whether its changes are committed (lockd txn replay ${txnId})`;
 }

@@ -39,7 +39,7 @@ export function mutationWords(words: readonly string[], files: "refuse" | "allow
   const [first = ""] = given;
   if (keyLike.test(first)) {
     const place = "a key is named with -k, the file of lockd edit with -f";
-    throw new UsageError(`"${first}" is no mutation such as '/count++'; ${place}`);
+    throw new UsageError(`"${first}" is not a mutation such as '/count++'; ${place}`);
   }
   const inputs = given.map((word) => mutationInput(word, files));
   return {

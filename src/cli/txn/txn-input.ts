@@ -41,7 +41,7 @@ export function txnIdInput(
     throw new UsageError("--txn-id is required (or set LOCKD_CLIENT_TXN_ID; see lockd txn begin)");
   }
   if (isXidText(given)) return given;
-  throw new UsageError(`"${given}" is no transaction id: 20 characters of 0-9 a-v, then 0 or g`);
+  throw new UsageError(`"${given}" is not a transaction id: 20 characters of 0-9 a-v, then 0 or g`);
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

@@ -166,7 +166,7 @@ export class MessageWork {
 function unsettled(end: MessageEnd, error: unknown, txnId: string | undefined): string {
   if (end.kind === "ack" && txnId !== undefined) {
     return isOutcomeUnknown(error)
-      ? `it was done, and nobody could tell whether it is committed (lockd txn replay ${txnId})`
+      ? `it was done, but it is unknown whether it is committed (lockd txn replay ${txnId})`
       : "it was done, but nothing of it is committed, and it comes again";
   }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";

@@ -71,7 +71,7 @@ function checkBytesMax(request: AttachRequest): number {
 
 function checkName(name: string): void {
   if (!name.isWellFormed()) {
-    throw failure("invalid_attachment", `the name "${shown(name)}" is no valid Unicode text`);
+    throw failure("invalid_attachment", `the name "${shown(name)}" is not valid Unicode text`);
   }
   if (Buffer.byteLength(name) > attachmentNameBytesMax) {
     throw failure(

@@ -122,7 +122,7 @@ async function txnRows({ transactions }: EngineParts, trouble: OverviewTrouble[]
 function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
   const { limit = overviewLeasesDefault, filter = "", order = "expiry" } = request;
   if (!Number.isInteger(limit) || limit < 0 || limit > overviewLeasesMax) {
-    const detail = `a window of leases has 0 to ${overviewLeasesMax} rows, not ${limit}`;
+    const detail = `limit must be 0 to ${overviewLeasesMax}, not ${limit}`;
     throw failure("invalid_observation", detail);
   }
   if (order !== "expiry" && order !== "name") {
@@ -134,7 +134,7 @@ function checkWindow(request: OverviewRequest, namespaces: readonly string[]) {
   }
   const after = request.after === "" ? undefined : request.after;
   if (after !== undefined && order === "expiry" && !/^\d{1,15}:/.test(after)) {
-    throw failure("invalid_observation", "the cursor is not one of this order");
+    throw failure("invalid_observation", "the cursor belongs to another sort order");
   }
   return {
     /** Prefixes of the record names to include; empty means all. */

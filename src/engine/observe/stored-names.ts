@@ -59,7 +59,7 @@ export async function storedNames(
 function checkKind(text: string | undefined): NameKind {
   const kind = nameKinds.find((known) => known === text);
   if (kind !== undefined) return kind;
-  throw failure("invalid_observation", `names are of one of ${nameKinds.join(", ")}`);
+  throw failure("invalid_observation", `kind must be one of ${nameKinds.join(", ")}`);
 }
 
 function rootsOf(kind: NameKind, namespace: string): readonly string[] {

@@ -37,7 +37,10 @@ export function checkDecide(request: DecideRequest): DecisionRequest {
   const state = stateOfWord[request.state?.trim().toLowerCase() ?? ""];
   if (state === undefined) {
     const shown = request.state?.slice(0, 40) ?? "";
-    throw failure("invalid_state", `"${shown}" is no state; use pending, commit or rollback`);
+    throw failure(
+      "invalid_state",
+      `"${shown}" is not a transaction state; use pending, commit or rollback`,
+    );
   }
   return { txnId, state, ...checkedRest(request) };
 }
@@ -84,7 +87,7 @@ export function checkList(request: TxnListRequest) {
   const word = request.state?.trim().toLowerCase() ?? "";
   const state = word === "" ? undefined : stateOfWord[word];
   if (word !== "" && state === undefined) {
-    throw failure("invalid_state", `"${word.slice(0, 40)}" is no state of a transaction`);
+    throw failure("invalid_state", `"${word.slice(0, 40)}" is not a transaction state`);
   }
   const limit = request.limit ?? txnListDefault;
   if (!Number.isInteger(limit) || limit < 1 || limit > txnListMax) {

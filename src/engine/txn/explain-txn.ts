@@ -51,7 +51,9 @@ export function explainRecord(
     story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
     story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
   } else {
-    story.push(`is not decided; it is rolled back at ${time(expiresAtUnix)} if nobody does`);
+    story.push(
+      `is not decided; it is rolled back at ${time(expiresAtUnix)} unless it is decided first`,
+    );
   }
   const known = { txnId, state, participants, createdAtUnix, decidedAtUnix, expiresAtUnix, tcTerm };
   return { ...known, record: "recorded", story };

@@ -168,7 +168,10 @@ function checkField(term: TermName, field: unknown): ClausePlace {
   const path = parsePath(field);
   if (path === undefined || field.trim() === "") {
     const form = shown(`/${field.trim()}`);
-    throw new SelectorFault(`${shown(field)} is no path; a path begins with "/": ${form}`, "field");
+    throw new SelectorFault(
+      `${shown(field)} is not a path; a path begins with "/": ${form}`,
+      "field",
+    );
   }
   return { field: field.trim(), path };
 }

@@ -27,7 +27,7 @@ export function readAddress(text: string): ClauseAddress {
   const words = text.toLowerCase().split(".");
   const last = words.pop() ?? "";
   if (!isTermName(last)) {
-    throw new SelectorFault(`${shown(last)} is no term; a clause reads eq{field=/a,value=b}`);
+    throw new SelectorFault(`${shown(last)} is not a term; a clause reads eq{field=/a,value=b}`);
   }
   const links: Link[] = [];
   for (let i = 0; i < words.length; i += 1) {
@@ -41,7 +41,7 @@ export function readAddress(text: string): ClauseAddress {
       links.push({ kind: word, index: hasIndex ? readIndex(next) : undefined });
     } else {
       throw new SelectorFault(
-        `${shown(word ?? "")} is no link; links are and, or, not, with a number behind and or or`,
+        `${shown(word ?? "")} is not a link; links are and, or, not, with a number behind and or or`,
       );
     }
   }

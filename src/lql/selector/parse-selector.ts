@@ -89,7 +89,7 @@ function noClause(text: string, at: number): LqlSyntaxError {
     return syntaxError(`${shown(text)} has no body in braces: eq{field=/a,value=b}`, at);
   }
   const form = /[=<>]/.test(text) ? `/${text}` : "/path=value or eq{field=/path,value=...}";
-  return syntaxError(`${shown(text)} is no clause; paths begin with "/": ${form}`, at);
+  return syntaxError(`${shown(text)} is not a clause; paths begin with "/": ${form}`, at);
 }
 
 /** Validates a clause as for the JSON form, but reports errors by position in the text. */

@@ -75,7 +75,7 @@ async function rootExists(directory: string): Promise<undefined> {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     throw new Error(`${directory} is not there; the first command that uses it makes it`);
   });
-  if (!found.isDirectory()) throw new Error(`${directory} is no directory`);
+  if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
 }
 
 async function rootWritable(probe: string): Promise<undefined> {

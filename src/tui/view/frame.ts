@@ -98,7 +98,7 @@ function questionBody(
     ...rest.map((text) => line("  ", text)),
     emptyLine,
     line("  ", asking, clean(typed), span("▏", "accent")),
-    line("  ", span("Esc calls it off", "faint")),
+    line("  ", span("Esc cancels", "faint")),
   ];
 }
 
@@ -177,7 +177,7 @@ function said(state: DashboardState): Line {
   const pieces: Span[] = [];
   if (state.paused) {
     const came = server.held.length === 0 ? "" : `, ${grouped(server.held.length)} events since`;
-    pieces.push(span(`paused${came}; p goes on  `, "caution"));
+    pieces.push(span(`paused${came}; p resumes  `, "caution"));
   }
   const filter = state.filters[state.screen];
   if (filter !== "") pieces.push(span(`filter "${clean(filter)}"; Esc clears it  `, "accent"));

@@ -175,7 +175,7 @@ describe("status texts", () => {
     const state = { ...made({ look: { trouble } }), screen: "transactions" } as const;
     const foot = (one: DashboardState): string => text(one).split("\n").slice(-3).join("\n");
     expect(foot(state)).toContain("store_corrupt: one of 3");
-    expect(foot({ ...state, paused: true })).toContain("paused; p goes on");
+    expect(foot({ ...state, paused: true })).toContain("paused; p resumes");
     const filters = { ...state.filters, transactions: "default" };
     expect(foot({ ...state, filters })).toContain('filter "default"; Esc clears it');
   });
