@@ -80,7 +80,7 @@ function liveFrame(): readonly Line[] {
       ["default/thumbnails", { in: 2 + (at % 8), out: 2 + (at % 7) }],
     ]);
     return [
-      { kind: "happened", server: 0, events: [], tally, skipped: 0 },
+      { kind: "happened", server: 0, events: [], tally },
       { kind: "looked", server: 0, look, question, nowMs: nowMs - 60_000 + at * 2_000 },
     ];
   }).flat();

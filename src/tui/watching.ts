@@ -119,7 +119,10 @@ function inBatches(hand: (batch: HappenedBatch) => void): (event: Happening) => 
   const tally = new Map<string, QueueTally>();
   let skipped = 0;
   const flush = (): void => {
-    const batch = { events: events.splice(0), tally: new Map(tally), skipped };
+    const batch = {
+      events: [...gapBefore(events[0], skipped), ...events.splice(0)],
+      tally: new Map(tally),
+    };
     tally.clear();
     skipped = 0;
     hand(batch);
@@ -132,6 +135,12 @@ function inBatches(hand: (batch: HappenedBatch) => void): (event: Happening) => 
     }
     count(tally, event);
   };
+}
+
+/** The row that stands for the events left out of a burst. */
+function gapBefore(first: Happening | undefined, missed: number): readonly Happening[] {
+  if (first === undefined || missed === 0) return [];
+  return [{ id: `before ${first.id}`, kind: "missed", atUnixMs: first.atUnixMs, missed }];
 }
 
 /** Counts the messages enqueued and settled per queue. */

@@ -88,8 +88,9 @@ test("a burst of events arrives in few batches, the newest kept, all counted", a
   });
   watched(new MadeUpSource({ events: 10_000 }), made);
   await until(() => focused(made.state).events.at(-1)?.id === "9999");
-  const { events, missed, rates } = focused(made.state);
-  expect(events.length + missed).toBe(10_000);
+  const { events, rates } = focused(made.state);
+  expect(events.reduce((sum, { missed = 1 }) => sum + missed, 0)).toBe(10_000);
+  expect(events[0]?.kind).toBe("missed");
   expect(rates.get("default/emails")?.in).toBe(2_500);
   expect(batches).toBeLessThan(100);
 });

@@ -81,14 +81,13 @@ export function afterLookFailure(
 
 export function afterHappenings(
   state: DashboardState,
-  { server: index, events: all, tally, skipped }: EventOf<"happened">,
+  { server: index, events: all, tally }: EventOf<"happened">,
 ): DashboardState {
   const events = all.filter((one) => isWanted(state, one));
   const list = state.paused ? "held" : "events";
   return changedServer(state, index, (server) => ({
     ...server,
     rates: counted(server.rates, tally),
-    missed: all.reduce((sum, { missed = 0 }) => sum + missed, server.missed + skipped),
     [list]: bounded(server[list], events),
   }));
 }

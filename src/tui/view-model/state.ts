@@ -49,7 +49,6 @@ export interface ServerState {
   readonly events: readonly Happening[];
   /** Events received while paused. */
   readonly held: readonly Happening[];
-  readonly missed: number;
   readonly following: "no" | "yes" | "unavailable";
 }
 
@@ -152,7 +151,6 @@ function newServer(label: string): ServerState {
     rates: new Map(),
     events: [],
     held: [],
-    missed: 0,
     following: "no",
   };
 }
@@ -232,12 +230,10 @@ export type DashboardEvent =
 
 /** The events collected during one batching interval. */
 export interface HappenedBatch {
-  /** The newest ones. */
+  /** The newest ones, after a `missed` event if others were left out. */
   readonly events: readonly Happening[];
   /** Messages in and out by queue id, including those of skipped events. */
   readonly tally: ReadonlyMap<string, QueueTally>;
-  /** How many are not in `events`. */
-  readonly skipped: number;
 }
 
 export interface QueueTally {

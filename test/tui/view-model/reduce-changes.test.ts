@@ -34,7 +34,7 @@ describe("details", () => {
   test("an event's detail opens without a request", () => {
     const told = new Told();
     const events = madeUpEvents(3);
-    told.tell({ kind: "happened", server: 0, events, tally: new Map(), skipped: 0 });
+    told.tell({ kind: "happened", server: 0, events, tally: new Map() });
     told.type("6").press("enter");
     expect(told.state.overlay).toMatchObject({ subject: { kind: "event", event: events[2] } });
     expect(told.asked()).toEqual([]);
@@ -62,7 +62,6 @@ test("only what belongs to the chosen namespaces and queues is shown", () => {
       server: 0,
       events,
       tally: new Map(),
-      skipped: 0,
     } as DashboardEvent);
   };
   const shown = () => focused(told.state).events.map(({ namespace }) => namespace);
@@ -153,21 +152,20 @@ describe("time", () => {
     const told = new Told().type("p").tell({ kind: "tick", nowMs: madeUpNowMs + 5_000 });
     expect(told.state.nowMs).toBe(madeUpNowMs);
     const events = madeUpEvents(4);
-    told.tell({ kind: "happened", server: 0, events, tally: new Map(), skipped: 0 });
+    told.tell({ kind: "happened", server: 0, events, tally: new Map() });
     expect(focused(told.state)).toMatchObject({ events: [], held: events });
     told.type("p");
     expect(focused(told.state)).toMatchObject({ events, held: [] });
     expect(told.asked()).toEqual([{ kind: "refresh" }]);
   });
 
-  test("events are bounded, and what was missed is counted", () => {
+  test("events are bounded", () => {
     const told = new Told();
     for (let batch = 0; batch < 10; batch += 1) {
       const events = madeUpEvents(100, batch * 100);
-      told.tell({ kind: "happened", server: 0, events, tally: new Map(), skipped: 5 });
+      told.tell({ kind: "happened", server: 0, events, tally: new Map() });
     }
     expect(focused(told.state).events).toHaveLength(500);
-    expect(focused(told.state).missed).toBe(50);
     expect(focused(told.state).events.at(-1)?.id).toBe("999");
   });
 
@@ -177,7 +175,6 @@ describe("time", () => {
       server: 0,
       events: madeUpEvents(count, from),
       tally: new Map(),
-      skipped: 0,
     });
     const told = new Told().type("6").tell(happened(5, 0)).tell(happened(5, 5));
     expect(told.state.places.events.index).toBe(0);
@@ -188,7 +185,7 @@ describe("time", () => {
   test("rates are the events between two polls, per second", () => {
     const told = new Told().look();
     const tally = new Map([["default/emails", { in: 10, out: 4 }]]);
-    told.tell({ kind: "happened", server: 0, events: [], tally, skipped: 0 });
+    told.tell({ kind: "happened", server: 0, events: [], tally });
     told.look({}, madeUpNowMs + 2_000);
     const rates = focused(told.state).rates.get("default/emails");
     expect(rates).toMatchObject({ inRate: 5, outRate: 2, samples: [7], in: 0, out: 0 });

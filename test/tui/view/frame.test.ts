@@ -32,7 +32,7 @@ function made({ labels = ["one"], columns = 80, rows = 23, look = {} }: Made = {
   const question = questionOf(lookRequest(state, 0));
   const events: readonly DashboardEvent[] = [
     { kind: "looked", server: 0, look: madeUpLook(look), question, nowMs: madeUpNowMs },
-    { kind: "happened", server: 0, events: madeUpEvents(30), tally: new Map(), skipped: 0 },
+    { kind: "happened", server: 0, events: madeUpEvents(30), tally: new Map() },
   ];
   return events.reduce((before, event) => reduce(before, event).state, state);
 }
@@ -202,7 +202,7 @@ describe("status texts", () => {
     const question = questionOf(lookRequest(made(), 0));
     const nowMs = madeUpNowMs + 2_000;
     const events: readonly DashboardEvent[] = [
-      { kind: "happened", server: 0, events: [], tally, skipped: 0 },
+      { kind: "happened", server: 0, events: [], tally },
       { kind: "looked", server: 0, look: madeUpLook(), question, nowMs },
       { kind: "key", press: { name: "character", text: "3" } },
     ];
