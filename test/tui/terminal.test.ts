@@ -2,7 +2,7 @@
  * The dashboard in a real terminal. Screens are compared verbatim with the snapshots in `screens/`;
  * `UPDATE_SCREENS=1` rewrites them, to be reviewed before they are committed.
  */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
@@ -39,7 +39,7 @@ const kept = (name: string): string => readFileSync(fileOf(name), "utf8");
 
 function compared(name: string, screen: string): void {
   const file = fileOf(name);
-  if (process.env.UPDATE_SCREENS === "1" || !existsSync(file)) writeFileSync(file, screen);
+  if (process.env.UPDATE_SCREENS === "1") writeFileSync(file, screen);
   expect(screen).toBe(kept(name));
 }
 
