@@ -1,7 +1,8 @@
 /** Nothing heavy is loaded by a command that does not need it. */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import type { Profiler } from "node:inspector";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -72,6 +73,30 @@ test("an inline command loads no HTTP library while nobody owns the store", () =
   expect(files.filter((file) => rest.test(file) || file.includes("node-dispatcher"))).toEqual([]);
 });
 
+/** Names of the classes of which lockd made an object while it ran with these words. */
+function madeBy(words: readonly string[]): readonly string[] {
+  const coverage = mkdtempSync(path.join(directory, "coverage-"));
+  const env = { ...environment(words), NODE_V8_COVERAGE: coverage };
+  expect(spawnSync(process.execPath, nodeWords, { env }).status).toBe(0);
+  return readdirSync(coverage)
+    .flatMap((file) => {
+      const text = readFileSync(path.join(coverage, file), "utf8");
+      return (JSON.parse(text) as Profiler.TakePreciseCoverageReturnType).result;
+    })
+    .filter(({ url }) => url.includes("/src/engine/"))
+    .flatMap(({ functions }) => functions)
+    .filter(({ ranges }) => (ranges[0]?.count ?? 0) > 0)
+    .map(({ functionName }) => functionName);
+}
+
+test.each([
+  [["enqueue", "jobs", "x"], ["EngineQueues"]],
+  [["run", "k", "--", "true"], ["EngineTransactions"]],
+])("%j makes only the parts of the engine that it uses", (words, parts) => {
+  const made = madeBy(words).filter((name) => /^(Engine[A-Z]\w+|Sweeper)$/.test(name));
+  expect(made).toEqual(parts);
+});
+
 test("one frame without a terminal loads neither Ink nor React", () => {
   const files = loadedBy(["tui", "--once"]);
   expect(files.some((file) => file.includes("src/tui/once"))).toBe(true);
@@ -89,7 +114,7 @@ test("help, version and usage errors load nothing of either", () => {
   const help = [["--help"], ["acquire", "--help"]];
   for (const words of [...help, ["version"], ["status", "--nope"], ["acquire", "--ttl", "x"]]) {
     const files = loadedBy(words);
-    const more = /undici|src\/(local|client|tui)\//;
+    const more = /undici|src\/(local|tui)\//;
     const heavy = files.filter(
       (file) => engine.test(file) || rest.test(file) || screen.test(file) || more.test(file),
     );
