@@ -1,11 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** Waits; false when `signal` aborted meanwhile. */
-export async function pauseOrAbort(ms: number, signal: AbortSignal): Promise<boolean> {
-  try {
-    await sleep(ms, undefined, { signal });
-    return true;
-  } catch {
-    return false;
-  }
+export function pauseOrAbort(ms: number, signal: AbortSignal): Promise<boolean> {
+  return sleep(ms, true, { signal }).catch(() => false);
 }

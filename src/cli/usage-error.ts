@@ -15,8 +15,7 @@ export function emptyInput(name: string): UsageError {
 }
 
 export function unreadableFile(file: string, cause: unknown): UsageError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
-  return new UsageError(`${file} cannot be read: ${reason}`, cause);
+  return new UsageError(`${file} cannot be read: ${reasonOf(cause)}`, cause);
 }
 
 /** The command was ended by a signal before it was done: exit code 128 + its number. */
@@ -28,4 +27,9 @@ export class Interrupted extends LockdError {
     super("interrupted", `ended by ${signalName}`);
     this.signalName = signalName;
   }
+}
+
+/** The first line of an error's message, for a note on stderr. */
+export function reasonOf(error: unknown): string {
+  return error instanceof Error ? (error.message.split("\n")[0] ?? "") : String(error);
 }

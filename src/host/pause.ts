@@ -31,6 +31,30 @@ export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal | undef
   });
 }
 
+/** Settles like `work`, or with undefined once `signal` has been aborted for `graceMs`. */
+export async function withinGrace<T>(
+  clock: ClientClock,
+  work: Promise<T>,
+  signal: AbortSignal,
+  graceMs: number,
+): Promise<T | undefined> {
+  const late = Promise.withResolvers<undefined>();
+  let grace: AbortController | undefined;
+  const begin = (): void => {
+    grace = new AbortController();
+    const over = (): void => late.resolve(undefined);
+    pause(clock, graceMs, grace.signal).then(over, over);
+  };
+  if (signal.aborted) begin();
+  else signal.addEventListener("abort", begin, { once: true });
+  try {
+    return await Promise.race([work, late.promise]);
+  } finally {
+    grace?.abort();
+    signal.removeEventListener("abort", begin);
+  }
+}
+
 /**
  * How long a lease request keeps running after it is cancelled. A grant that is already being
  * written then still arrives and can be released, instead of being held until it expires.

@@ -14,8 +14,6 @@ import { isRepeatableMutate } from "../http/retry.ts";
 import { LocalCarrier, type LocalLockdOptions } from "./local-carrier.ts";
 import { localQueues } from "./local-queues.ts";
 
-export type { LocalLockdOptions };
-
 /**
  * One store on this machine: through the server that owns it, or in this process.
  *

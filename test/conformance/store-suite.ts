@@ -294,10 +294,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
     });
 
     test("changes come in the order of writing, each object as it is now", async () => {
-      if (store.changesSince === undefined) {
-        expect(store.capabilities.changes).toBe(false);
-        return;
-      }
+      if (store.changesSince === undefined) throw new Error("the query index needs changesSince");
       const prefix = changesPrefix + fresh();
       const names = Array.from({ length: 7 }, (_, n) => `${prefix}/${9 - n}`);
       let cursor = (await allChanges(store, undefined, 1000)).cursor;

@@ -81,7 +81,7 @@ export class SimStore implements Store {
     this.#parts = parts;
     this.#life = parts.process.life;
     const { exclusive } = parts;
-    this.capabilities = { exclusive, watch: false, changes: true };
+    this.capabilities = { exclusive, watch: false };
   }
 
   async get(name: string): Promise<StoredObject | undefined> {

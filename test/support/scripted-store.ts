@@ -52,7 +52,6 @@ export class ScriptedStore implements Store {
     this.capabilities = {
       exclusive: true,
       watch: false,
-      changes: false,
       ...capabilities,
     };
   }

@@ -1,7 +1,9 @@
 /** One benchmark run: baselines ("yardsticks"), measurements, and cleanup whatever happens. */
+
 import type { Connection } from "../connection/connect.ts";
 import { note } from "../output/output.ts";
 import { columns } from "../output/plain-text.ts";
+import { reasonOf } from "../usage-error.ts";
 import type { BenchPlan, MeasureName } from "./bench-plan.ts";
 import { benchCycles } from "./cycles.ts";
 import { type Load, load } from "./load.ts";
@@ -52,8 +54,7 @@ export async function runBench(
     try {
       await cleanUp(plan.clients);
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
-      note(`lockd bench: what it left in namespace ${plan.namespace} is still there: ${reason}`);
+      note(`lockd bench: could not clean up namespace ${plan.namespace}: ${reasonOf(error)}`);
     }
     await lockd.release({ ...turn, leaseId, txnId, fencingToken }).catch(() => {});
   }

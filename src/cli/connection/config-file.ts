@@ -6,7 +6,7 @@ import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { fileText } from "../input/input-text.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
 
 /**
@@ -101,11 +101,6 @@ async function parseConfig(file: string, text: string): Promise<Record<string, u
     throw new UsageError(`the config file ${file} must be a mapping of names to values`);
   }
   return parsed as Record<string, unknown>;
-}
-
-/** The first line of an error's message. */
-export function reasonOf(error: unknown): string {
-  return error instanceof Error ? (error.message.split("\n")[0] ?? "") : String(error);
 }
 
 /** A setting from the context, else from the file, where names have underscores for dashes. */

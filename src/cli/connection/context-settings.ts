@@ -1,9 +1,10 @@
 /** Input and output of the `lockd context` commands. */
+
 import { parseEndpoints } from "../../http/endpoints.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { columns, table } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
 import {
   type Context,
@@ -40,7 +41,7 @@ function checkServer(text: string): void {
   try {
     parseEndpoints(text);
   } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error), error);
+    throw new UsageError(reasonOf(error), error);
   }
 }
 

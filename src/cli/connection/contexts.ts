@@ -11,7 +11,7 @@ import { isJsonObject } from "../../api/json-text.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 import { nearest } from "../suggestion.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { configDirectory, knownConfigDirectory } from "./config-file.ts";
 
 /** A sanity limit. */
@@ -68,8 +68,7 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   try {
     return parseContexts(JSON.parse(text));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new UsageError(`${file} holds no contexts: ${reason}`, error);
+    throw new UsageError(`${file} holds no contexts: ${reasonOf(error)}`, error);
   }
 }
 

@@ -3,11 +3,12 @@
 import { readdirSync, type Stats, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { knownConfigDirectory, type LoadedConfig, reasonOf } from "../connection/config-file.ts";
+import { knownConfigDirectory, type LoadedConfig } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { servePlan } from "../serve/serve-plan.ts";
 import { readSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
 import { nearest } from "../suggestion.ts";
+import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Valid keys under `client:`. */

@@ -2,9 +2,10 @@
 import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type LoadedConfig, loadConfig, reasonOf } from "../connection/config-file.ts";
+import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { type ConnectInput, clientConfig, connectEach, selectMode } from "../connection/connect.ts";
 import { shellWord } from "../output/eval-output.ts";
+import { reasonOf } from "../usage-error.ts";
 import { configFindings, statOf } from "./config-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failed, warned } from "./finding.ts";
 import {

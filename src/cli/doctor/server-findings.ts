@@ -1,8 +1,9 @@
 /** Checks servers: reachability, version and clock. */
+
 import type { Lockd } from "../../api/lockd.ts";
 import type { Overview } from "../../api/observation.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { spanText } from "../output/plain-text.ts";
+import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */

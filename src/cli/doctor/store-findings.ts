@@ -3,10 +3,10 @@
 import { accessSync, constants, type Stats } from "node:fs";
 import path from "node:path";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { existingAbove, storeIsMade, verifiedStore } from "../store/verified-store.ts";
+import { reasonOf } from "../usage-error.ts";
 import { modeText, namesIn, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 

@@ -1,8 +1,9 @@
 /** Input of `lockd fence check`: flags, then the variables that `run` and `acquire` export. */
+
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
 import { nonEmpty } from "../input/input.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
 import { firstGiven, leaseOf } from "./lease-input.ts";
 
@@ -49,8 +50,10 @@ async function stage(file: string, source: string): Promise<string> {
   try {
     return await stageReplacement(guardedFile(file), contentOf(source));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new UsageError(`the new content of ${file} cannot be prepared: ${reason}`, error);
+    throw new UsageError(
+      `the new content of ${file} cannot be prepared: ${reasonOf(error)}`,
+      error,
+    );
   }
 }
 

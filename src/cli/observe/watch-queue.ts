@@ -1,16 +1,16 @@
 /** `lockd watch -q`: whether a queue has a message. */
+
 import { LockdTimeoutError } from "../../api/errors.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { QueueAddress, Queues } from "../../api/queues.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { Flags, type Given } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, note, writeOut } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { queueInput, wholeInput } from "../queue/queue-input.ts";
 import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseTimeLimit } from "../values.ts";
 import type { watchFlags } from "./watch.ts";
 

@@ -8,7 +8,7 @@ import type { Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { lineText, utf8Chunks } from "../input/input-text.ts";
 import { note, writeOut } from "../output/output.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
@@ -154,7 +154,7 @@ function lineFields(text: string): Fields {
   try {
     value = parseJson(text, ["payload", "attributes"]);
   } catch (error) {
-    throw new UsageError(`not JSON: ${error instanceof Error ? error.message : error}`, error);
+    throw new UsageError(`not JSON: ${reasonOf(error)}`, error);
   }
   if (!isJsonObject(value)) throw new UsageError("not a JSON object");
   return value;

@@ -13,6 +13,7 @@ import { abortLater } from "../../host/pause.ts";
 import { addressOf } from "../../sdk/queue/queue-terms.ts";
 import { note, writeOut } from "../output/output.ts";
 import { writing } from "../output/replace-file.ts";
+import { reasonOf } from "../usage-error.ts";
 
 /** Timeout of the nack that returns a message. */
 const giveBackMsMax = 5_000;
@@ -48,8 +49,7 @@ export async function giveBack(queues: Queues, delivery: Delivery): Promise<void
     const request = { ...addressOf(delivery), intent: "defer" };
     await queues.nack(request, { signal, correlationId: correlationId || undefined });
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    note(`message ${delivery.messageId} comes back when its lease ends: ${reason}`);
+    note(`message ${delivery.messageId} comes back when its lease ends: ${reasonOf(error)}`);
   }
 }
 

@@ -16,10 +16,9 @@ import type {
 } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { saysLost } from "../../sdk/lease-keeper.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { runLeasesVariable } from "./process-tree.ts";
 
 type Env = NodeJS.ProcessEnv;

@@ -164,7 +164,7 @@ function processNames(entries: readonly ProcessEntry[]): string {
 }
 
 export function leftoverText(left: readonly ProcessEntry[]): string {
-  return `killed what the command left running: ${processNames(left)}; setsid keeps a service running`;
+  return `killed what the command left running: ${processNames(left)}; use setsid for a service`;
 }
 
 /** Explains why processes survive SIGKILL, and what to do about it. */

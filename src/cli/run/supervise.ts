@@ -7,8 +7,10 @@
  * function: state and event in, next state and effects out. The second half has the real timers,
  * signals and the watchdog; the lease is renewed by its keeper.
  */
+
 import { AssertionError } from "node:assert";
 import { type Hold, LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import { reasonOf } from "../usage-error.ts";
 import type { Clearing } from "./child-process.ts";
 import {
   type HeldLease,
@@ -318,7 +320,7 @@ class Supervisor {
   #failed(error: unknown): void {
     if (error instanceof AssertionError) throw error;
     if (!this.#isFailing && this.#state.stopping === undefined) {
-      this.#parts.say(`renewal failed: ${error instanceof Error ? error.message : String(error)}`);
+      this.#parts.say(`renewal failed: ${reasonOf(error)}`);
     }
     this.#isFailing = true;
   }

@@ -1,4 +1,5 @@
 /** `verify store`: the storage checks, plus a check of transaction records that needs an engine. */
+
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
@@ -6,7 +7,7 @@ import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { StoreCheck, StoreReport } from "../../storage/verify.ts";
-import { reasonOf } from "../connection/config-file.ts";
+import { reasonOf } from "../usage-error.ts";
 
 const checkName = "StoredTransactions";
 

@@ -1,13 +1,14 @@
 /** One message from the moment it is ours until it is settled. */
+
 import { LockdError } from "../../api/errors.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import { isOutcomeUnknown } from "../../sdk/held-lease.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { rolledBackBy } from "../run/command-transaction.ts";
 import { killAt } from "../run/leases.ts";
 import { type HaltReason, type StopReason, supervise } from "../run/supervise.ts";
 import type { Watchdog } from "../run/watchdog.ts";
+import { reasonOf } from "../usage-error.ts";
 import type { HeldMessage } from "./held-message.ts";
 import { MessageCommand, type MessageCommandParts } from "./message-command.ts";
 

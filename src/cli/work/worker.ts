@@ -6,12 +6,12 @@ import type { DequeueRequest, Queues } from "../../api/queues.ts";
 import { abortLater, pause } from "../../host/pause.ts";
 import { Consumer } from "../../sdk/queue/consumer.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
-import { reasonOf } from "../connection/config-file.ts";
 import { numbered } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
 import { giveBack, isEmptyQueue } from "../queue/take-message.ts";
 import { CommandTransaction, type TransactionParts } from "../run/command-transaction.ts";
+import { reasonOf } from "../usage-error.ts";
 import { HeldMessage, type MessageParts } from "./held-message.ts";
 import { MessageWork, type MessageWorkParts } from "./work-on-message.ts";
 

@@ -48,14 +48,6 @@ export class Meter implements MeterReader {
     bucketed.count += 1;
   }
 
-  /** Sum over all series whose first labels have these values. */
-  total(name: EngineCounter, ...values: readonly string[]): number {
-    const fitting = this.counterSeries(name).filter((series) =>
-      values.every((value, at) => series.values[at] === value),
-    );
-    return fitting.reduce((sum, { total }) => sum + total, 0);
-  }
-
   counterSeries(name: EngineCounter): readonly CounterSeries[] {
     const series = [...(this.#counters.get(name) ?? [])];
     return series.map(([key, total]) => ({ values: valuesOf(key), total }));

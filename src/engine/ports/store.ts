@@ -125,8 +125,6 @@ export interface StoreCapabilities {
   readonly exclusive: boolean;
   /** `watch` exists and reports changes of other writers. */
   readonly watch: boolean;
-  /** `changesSince` exists. */
-  readonly changes: boolean;
 }
 
 /** The store as it was at one moment, however long somebody reads it. */
@@ -221,8 +219,7 @@ export interface Store {
    * Objects under {@link changesPrefix} written after `cursor` (undefined: from the start) by any
    * writer, in the order in which they became visible, so that a reader of every page misses no
    * write. A page ends early at {@link scanBytesMax} bytes. A cursor stays valid for the life of
-   * the store; one from elsewhere (a copy, an older state) is refused. Present when
-   * `capabilities.changes`.
+   * the store; one from elsewhere (a copy, an older state) is refused.
    * @throws StoreFailure "corrupt" when the cursor is not from this store
    */
   changesSince?(cursor: string | undefined, limit: number): Promise<ChangePage>;

@@ -41,7 +41,7 @@ export function readAddress(text: string): ClauseAddress {
       links.push({ kind: word, index: hasIndex ? readIndex(next) : undefined });
     } else {
       throw new SelectorFault(
-        `${shown(word ?? "")} is not a link; links are and, or, not, with a number behind and or or`,
+        `${shown(word ?? "")} is not a link; use and, or, not, or numbered ones such as or.1`,
       );
     }
   }

@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { LockdConfigError } from "../../api/errors.ts";
-import { pause } from "../../host/pause.ts";
+import { withinGrace } from "../../host/pause.ts";
 import { callOptions } from "../call-options.ts";
 import { type InsideClient, insideOf } from "../client-base.ts";
 import type { Call, LockdClient } from "../types.ts";
@@ -177,23 +177,9 @@ class ConfiguredConsumer {
   /** Once the consumer is to stop, a handler has closeTimeoutMs to end. */
   async #withinLimit(work: Promise<void>): Promise<void> {
     const { clock, closeTimeoutMs } = this.#client.options;
-    const ended = new AbortController();
-    const late = Promise.withResolvers<never>();
-    const begin = (): void => {
-      const tooLate = new Error(`the handler did not end within ${closeTimeoutMs} ms`);
-      pause(clock, closeTimeoutMs, ended.signal).then(
-        () => late.reject(tooLate),
-        () => {},
-      );
-    };
-    if (this.#signal.aborted) begin();
-    else this.#signal.addEventListener("abort", begin, { once: true });
-    try {
-      await Promise.race([work, late.promise]);
-    } finally {
-      ended.abort();
-      this.#signal.removeEventListener("abort", begin);
-    }
+    const ended = work.then(() => true);
+    if (await withinGrace(clock, ended, this.#signal, closeTimeoutMs)) return;
+    throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
   }
 
   /** Returns the pause before the next subscription. @throws to give up */

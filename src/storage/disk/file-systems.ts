@@ -24,7 +24,6 @@ export interface FileSystem {
   /** What goes wrong with a database there; undefined unless the trait is `network`. */
   readonly fault?: string | undefined;
   readonly freeBytes: number;
-  readonly totalBytes: number;
   /** undefined where the file system does not count them. */
   readonly freeFiles: number | undefined;
 }
@@ -77,12 +76,11 @@ const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
 
 /** @throws file system errors */
 export async function fileSystemOf(directory: string): Promise<FileSystem> {
-  const { type, bsize, bavail, blocks, files, ffree } = await promisify(statfs)(directory);
+  const { type, bsize, bavail, files, ffree } = await promisify(statfs)(directory);
   return {
     // The type is an unsigned 32-bit word that some systems report as signed.
     ...(type >>> 0 === fuseType ? fuseOf(directory) : kindOf(type >>> 0)),
     freeBytes: bavail * bsize,
-    totalBytes: blocks * bsize,
     freeFiles: files === 0 ? undefined : ffree,
   };
 }

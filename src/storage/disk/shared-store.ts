@@ -41,7 +41,7 @@ interface SharedStoreParts {
 }
 
 export class SharedStore extends DiskStore {
-  readonly capabilities: StoreCapabilities = { exclusive: false, watch: true, changes: true };
+  readonly capabilities: StoreCapabilities = { exclusive: false, watch: true };
   readonly #parts: SharedStoreParts;
   readonly #journal: JournalReader;
   #queue: QueuedPlan[] = [];

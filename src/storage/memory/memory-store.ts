@@ -53,7 +53,7 @@ export class MemoryStore implements Store {
   constructor(options: { readonly backend?: MemoryBackend } = {}) {
     this.#backend = options.backend ?? new MemoryBackend();
     const exclusive = options.backend === undefined;
-    this.capabilities = { exclusive, watch: false, changes: true };
+    this.capabilities = { exclusive, watch: false };
   }
 
   async get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {

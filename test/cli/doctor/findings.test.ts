@@ -80,7 +80,7 @@ describe("clock and limits", () => {
 });
 
 describe("the store directory", () => {
-  const system = { name: "x", trait: "local", totalBytes: 0, freeFiles: undefined } as const;
+  const system = { name: "x", trait: "local", freeFiles: undefined } as const;
 
   test("network file systems fail; volatile and FUSE ones are a warning", () => {
     const levels = (["network", "memory", "container", "fuse", "local"] as const).map((trait) => {
@@ -109,7 +109,7 @@ describe("the store directory", () => {
   test("this machine's file system has a name and room", async () => {
     const found = await fileSystemOf(directory);
     expect(found.freeBytes).toBeGreaterThan(0);
-    expect(found.totalBytes).toBeGreaterThanOrEqual(found.freeBytes);
+    expect(found.name).not.toBe("");
     await expect(fileSystemOf(path.join(directory, "no"))).rejects.toThrow("ENOENT");
   });
 

@@ -46,7 +46,6 @@ test("leases of a store on a network file system do not keep other machines out"
       trait: "network",
       fault,
       freeBytes: 1,
-      totalBytes: 1,
       freeFiles: 1,
     } as const;
   };

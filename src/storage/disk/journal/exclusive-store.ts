@@ -31,7 +31,7 @@ export async function openExclusiveStore(parts: ExclusiveStoreParts): Promise<St
 }
 
 class ExclusiveStore extends DiskStore {
-  readonly capabilities: StoreCapabilities = { exclusive: true, watch: false, changes: true };
+  readonly capabilities: StoreCapabilities = { exclusive: true, watch: false };
   readonly #parts: ExclusiveStoreParts;
   readonly #writer: JournalWriter;
   readonly #stored: JournaledRows;
