@@ -116,7 +116,7 @@ test("an unknown context is refused, suggesting the closest name", async () => {
 });
 
 test.each([
-  [["bad name", "--server", "https://a"], "no name for a context"],
+  [["bad name", "--server", "https://a"], "not a context name"],
   [["a"], "one of --server, --island and --store"],
   [["a", "--server", "https://a", "--store", "mem://x"], "one of --server, --island and --store"],
   [["a", "--server", "http://[::1"], "not an address"],
