@@ -55,7 +55,8 @@ async function granted(
   const replayed = await replay(parts, request);
   if (replayed !== undefined) return replayed;
   // Waiters are never overtaken, except by create-only requests, which do not wait.
-  const held = request.ifNotExists ? undefined : room.lastHeld(request.name);
+  const mayTry = request.ifNotExists || room.waiting(request.name) === 0;
+  const held = mayTry ? undefined : room.lastHeld(request.name);
   const seen = held ?? (await attempt(parts, request));
   if (seen.kind === "granted") return seen;
   if (request.waitSeconds === 0) throw waitingError(parts.options, request, seen);
