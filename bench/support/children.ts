@@ -61,7 +61,7 @@ export async function startProgram(file: string, args: readonly string[]): Promi
 export async function startLockd(storeUrl: string): Promise<Measured> {
   const program = path.join(import.meta.dirname, "../../bin/lockd.js");
   const words = ["serve", "--store", storeUrl, "--listen", "127.0.0.1:0", "--drain-grace", "0s"];
-  const child = spawn(process.execPath, ["--no-warnings", program, ...words], {
+  const child = spawn(program, words, {
     stdio: ["ignore", "ignore", "pipe"],
     env: { ...process.env, NODE_ENV: "production" },
   });
