@@ -22,6 +22,8 @@ const everything = { name: recordPrefix, isPrefix: true };
 export interface HeldKey {
   readonly name: string;
   readonly lease: Lease;
+  /** That of the lease, repeated so that a walk over all keys need not load each lease. */
+  readonly expiresAtUnix: number;
   readonly version: number;
   readonly staged: boolean;
   /** TTL of the last grant or renewal; undefined if the record does not reveal it. */
@@ -66,9 +68,7 @@ export class KnownLeases {
   /** Counts the unexpired leases that this process granted or renewed. */
   countOwn(nowUnix: number): number {
     let count = 0;
-    for (const { own, lease } of this.#held.values()) {
-      if (own && lease.expiresAtUnix > nowUnix) count += 1;
-    }
+    for (const key of this.#held.values()) if (key.own && key.expiresAtUnix > nowUnix) count += 1;
     return count;
   }
 
@@ -88,7 +88,7 @@ export class KnownLeases {
   async takeExpired(nowUnix: number): Promise<readonly HeldKey[]> {
     const expired: HeldKey[] = [];
     await this.#forEach((key) => {
-      if (key.lease.expiresAtUnix > nowUnix) return;
+      if (key.expiresAtUnix > nowUnix) return;
       this.#held.delete(key.name);
       expired.push(key);
     });
@@ -165,7 +165,7 @@ function heldKey(
   const { lease, version, updatedAtUnix } = record;
   if (lease === undefined) return undefined;
   const staged = record.staged !== undefined;
-  const isSame = known?.lease.id === lease.id && known.lease.expiresAtUnix === lease.expiresAtUnix;
+  const isSame = known?.lease.id === lease.id && known.expiresAtUnix === lease.expiresAtUnix;
   let ttlSeconds: number | undefined;
   // A write that does not move the expiry says nothing about the TTL.
   if (isSame) ttlSeconds = known.ttlSeconds;
@@ -173,5 +173,5 @@ function heldKey(
   else if (known !== undefined || !staged) {
     ttlSeconds = Math.max(0, lease.expiresAtUnix - updatedAtUnix);
   }
-  return { name, lease, version, staged, ttlSeconds, own };
+  return { name, lease, expiresAtUnix: lease.expiresAtUnix, version, staged, ttlSeconds, own };
 }

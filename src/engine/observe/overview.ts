@@ -172,17 +172,16 @@ class LeaseWindow {
   }
 
   offer(key: HeldKey): void {
-    const { name, lease } = key;
+    const { name, lease, expiresAtUnix } = key;
     const { prefixes, filter, order, limit } = this.#request;
-    if (lease.expiresAtUnix <= this.#nowUnix) return;
+    if (expiresAtUnix <= this.#nowUnix) return;
     if (prefixes.length > 0 && !prefixes.some((prefix) => name.startsWith(prefix))) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
-    // An empty filter matches every name.
-    const isNamed = name.includes(filter, 2) || lease.owner.toLowerCase().includes(filter);
-    if (!isNamed) return;
+    if (filter !== "" && !name.includes(filter, 2) && !lease.owner.toLowerCase().includes(filter))
+      return;
     this.keysMatching += 1;
-    const place = { expiresAtUnix: order === "expiry" ? lease.expiresAtUnix : 0, name };
+    const place = { expiresAtUnix: order === "expiry" ? expiresAtUnix : 0, name };
     if (this.#after !== undefined && compare(place, this.#after) <= 0) return;
     const last = this.#kept.at(-1);
     if (last !== undefined && this.#kept.length > limit && compare(place, last.place) > 0) return;
