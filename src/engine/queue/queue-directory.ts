@@ -2,7 +2,7 @@
 import { failure } from "../../api/errors.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
-import { type Message, type MessageAt, messagePrefix, nameOf, type QueueId } from "./message.ts";
+import type { Message, MessageAt, QueueId } from "./message.ts";
 
 /** Queues one process keeps in memory; idle ones are evicted, and if none is idle: `queue_busy`. */
 const trackedQueuesMax = 10_000;
@@ -11,7 +11,7 @@ export class QueueDirectory {
   readonly #ports: LiveQueuePorts;
   /** Least recently used first, so that the first idle one is the one to evict. */
   readonly #queues = new Map<string, LiveQueue>();
-  /** Lease expiry (Unix seconds) of this process's deliveries, by message name. */
+  /** Lease expiry (Unix seconds) of this process's deliveries, by message id. */
   readonly #held = new Map<string, number>();
   /** Consumers waiting or trying, over all queues. */
   consumers = 0;
@@ -29,8 +29,8 @@ export class QueueDirectory {
 
   /** How many of this process's deliveries are still leased. */
   liveLeases(nowUnix: number): number {
-    for (const [name, expiresAtUnix] of this.#held) {
-      if (expiresAtUnix <= nowUnix) this.#held.delete(name);
+    for (const [messageId, expiresAtUnix] of this.#held) {
+      if (expiresAtUnix <= nowUnix) this.#held.delete(messageId);
     }
     return this.#held.size;
   }
@@ -70,9 +70,8 @@ export class QueueDirectory {
 
   /** This process wrote a message; undefined: it is gone. */
   changed(at: MessageAt, message: Message | undefined): void {
-    const name = nameOf(messagePrefix, at, at.messageId);
-    if (message?.lease === undefined) this.#held.delete(name);
-    else this.#held.set(name, message.lease.expiresAtUnix);
+    if (message?.lease === undefined) this.#held.delete(at.messageId);
+    else this.#held.set(at.messageId, message.lease.expiresAtUnix);
     this.peek(at)?.changed(at.messageId, message);
   }
 

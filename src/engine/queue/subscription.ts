@@ -156,7 +156,8 @@ class Subscription implements DeliveryStream {
     // A late notification of the enqueue, which completed after the delivery: nothing is settled.
     if (message !== undefined && message.fencingToken < delivery.fencingToken) return;
     this.#unresolved.delete(messageId);
-    this.#freed.abort();
+    // Without a reason, every ack would pay for an exception with a stack trace.
+    this.#freed.abort("settled");
   }
 
   /** Waits until a delivery is settled or expires, or until it is time to poll the store. */
