@@ -112,7 +112,7 @@ async function runUnder<T>(
   // The handler has committed already, with updateAndRelease or the like.
   if (result !== undefined && lease.over) return { kind: "done", value: result.value };
   if (result !== undefined && signal?.aborted !== true && lost === undefined) {
-    return await commit(session, result.value);
+    return await commit(session, result.value, signal);
   }
   await rollBack(session);
   if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
@@ -133,10 +133,10 @@ async function rollBack(session: Session): Promise<void> {
 
 /**
  * A failed commit is followed by a rollback, so that the next attempt need not wait for the lease
- * to expire. If the commit's outcome is unknown, it is looked up before the handler may run again:
- * after the rollback, the commit has either happened or never will.
+ * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
+ * nothing was committed: after the rollback, the commit has either happened or never will.
  */
-async function commit<T>(session: Session, value: T): Promise<Outcome<T>> {
+async function commit<T>(session: Session, value: T, signal?: AbortSignal): Promise<Outcome<T>> {
   const { lease } = session;
   const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
   const pauses = new AcquirePauses(backoff, random);
@@ -146,19 +146,20 @@ async function commit<T>(session: Session, value: T): Promise<Outcome<T>> {
       return { kind: "done", value };
     } catch (error) {
       const isPassive = error instanceof LockdApiError && error.code === "node_passive";
-      if (isPassive && (failureRetries < 0 || repeat < failureRetries)) {
-        // A passive node has not applied the commit: retry it without rerunning the handler.
-        await pause(clock, pauses.next(error.retryAfterMs), undefined);
+      const isUnknown = isOutcomeUnknown(error) && lease.dirty;
+      const mayRepeat = (failureRetries < 0 || repeat < failureRetries) && signal?.aborted !== true;
+      if (mayRepeat && (isPassive || (isUnknown && isTransient(error)))) {
+        // Repeat the commit, not the handler: committing twice is the same as once.
+        await pause(clock, pauses.next(isPassive ? error.retryAfterMs : undefined), undefined);
         continue;
       }
       if (!(error instanceof LeaseLostError)) await rollBack(session);
-      if (isOutcomeUnknown(error)) {
-        const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
-        const committed = await wasCommitted(lease, limit).catch(() => undefined);
-        if (committed === true) return { kind: "done", value };
-      }
+      const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
+      const committed = isUnknown && (await wasCommitted(lease, limit).catch(() => undefined));
       lease.end();
-      return { kind: "failed", error, again: !isPassive && isWorthRerun(error) };
+      if (committed === true) return { kind: "done", value };
+      const again = committed === false && !isPassive && isWorthRerun(error);
+      return { kind: "failed", error, again };
     }
   }
 }

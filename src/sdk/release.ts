@@ -3,6 +3,7 @@ import type { CarrierCall } from "../api/carrier-call.ts";
 import { LeaseLostError, LockdApiError, LockdTransportError } from "../api/errors.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
+import { isTransient } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 
 /** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
@@ -27,18 +28,18 @@ export async function releaseLease(
 ): Promise<void> {
   const { clock } = lease.options;
   const limit = new CallLimit(clock, call);
-  let isRepeated = triedBefore;
   for (let retry = 0; ; retry += 1) {
+    const isRepeated = triedBefore || retry > 0;
     try {
-      await releaseOnce(lease, { limit, rollback, triedBefore: isRepeated });
-      return;
-    } catch (error) {
+      return await releaseOnce(lease, { limit, rollback, triedBefore: isRepeated });
+    } catch (cause) {
+      // A retry that gets no verdict leaves the earlier try as uncertain as it was.
+      const error = isRepeated && isTransient(cause) ? stillUnknown(lease, cause) : cause;
       const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
       const pauseMs = lostReleasePauseMs * 2 ** retry;
       if (!isLost || retry === lostReleaseRetries || !limit.outlasts(pauseMs)) throw error;
       // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
       await pause(clock, pauseMs, call.signal);
-      isRepeated = true;
     }
   }
 }
@@ -94,6 +95,12 @@ export async function wasCommitted(
   const { attachments } = await lockd.attachments.list(all, limit.left);
   const found = new Map(attachments.map((info) => [info.id, info.sha256]));
   return [...attached.values()].every(({ id, sha256 }) => found.get(id) === sha256);
+}
+
+function stillUnknown({ facts }: HeldLease, cause: unknown): unknown {
+  if (isOutcomeUnknown(cause)) return cause;
+  const details = { operation: "release", outcomeUnknown: true, cause };
+  return new LockdTransportError("transport", `"${facts.key}" may have been released`, details);
 }
 
 function stagedLost({ facts }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {

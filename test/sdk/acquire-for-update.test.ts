@@ -228,9 +228,33 @@ describe("acquireForUpdate", () => {
     expect(await client.load("orders/1")).toBe(1);
   });
 
-  it("gives the lease back and runs again when the commit was certainly not made", async () => {
+  /** A server that dies right after the commit, and refuses so many calls of each kind. */
+  function diesAfterCommit(refusals: number) {
     const { client, lockd, clock } = sessionFixture();
-    lockd.fail("release", lostAnswer(), 1 + lostReleaseRetries);
+    const refused = new LockdTransportError("transport", "connection refused");
+    lockd.lose("release", lostAnswer()).fail("release", refused, refusals);
+    const update = client.acquireForUpdate(request, async (context) => {
+      await context.save((await context.loadOr(0)) + 1);
+    });
+    return { client, lockd, refused, done: advancing(clock, update) };
+  }
+
+  it("waits for a restarting server to learn whether it has committed", async () => {
+    const { client, done } = diesAfterCommit(6);
+    await done;
+    expect(await client.load("orders/1")).toBe(1);
+  });
+
+  it("reports an unknown outcome, and does not run again, when the server stays away", async () => {
+    const { client, lockd, refused, done } = diesAfterCommit(100);
+    lockd.fail("describe", refused, 100);
+    expect(await failureOf(done)).toMatchObject({ outcomeUnknown: true });
+    expect(await client.load("orders/1")).toBe(1);
+  });
+
+  it("gives the lease back and runs again when the commit was certainly not made", async () => {
+    const { client, lockd, clock } = sessionFixture({ failureRetries: 1 });
+    lockd.fail("release", lostAnswer(), 2 * (1 + lostReleaseRetries));
     let runs = 0;
     const update = client.acquireForUpdate(request, async (context) => {
       runs += 1;
