@@ -2,7 +2,7 @@ import { pause as endOfPause } from "../engine/ports/clock.ts";
 import type { ClientClock } from "./client-ports.ts";
 
 /** The longest delay that a Node timer accepts. */
-const timerMsMax = 2_147_483_647;
+export const timerMsMax = 2_147_483_647;
 
 /**
  * Waits `delayMs`; rejects with the signal's reason as soon as it aborts. Unlike a bare scheduled

@@ -1,10 +1,7 @@
 import type { LockdCall } from "../api/lockd.ts";
 import type { ClientClock } from "../host/client-ports.ts";
-import { untilAborted } from "../host/pause.ts";
+import { timerMsMax, untilAborted } from "../host/pause.ts";
 import { limitedSignal } from "../sdk/call-options.ts";
-
-/** The longest delay of a timer; this one only keeps the process alive. */
-const longestMs = 2_147_483_647;
 
 interface InlineCall {
   readonly operation: string;
@@ -31,7 +28,7 @@ export class InlineCalls {
   /** Keeps the process alive meanwhile. */
   async whileAwake<T>(work: () => Promise<T>): Promise<T> {
     this.#running += 1;
-    this.#awake ??= setInterval(() => {}, longestMs);
+    this.#awake ??= setInterval(() => {}, timerMsMax);
     try {
       return await work();
     } finally {
