@@ -8,12 +8,13 @@ export type Content = Uint8Array | string | AsyncIterable<Uint8Array | string>;
 
 /**
  * Writes a file atomically. Without `mode`, an existing file keeps its mode; a new one gets 0600.
+ * With `durable`, the new content survives a power cut once this resolves.
  * @throws file_unwritable, errors of `content`
  */
 export async function replaceFile(
   file: string,
   content: Content,
-  { mode }: { readonly mode?: number } = {},
+  { mode, durable = false }: { readonly mode?: number; readonly durable?: boolean } = {},
 ): Promise<void> {
   const replacement = await openReplacement(file, mode);
   try {
@@ -22,6 +23,7 @@ export async function replaceFile(
     } else {
       for await (const chunk of content) await replacement.write(chunk);
     }
+    if (durable) await replacement.sync();
     await replacement.commit();
   } finally {
     await replacement.abandon();
