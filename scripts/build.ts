@@ -21,6 +21,9 @@ const root = path.join(import.meta.dirname, "..");
 const external = [
   "better-sqlite3",
   "prom-client",
+  "@peculiar/x509",
+  "reflect-metadata",
+  "snappy",
   "@opentelemetry/*",
   "yaml",
   "typescript",

@@ -53,6 +53,7 @@ function kind(status: number, exit: ExitCode, retryable = false) {
 
 const rejected = kind(400, exitCodes.rejected);
 const leaseLost = kind(403, exitCodes.leaseLost);
+const denied = kind(403, exitCodes.denied);
 const notFound = kind(404, exitCodes.notFound);
 const conflict = kind(409, exitCodes.conflict);
 const throttled = kind(429, exitCodes.throttled, true);
@@ -567,10 +568,9 @@ export const errorRegistry = {
     "the request is malformed or incomplete HTTP",
     "check method, request line, headers, length and chunks as they were sent",
   ),
-  origin_forbidden: rejected(
+  origin_forbidden: denied(
     "a browser sent this for a page of another origin",
     "serve page and server under one origin, with a proxy in front of both",
-    { status: 403, exit: exitCodes.denied },
   ),
   request_timeout: unavailable(
     "the request did not arrive completely in time",
@@ -591,6 +591,40 @@ export const errorRegistry = {
     "the request's headers are longer than 1 MiB",
     "send fewer or shorter headers",
     { status: 431 },
+  ),
+
+  // Certificates and encryption.
+  namespace_forbidden: denied(
+    "the client's certificate does not allow this in this namespace",
+    "use a bundle that does: `lockd auth new client -n NAMESPACE=rw`",
+  ),
+  invalid_namespace_claims: denied(
+    "the client's certificate has a malformed claim",
+    "issue a new one with `lockd auth new client`",
+  ),
+  tc_forbidden: denied(
+    "the server does not trust this certificate to coordinate transactions",
+    "trust its CA with `lockd tc trust add`, or serve with --tc-allow-default-ca",
+  ),
+  invalid_bundle: local(
+    exitCodes.usage,
+    "a certificate bundle is missing, unreadable or incomplete",
+    "look at it with `lockd auth inspect`, or issue one with `lockd auth new`",
+  ),
+  no_client_bundle: local(
+    exitCodes.denied,
+    "there is no usable client bundle for this server",
+    "name one with --bundle, or copy client.pem into the config directory",
+  ),
+  store_encrypted: rejected(
+    "the store or backup is encrypted, and its key is not at hand",
+    "name the server bundle that holds its key with --bundle",
+    { exit: exitCodes.usage },
+  ),
+  encrypt_unfinished: local(
+    exitCodes.unavailable,
+    "the store is being encrypted, or that was interrupted",
+    "wait for `lockd encrypt`, or run it again",
   ),
 } as const satisfies Record<string, ErrorEntry>;
 

@@ -40,7 +40,7 @@ export function normalizeNamespace(raw: string | undefined, fallback: string): N
 }
 
 /** Makes untrusted text short and printable for an error message. */
-function shown(text: string): string {
+export function shown(text: string): string {
   const printable = text.replace(/[^\x20-\x7e]/g, "?");
   return printable.length > 80 ? `${printable.slice(0, 77)}...` : printable;
 }

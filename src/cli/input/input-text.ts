@@ -3,16 +3,9 @@
  * All text input goes through here.
  */
 import { isUtf8 } from "node:buffer";
-import { TextDecoder } from "node:util";
+import type { TextDecoder } from "node:util";
+import { detectEncoding, markBytesMax } from "../../bytes/byte-order-mark.ts";
 import { UsageError } from "../usage-error.ts";
-
-const marks = [
-  { encoding: "utf-8", bytes: Buffer.from([0xef, 0xbb, 0xbf]) },
-  { encoding: "utf-16le", bytes: Buffer.from([0xff, 0xfe]) },
-  { encoding: "utf-16be", bytes: Buffer.from([0xfe, 0xff]) },
-] as const;
-
-const markBytesMax = 3;
 
 /** Bytes that are undefined in Windows-1252. */
 const unusedIn1252 = [0x81, 0x8d, 0x8f, 0x90, 0x9d];
@@ -67,15 +60,6 @@ export async function* utf8Chunks(
 export function lineText(bytes: Uint8Array): string {
   if (isText(bytes)) return Buffer.from(bytes).toString("utf8");
   throw new UsageError(wrongEncoding(bytes));
-}
-
-/** Strips the byte-order mark and picks a decoder; UTF-8 needs none. */
-function detectEncoding(bytes: Uint8Array): { decoder: TextDecoder | undefined; rest: Uint8Array } {
-  const mark = marks.find((one) => one.bytes.equals(bytes.subarray(0, one.bytes.length)));
-  if (mark === undefined) return { decoder: undefined, rest: bytes };
-  const isPlain = mark.encoding === "utf-8";
-  const decoder = isPlain ? undefined : new TextDecoder(mark.encoding, { fatal: true });
-  return { decoder, rest: bytes.subarray(mark.bytes.length) };
 }
 
 function fromUtf16(

@@ -1,0 +1,105 @@
+/** What a certificate says about its holder. */
+import type { X509Certificate } from "node:crypto";
+
+/** Extended key usages, by their object ids. */
+export const usages = { serverAuth: "1.3.6.1.5.5.7.3.1", clientAuth: "1.3.6.1.5.5.7.3.2" } as const;
+
+/** A certificate that ends within this time is warned of. */
+export const expiryWarningMs = 30 * 24 * 3_600_000;
+
+/** The role in a URI `spiffe://lockd/<role>/<name>`: a user, a coordinator's client, a server. */
+export type Role = "sdk" | "tc" | "server";
+
+/** A serial as lists have it: lower-case hex without leading zeros; undefined if it is not hex. */
+export function normalSerial(text: string): string | undefined {
+  const hex = text.trim().toLowerCase().replace(/^0x/, "").replaceAll(":", "");
+  return /^[0-9a-f]+$/.test(hex) ? hex.replace(/^0+(?=.)/, "") : undefined;
+}
+
+export function serialOf({ serialNumber }: X509Certificate): string {
+  // Negative serials are against the standard, but some CAs issue them.
+  return normalSerial(serialNumber.replace(/^-/, "")) ?? serialNumber;
+}
+
+/** The subject on one line, most specific part first; OpenSSL has escaped control characters. */
+export function subjectOf({ subject }: X509Certificate): string {
+  // Node gives undefined for an empty subject, whatever its types say.
+  return (subject ?? "").split("\n").reverse().join(",").replaceAll(" + ", "+");
+}
+
+/** The name of a caller in logs and owners, such as `CN=worker-1#2f1c9a`. */
+export function identityOf(certificate: X509Certificate): string {
+  return `${subjectOf(certificate)}#${serialOf(certificate)}`;
+}
+
+/** A certificate without the extension may be used for anything. */
+export function mayBeUsedFor({ keyUsage }: X509Certificate, usage: keyof typeof usages): boolean {
+  return keyUsage === undefined || keyUsage.includes(usages[usage]);
+}
+
+/** The roles that the URIs name, each with the name behind it. */
+export function rolesOf(uris: readonly string[]): readonly { role: Role; name: string }[] {
+  return uris.flatMap((uri) => {
+    const [, host, role, name = ""] = /^(\w+:\/\/\w+)\/(sdk|tc|server)\/(.+)$/.exec(uri) ?? [];
+    return host?.toLowerCase() === "spiffe://lockd" ? [{ role: role as Role, name }] : [];
+  });
+}
+
+export interface AltNames {
+  readonly dns: readonly string[];
+  readonly ips: readonly string[];
+  readonly uris: readonly string[];
+}
+
+const altNamesId = Buffer.from([0x55, 0x1d, 0x11]);
+const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
+
+/**
+ * The subject's alternative names, from the DER bytes. Node offers them only joined into one text,
+ * in which a name could pass for two, and rights are read from them.
+ */
+export function altNamesOf({ raw }: X509Certificate): AltNames {
+  const signed = inside(inside(elementsOf(raw)[0])[0]);
+  const extensions = inside(inside(signed.find(({ tag }) => tag === tags.extensions))[0]);
+  const own = extensions.map(inside).find(([id]) => id?.content.equals(altNamesId));
+  const names = inside(inside(own?.at(-1))[0]);
+  const tagged = (wanted: number): Buffer[] =>
+    names.flatMap(({ tag, content }) => (tag === wanted ? [content] : []));
+  return {
+    dns: tagged(tags.dns).map((name) => name.toString("latin1")),
+    ips: tagged(tags.ip).map(addressText),
+    uris: tagged(tags.uri).map((uri) => uri.toString("latin1")),
+  };
+}
+
+interface Element {
+  readonly tag: number;
+  readonly content: Buffer;
+}
+
+function inside(element: Element | undefined): Element[] {
+  return element === undefined ? [] : elementsOf(element.content);
+}
+
+/** The DER elements that follow each other in `bytes`, up to the first that is malformed. */
+function elementsOf(bytes: Buffer): Element[] {
+  const elements: Element[] = [];
+  for (let at = 0; at + 2 <= bytes.length; ) {
+    const first = bytes.readUInt8(at + 1);
+    const lengthBytes = first < 0x80 ? 0 : first - 0x80;
+    const from = at + 2 + lengthBytes;
+    if (first === 0x80 || lengthBytes > 4 || from > bytes.length) break;
+    const to = from + (lengthBytes === 0 ? first : bytes.readUIntBE(at + 2, lengthBytes));
+    if (to > bytes.length) break;
+    elements.push({ tag: bytes.readUInt8(at), content: bytes.subarray(from, to) });
+    at = to;
+  }
+  return elements;
+}
+
+function addressText(bytes: Buffer): string {
+  if (bytes.length !== 16) return bytes.join(".");
+  const groups = bytes.toString("hex").replace(/.{4}(?!$)/g, "$&:");
+  // URL knows the short form of an IPv6 address.
+  return new URL(`http://[${groups}]`).hostname.slice(1, -1);
+}

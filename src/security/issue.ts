@@ -1,0 +1,116 @@
+/** Issues certificates. Its library takes 100 ms to load, so load this file only to issue one. */
+import "reflect-metadata";
+import {
+  createPublicKey,
+  generateKeyPairSync,
+  type KeyObject,
+  randomBytes,
+  webcrypto,
+  X509Certificate,
+} from "node:crypto";
+import { isIP } from "node:net";
+import * as x509 from "@peculiar/x509";
+import { type Role, usages } from "./certificate.ts";
+import { type Claims, claimUris } from "./claims.ts";
+import type { PemBlock } from "./pem.ts";
+
+export interface Issued {
+  readonly certificate: X509Certificate;
+  readonly key: KeyObject;
+}
+
+export interface Terms {
+  readonly commonName: string;
+  readonly nowMs: number;
+  readonly validForMs: number;
+}
+
+export interface LeafTerms extends Terms {
+  readonly usages: readonly (keyof typeof usages)[];
+  /** Host names and IP addresses. */
+  readonly hosts: readonly string[];
+  readonly uris: readonly string[];
+}
+
+/** Certificates are valid from an hour ago, for machines whose clocks are behind. */
+const backdatingMs = 3_600_000;
+
+const ed25519 = { name: "Ed25519" };
+const { keyCertSign, cRLSign, digitalSignature } = x509.KeyUsageFlags;
+
+/** The URIs of a certificate for this role; `name` is a server's node id, else the common name. */
+export function urisFor(role: Role, name: string, claims: Claims): string[] {
+  return [`spiffe://lockd/${role}/${encodeURIComponent(name)}`, ...claimUris(claims)];
+}
+
+export async function issueCa(terms: Terms): Promise<Issued> {
+  const key = generateKeyPairSync("ed25519").privateKey;
+  const extensions = [
+    new x509.KeyUsagesExtension(keyCertSign | cRLSign | digitalSignature, true),
+    new x509.BasicConstraintsExtension(true, 0, true),
+    await x509.SubjectKeyIdentifierExtension.create(publicKeyOf(key), false, webcrypto as never),
+  ];
+  return await signed({ terms, key, extensions }, { name: nameOf(terms), key });
+}
+
+export async function issueLeaf(ca: Issued, terms: LeafTerms): Promise<Issued> {
+  const issuer = new x509.X509Certificate(new Uint8Array(ca.certificate.raw));
+  const keyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
+  const names: x509.JsonGeneralName[] = [
+    ...terms.hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
+    ...terms.uris.map((value) => ({ type: "url", value }) as const),
+  ];
+  const extensions = [
+    new x509.KeyUsagesExtension(digitalSignature, true),
+    new x509.ExtendedKeyUsageExtension(terms.usages.map((usage) => usages[usage])),
+    ...(keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId)]),
+    ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
+  ];
+  const key = generateKeyPairSync("ed25519").privateKey;
+  return await signed({ terms, key, extensions }, { name: issuer.subjectName, key: ca.key });
+}
+
+export function certificateBlock({ raw }: X509Certificate): PemBlock {
+  return { label: "CERTIFICATE", headers: {}, bytes: raw };
+}
+
+export function keyBlock(key: KeyObject): PemBlock {
+  return { label: "PRIVATE KEY", headers: {}, bytes: key.export({ type: "pkcs8", format: "der" }) };
+}
+
+async function signed(
+  { terms, key, extensions }: { terms: Terms; key: KeyObject; extensions: x509.Extension[] },
+  issuer: { readonly name: x509.Name; readonly key: KeyObject },
+): Promise<Issued> {
+  const der = new Uint8Array(keyBlock(issuer.key).bytes);
+  const certificate = await x509.X509CertificateGenerator.create(
+    {
+      serialNumber: newSerial(),
+      subject: nameOf(terms),
+      issuer: issuer.name,
+      notBefore: new Date(terms.nowMs - backdatingMs),
+      notAfter: new Date(terms.nowMs + terms.validForMs),
+      publicKey: publicKeyOf(key),
+      signingKey: await webcrypto.subtle.importKey("pkcs8", der, ed25519, false, ["sign"]),
+      signingAlgorithm: ed25519,
+      extensions,
+    },
+    webcrypto as never,
+  );
+  return { certificate: new X509Certificate(new Uint8Array(certificate.rawData)), key };
+}
+
+function nameOf({ commonName }: Terms): x509.Name {
+  return new x509.Name([{ CN: [{ utf8String: commonName }] }]);
+}
+
+function publicKeyOf(key: KeyObject): x509.PublicKey {
+  const der = createPublicKey(key).export({ type: "spki", format: "der" });
+  return new x509.PublicKey(new Uint8Array(der));
+}
+
+/** Positive and below 2^62, so that programs that keep a serial in 64 signed bits can. */
+function newSerial(): string {
+  const serial = (randomBytes(8).readBigUInt64BE() >> 2n) | (1n << 60n);
+  return serial.toString(16);
+}
