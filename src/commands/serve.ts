@@ -1,6 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { loadConfig } from "../cli/connection/config-file.ts";
-import { Flags } from "../cli/flags.ts";
 import { readSettings, serveFlags, typedSettings, unknownKeys } from "../cli/serve/settings.ts";
 
 export default class Serve extends BaseCommand {
@@ -13,13 +12,7 @@ export default class Serve extends BaseCommand {
     "lockd serve --store mem:// --listen 127.0.0.1:0",
     "lockd serve --store disk:///srv/l --listen /run/lockd.sock --listen-proto unix",
   ];
-  static override flags = {
-    ...serveFlags,
-    "disable-storage-encryption": Flags.boolean({
-      description: "accepted for existing scripts; this version does not encrypt yet",
-      hidden: true,
-    }),
-  };
+  static override flags = serveFlags;
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Serve);

@@ -4,8 +4,8 @@ import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseSize, parseSwitch, parseWhole } from "../values.ts";
-import { givenStore, type SettingName, type SettingValues } from "./settings.ts";
+import { parseSize, parseSwitch } from "../values.ts";
+import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 export type ListenPlan =
   | { readonly proto: "unix"; readonly path: string }
@@ -78,17 +78,6 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
   };
 }
 
-/** Typed accessors for the settings; they throw a UsageError naming the setting. */
-function readers(settings: SettingValues) {
-  const text = (name: SettingName): string => settings[name].text.trim();
-  return {
-    text,
-    ms: (name: SettingName): number => parseDuration(text(name), name),
-    whole: (name: SettingName, min: number): number => parseWhole(text(name), name, min),
-    isOn: (name: SettingName): boolean => parseSwitch(text(name), name),
-  };
-}
-
 /** Validates settings that have no effect, or that apply only to the other kind of store. */
 function checkUnused(settings: SettingValues): void {
   const { text, ms, whole, isOn } = readers(settings);
@@ -112,7 +101,7 @@ function oneOf<const Word extends string>(
 }
 
 function listenPlan(settings: SettingValues): ListenPlan {
-  const listen = settings.listen.text.trim();
+  const listen = settings.listen.text.trim() || "127.0.0.1:9341";
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
   const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);
   if (proto === "unix") {

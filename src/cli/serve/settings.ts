@@ -2,6 +2,7 @@
  * All server settings, by flag name without the leading dashes, which is also the key in the config
  * file. `serve`, `config gen` and `config show` are derived from this table.
  */
+import type { Interfaces } from "@oclif/core";
 import {
   expandStoreUrl,
   type LoadedConfig,
@@ -10,6 +11,7 @@ import {
 } from "../connection/config-file.ts";
 import { Flags } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
+import { parseDuration, parseSwitch, parseWhole } from "../values.ts";
 
 /** The default (which also gives the type), the help text, and optionally the allowed values. */
 type ServerSetting = readonly [
@@ -18,11 +20,46 @@ type ServerSetting = readonly [
   options?: readonly string[],
 ];
 
+/** The soft and the hard limit of one measure of load. */
+function limits<const Measure extends string, const Unit extends string>(
+  measure: Measure,
+  unit: Unit,
+  what: string,
+  [soft, hard]: readonly [string | number, string | number],
+) {
+  return {
+    [`${measure}-soft-limit${unit}`]: [soft, `soft limit of ${what}`],
+    [`${measure}-hard-limit${unit}`]: [hard, `hard limit of ${what}`],
+  } as unknown as Record<`${Measure}-${"soft" | "hard"}-limit${Unit}`, ServerSetting>;
+}
+
 const settings = {
   store: ["", "where everything is kept: disk:///path or mem://"],
-  listen: ["127.0.0.1:9341", "address, or socket path with listen-proto unix"],
+  listen: [
+    "",
+    "address, or socket path with listen-proto unix; default :9341 with mTLS, else 127.0.0.1:9341",
+  ],
   "listen-proto": ["tcp", "kind of the address", ["tcp", "tcp4", "tcp6", "unix"]],
-  "disable-mtls": [false, "plain HTTP also beyond this machine; only with an explicit listen"],
+  bundle: [
+    "",
+    "server bundle, for mTLS and encryption; default <config-dir>/server.pem if it exists",
+  ],
+  "disable-mtls": [false, "plain HTTP without identities, also beyond this machine"],
+  "denylist-path": ["", "file of revoked serials, one a line, beside those in the bundle"],
+  "http2-max-concurrent-streams": [1024, "requests at once on one HTTP/2 connection"],
+  "tc-trust-dir": ["", "directory of further trusted CAs; default <config-dir>/tc-trust.d"],
+  "tc-allow-default-ca": [false, "certificates of the bundle's own CA may coordinate transactions"],
+  "tc-require-spiffe": [
+    false,
+    "only TC client and server certificates may coordinate transactions",
+  ],
+  "tc-disable-auth": [false, "every certificate may coordinate transactions, within its claims"],
+  "disable-storage-encryption": [
+    false,
+    "create a new store in plaintext although there is a bundle",
+  ],
+  "storage-encryption-snappy": [false, "compress before encrypting"],
+  "disable-krypto-pool": [false, "accepted for existing configurations"],
   "default-namespace": ["default", "namespace of requests that name none"],
   "json-max": ["100MiB", "largest JSON state"],
   "json-util": [
@@ -75,13 +112,47 @@ const settings = {
   "queue-decision-cache-ttl": ["60s", "accepted for existing configurations"],
   "queue-decision-max-apply": [50, "accepted for existing configurations"],
   "queue-decision-apply-timeout": ["2s", "accepted for existing configurations"],
+  "connguard-enabled": [true, "block addresses whose connections keep failing"],
+  "connguard-failure-threshold": [5, "failed connections that block an address; 2 at least"],
+  "connguard-failure-window": ["30s", "time in which they are counted"],
+  "connguard-block-duration": ["5m", "how long an address stays blocked"],
+  "connguard-probe-timeout": ["250ms", "wait for the first byte on a plain connection"],
+  "qrf-disabled": [false, "never slow down or refuse requests under load"],
+  "lsf-sample-interval": ["200ms", "how often load is measured"],
+  "lsf-log-interval": ["15s", "how often a measurement is logged at trace level; 0 for never"],
+  ...limits("qrf-queue", "", "queue calls in flight; 0 for none", [0, 0]),
+  "qrf-queue-consumer-soft-limit": [0, "soft limit of consumers; 0 for 75 % of the hard one"],
+  "qrf-queue-consumer-hard-limit": [0, "hard limit of consumers; 0 for queue-max-consumers"],
+  ...limits("qrf-lock", "", "lease, state and attachment calls in flight; 0 for none", [0, 0]),
+  ...limits("qrf-query", "", "queries in flight; 0 for none", [0, 0]),
+  ...limits("qrf-memory", "", "the server's resident memory, such as 2GiB", ["", ""]),
+  ...limits("qrf-memory", "-percent", "the machine's memory in use", [75, 85]),
+  "qrf-memory-strict-headroom-percent": [
+    15,
+    "taken off that figure where cache cannot be told apart",
+  ],
+  ...limits("qrf-swap", "", "swap in use, such as 1GiB", ["", ""]),
+  ...limits("qrf-swap", "-percent", "swap in use; 0 for none", [0, 0]),
+  ...limits("qrf-cpu", "", "the machine's CPU in percent; 0 for none", [70, 85]),
+  ...limits("qrf-load", "-multiplier", "the machine's load, relative to its usual one", [4, 8]),
+  "qrf-recovery-samples": [5, "healthy measurements in a row before pacing eases"],
+  "qrf-soft-delay": ["50ms", "longest delay of a request above a soft limit"],
+  "qrf-engaged-delay": ["250ms", "longest delay of a request above a hard limit"],
+  "qrf-recovery-delay": ["200ms", "longest delay of a request while recovering"],
+  "qrf-max-wait": ["5s", "refuse a request rather than delay it longer than this"],
 } as const satisfies Readonly<Record<string, ServerSetting>>;
 
 export type SettingName = keyof typeof settings;
 
 export const serverSettings = Object.entries(settings) as [SettingName, ServerSetting][];
 
-export function variableOf(name: SettingName): string {
+/** Switches that also go by the opposite name, in the environment and the file; that one wins. */
+const opposites: Readonly<Partial<Record<SettingName, string>>> = {
+  "disable-mtls": "mtls",
+  "disable-storage-encryption": "storage-encryption",
+};
+
+export function variableOf(name: string): string {
   return `LOCKD_${name.toUpperCase().replaceAll("-", "_")}`;
 }
 
@@ -103,14 +174,32 @@ export function readSettings(parts: {
   const read = (name: SettingName, value: ServerSetting[0]): SettingValue => {
     const flag = flags[name];
     if (flag !== undefined) return { text: flag, source: "flag" };
-    const fromEnv = env[variableOf(name)];
-    if (fromEnv !== undefined && fromEnv !== "") return { text: fromEnv, source: "env" };
-    const fromFile = serverValue(config, name);
+    const fromEnv = valueIn((key) => env[variableOf(key)] || undefined, name);
+    if (fromEnv !== undefined) return { text: fromEnv, source: "env" };
+    const fromFile = valueIn((key) => serverValue(config, key), name);
     if (fromFile !== undefined) return { text: fromFile, source: "file" };
     return { text: String(value), source: "default" };
   };
   const values = serverSettings.map(([name, [value]]) => [name, read(name, value)]);
   return Object.fromEntries(values) as SettingValues;
+}
+
+/** A setting as one source gives it. @throws UsageError */
+function valueIn(source: (key: string) => string | undefined, name: SettingName) {
+  const opposite = opposites[name];
+  const text = opposite === undefined ? undefined : source(opposite);
+  return text === undefined ? source(name) : String(!parseSwitch(text, opposite ?? name));
+}
+
+/** Typed accessors for the settings; they throw a UsageError naming the setting. */
+export function readers(settings: SettingValues) {
+  const text = (name: SettingName): string => settings[name].text.trim();
+  return {
+    text,
+    ms: (name: SettingName): number => parseDuration(text(name), name),
+    whole: (name: SettingName, min: number): number => parseWhole(text(name), name, min),
+    isOn: (name: SettingName): boolean => parseSwitch(text(name), name),
+  };
 }
 
 /** The store for commands that open it directly. @throws UsageError when none is set */
@@ -130,7 +219,7 @@ export function givenStore({ store }: SettingValues, env: NodeJS.ProcessEnv): st
 }
 
 /** Keys of other lockd versions and of planned features; accepted without a warning. */
-const otherKeys = /^(client|mcp|ha|tc|qrf|lsf|s3|aws|azure|storage|disk|logstore|queue|indexer)\b/;
+const otherKeys = /^(client|mcp|mtls|ha|tc|s3|aws|azure|storage|disk|logstore|queue|indexer)\b/;
 
 /** Top-level keys that no lockd version knows. */
 export function unknownKeys(config: LoadedConfig): string[] {
@@ -138,18 +227,24 @@ export function unknownKeys(config: LoadedConfig): string[] {
   return keys.filter((key) => !Object.hasOwn(settings, key) && !otherKeys.test(key));
 }
 
+const shortFlags: Readonly<Partial<Record<SettingName, "b" | "n">>> = {
+  bundle: "b",
+  "default-namespace": "n",
+};
+
 /** Flags have no default: `readSettings` applies it, to track each value's source. */
 function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   const shown = value === "" ? "" : `; default ${value}`;
   const description = `${help}${shown} [env: ${variableOf(name)}]`;
   if (typeof value === "boolean") return Flags.boolean({ description, allowNo: true });
-  const char = name === "default-namespace" ? { char: "n" as const } : {};
+  const short = shortFlags[name];
+  const char = short === undefined ? {} : { char: short };
   return Flags.string({ ...char, ...(options && { options: [...options] }), description });
 }
 
 export const serveFlags = Object.fromEntries(
   serverSettings.map(([name, setting]) => [name, flagOf(name, setting)]),
-);
+) as Record<SettingName, Interfaces.Flag<unknown>>;
 
 /** The settings given on the command line, as strings. */
 export function typedSettings(
