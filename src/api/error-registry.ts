@@ -264,7 +264,11 @@ export const errorRegistry = {
     "no endpoint gave a usable answer",
     "check that the server runs and the address is right",
   ),
-  tls_fatal: local(exitCodes.denied, "TLS refused the connection", "check bundle and certificates"),
+  tls_fatal: local(
+    exitCodes.denied,
+    "TLS refused the connection",
+    "check the client bundle with `lockd auth inspect client`, on the server with `auth verify`",
+  ),
   truncated: local(exitCodes.unavailable, "the answer was cut short", "try again"),
   protocol: local(
     exitCodes.error,

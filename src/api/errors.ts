@@ -162,11 +162,14 @@ export class LockdTransportError extends LockdError {
   constructor(
     code: "transport" | "tls_fatal" | "truncated",
     message: string,
-    details: LockdErrorDetails & { endpoints?: readonly string[] | undefined } = {},
+    details: LockdErrorDetails & {
+      endpoints?: readonly string[] | undefined;
+      fatal?: boolean | undefined;
+    } = {},
   ) {
     super(code, message, details);
     this.endpoints = details.endpoints ?? [];
-    this.fatal = code === "tls_fatal";
+    this.fatal = details.fatal ?? code === "tls_fatal";
   }
 }
 

@@ -12,6 +12,7 @@
 import type { Attachments } from "./attachments.ts";
 import type { Backups } from "./backups.ts";
 import type { Observation } from "./observation.ts";
+import type { Caller } from "./operations/operation.ts";
 import type { Queries } from "./queries.ts";
 import type { Queues, ServedQueues } from "./queues.ts";
 import type { Transactions } from "./transactions.ts";
@@ -39,6 +40,8 @@ export interface LockdCall {
   readonly correlationId?: string | undefined;
   /** Timeout of the whole call in milliseconds; honoured over HTTP. */
   readonly timeoutMs?: number | undefined;
+  /** Set by a server with mTLS. Without one, everything is allowed and owners stay as given. */
+  readonly caller?: Caller | undefined;
 }
 
 /** A number, or its decimal text still to be checked (a header, a flag). */

@@ -19,10 +19,13 @@ const router = new Router({
   lockd: undefined as unknown as ServedLockd,
   random: systemRandom(),
   telemetry: silentTelemetry,
-  permit: (needed) => {
-    asked.push(needed.map(said).join(", ") || "nothing");
-    throw failure("throttled", "kept out");
-  },
+  callerOf: () => ({
+    identity: "somebody",
+    require: (needed) => {
+      asked.push(needed.map(said).join(", ") || "nothing");
+      throw failure("throttled", "kept out");
+    },
+  }),
   onBug: (error) => {
     throw error;
   },
@@ -41,7 +44,9 @@ afterAll(() => {
   server.close();
 });
 
-function said({ access, namespace }: Permission): string {
+function said(permission: Permission): string {
+  if ("role" in permission) return permission.role;
+  const { access, namespace } = permission;
   return `${access} in ${namespace === everywhere ? "all" : namespace}`;
 }
 
@@ -136,7 +141,11 @@ test("answering without checking the access rule is a bug, and nothing is sent",
   server.on("request", (request, response) => {
     const exchange = new Exchange({
       ...{ request, response, correlationId: "c", search: "" },
-      server: { draining: false, lockd: undefined as unknown as ServedLockd, permit: () => {} },
+      server: {
+        draining: false,
+        lockd: undefined as unknown as ServedLockd,
+        callerOf: () => undefined,
+      },
     });
     for (const answer of [
       () => exchange.json(200, '{"secret":1}', []),

@@ -39,7 +39,7 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 }
 
 const lockd = {} as ServedLockd;
-const calm = { draining: false, lockd, permit: () => {} };
+const calm = { draining: false, lockd, callerOf: () => undefined };
 
 test("the answer ends with the last byte, whatever its source still has to do", async () => {
   async function* source(): AsyncGenerator<Uint8Array> {

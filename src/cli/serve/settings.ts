@@ -255,9 +255,10 @@ export function typedSettings(
 }
 
 /** The default configuration as YAML, with a comment on each key; a valid config file. */
-export function configText(): string {
+export function configText(given: Readonly<Partial<Record<SettingName, string>>> = {}): string {
   const lines = ["# lockd configuration. Flags and environment variables win over this file."];
-  for (const [name, [value, help]] of serverSettings) {
+  for (const [name, [usual, help]] of serverSettings) {
+    const value = given[name] ?? usual;
     lines.push("", `# ${help} [env: ${variableOf(name)}]`);
     lines.push(`${value === "" ? "# " : ""}${name}: ${JSON.stringify(value)}`);
   }

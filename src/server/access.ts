@@ -1,0 +1,93 @@
+/** What the holder of a client certificate may do. */
+import type { X509Certificate } from "node:crypto";
+import { failure } from "../api/errors.ts";
+import { normalizeNamespace } from "../api/names.ts";
+import {
+  type Access,
+  type Caller,
+  everywhere,
+  type PeerRole,
+  type Permission,
+} from "../api/operations/operation.ts";
+import { altNamesOf, identityOf, mayBeUsedFor, rolesOf } from "../security/certificate.ts";
+import { type Claims, grants, permIn, readClaims, wildcard } from "../security/claims.ts";
+
+/** Where a certificate's chain ends; it may be in both. */
+export interface Trust {
+  /** A CA of the server's own bundle. */
+  readonly isOwnCa: boolean;
+  /** An entry of the trust directory. */
+  readonly isTcTrusted: boolean;
+}
+
+/** The server's settings that decide about access. */
+export interface AccessRules {
+  readonly defaultNamespace: string;
+  /** Certificates of the own CA count as trusted for coordinating. */
+  readonly tcAllowDefaultCa: boolean;
+  /** A certificate must also name its role. */
+  readonly tcRequireSpiffe: boolean;
+  /** Every certificate counts as trusted for coordinating; its claims still limit it. */
+  readonly tcDisableAuth: boolean;
+}
+
+/** The caller behind a certificate that TLS has accepted; made once for a connection. */
+export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules): Caller {
+  const identity = identityOf(leaf);
+  const { uris } = altNamesOf(leaf);
+  const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
+  let claims: Claims | undefined;
+  const refuse = (lack: string): never => {
+    throw failure("namespace_forbidden", `the certificate ${identity} ${lack}`);
+  };
+  const check = (permission: Permission): void => {
+    if ("role" in permission) {
+      const lack = lackOfRole(permission.role, { leaf, uris }, trust, rules);
+      if (lack === undefined) return;
+      throw failure("tc_forbidden", `the certificate ${identity} ${lack}`);
+    }
+    // A malformed claim throws, at every request: it voids the whole certificate.
+    claims ??= readClaims(uris);
+    if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
+    const { access, namespace: asked } = permission;
+    const namespace =
+      asked === everywhere ? asked : normalizeNamespace(asked, rules.defaultNamespace);
+    const lack = lackOfAccess(claims, access, namespace);
+    if (lack !== undefined) refuse(lack);
+  };
+  return { identity, require: (needed) => needed.forEach(check) };
+}
+
+function lackOfAccess(
+  claims: Claims,
+  access: Access,
+  namespace: string | typeof everywhere,
+): string | undefined {
+  if (namespace === everywhere) {
+    // A namespace's own claim narrows the wildcard, so a call on all of them must respect it too.
+    if (!claims.has(wildcard)) return `lacks ${access} access to all namespaces`;
+    const narrow = [...claims].find(([, perm]) => !grants(perm, access));
+    return narrow && `lacks ${access} access to all namespaces (it has ${narrow.join("=")})`;
+  }
+  const perm = permIn(claims, namespace);
+  if (grants(perm, access)) return undefined;
+  if (perm === undefined) return `has no access to namespace "${namespace}"`;
+  return `lacks ${access} access to namespace "${namespace}" (it has ${perm})`;
+}
+
+function lackOfRole(
+  role: PeerRole,
+  { leaf, uris }: { readonly leaf: X509Certificate; readonly uris: readonly string[] },
+  { isOwnCa, isTcTrusted }: Trust,
+  rules: AccessRules,
+): string | undefined {
+  if (rules.tcDisableAuth) return undefined;
+  if (!isTcTrusted && !(isOwnCa && rules.tcAllowDefaultCa)) {
+    return "is not from a CA that is trusted to coordinate transactions";
+  }
+  if (role === "server" && !mayBeUsedFor(leaf, "serverAuth")) return "is not a server's";
+  if (!rules.tcRequireSpiffe) return undefined;
+  const [own, ...others] = rolesOf(uris);
+  const fits = own?.role === "server" || (own?.role === "tc" && role === "coordinator");
+  return fits && others.length === 0 ? undefined : `is not a ${role}'s`;
+}
