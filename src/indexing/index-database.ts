@@ -10,11 +10,14 @@ import { codeOf } from "../storage/disk/sqlite-failure.ts";
 import { isDamage } from "./index-files.ts";
 
 /** Version of the schema and term encoding; a file of another version is replaced. */
-const formatVersion = 1;
+export const formatVersion = 1;
 
 /** Page cache sizes of the writer and of each reader. */
 const writerCacheKib = 24 * 1024;
 const readerCacheKib = 8 * 1024;
+
+/** Page cache of a database in memory; small, because a miss only costs a copy. */
+const memoryCacheKib = 4 * 1024;
 
 /**
  * WAL pages (64 MiB) between checkpoints. Consecutive batches change the same pages, so a long
@@ -93,11 +96,8 @@ export function openForWriting(file: string, place: string, busyMs = 0): Databas
     db.pragma(`wal_autocheckpoint = ${checkpointPages}`);
     db.transaction(() => {
       if (db.prepare("SELECT 1 FROM sqlite_master").get() !== undefined) return;
-      db.exec(schema);
-      db.exec(`INSERT INTO grams(grams, rank) VALUES('hashsize', ${gramBytesCollected})`);
-      const set = db.prepare("INSERT INTO meta(key, value) VALUES(?, ?)");
-      set.run("format", formatVersion);
-      set.run("place", place);
+      createTables(db);
+      setMeta(db, "place", place);
     }).immediate();
     check(db, place);
     if (metaOf(db, "dirty") !== 1) return;
@@ -123,6 +123,23 @@ export function openForReading(file: string, place: string): Database.Database {
     check(db, place);
     if (metaOf(db, "ready") !== 1) throw new UnusableIndex(`${file} is not complete`);
   });
+}
+
+/** A database that never touches a file: a new one, or a copy of a serialized one. */
+export function openInMemory(image?: Buffer): Database.Database {
+  const db = new Database(image ?? Buffer.alloc(0));
+  // Otherwise large sorts and statement journals spill into temporary files.
+  db.pragma("temp_store = MEMORY");
+  db.pragma("journal_mode = MEMORY");
+  db.pragma(`cache_size = -${memoryCacheKib}`);
+  if (image === undefined) createTables(db);
+  return db;
+}
+
+function createTables(db: Database.Database): void {
+  db.exec(schema);
+  db.exec(`INSERT INTO grams(grams, rank) VALUES('hashsize', ${gramBytesCollected})`);
+  setMeta(db, "format", formatVersion);
 }
 
 function opened(
@@ -162,4 +179,8 @@ function useJournal(db: Database.Database, mode: "wal" | "truncate"): void {
 export function metaOf(db: Database.Database, key: MetaKey): unknown {
   const row = db.prepare("SELECT value FROM meta WHERE key = ?").get(key);
   return (row as { value?: unknown } | undefined)?.value;
+}
+
+export function setMeta(db: Database.Database, key: MetaKey, value: string | number): void {
+  db.prepare("INSERT OR REPLACE INTO meta(key, value) VALUES(?, ?)").run(key, value);
 }

@@ -1,4 +1,4 @@
-/** Finds candidates in an index file. Runs on the caller's thread: a lookup takes microseconds. */
+/** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import type { IndexStand } from "../engine/query/candidates.ts";
@@ -63,10 +63,11 @@ export class IndexReader {
   readonly #statements: ReturnType<typeof prepare>;
   readonly #lookup: PlanLookup;
 
-  constructor(db: Database.Database) {
+  /** `paths` must be the writer's if it uses the same connection: a rollback frees path ids. */
+  constructor(db: Database.Database, paths = new StoredPaths(db)) {
     this.#db = db;
     this.#statements = prepare(db);
-    this.#lookup = new PlanLookup(db, new StoredPaths(db));
+    this.#lookup = new PlanLookup(db, paths);
   }
 
   /** Opens the newest complete index file; undefined when there is none. */
@@ -117,6 +118,8 @@ export class IndexReader {
    * document from the second one's result to the first one's, and both would miss it.
    */
   #inOneView<T>(look: () => T): T {
+    // A writer on the same connection has paused between two documents.
+    if (this.#db.inTransaction) return look();
     const { begin, end } = this.#statements;
     begin.run();
     try {

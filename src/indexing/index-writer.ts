@@ -2,12 +2,8 @@
 import { existsSync } from "node:fs";
 import type Database from "better-sqlite3";
 import type { NamedObject } from "../engine/ports/store.ts";
-import { keyOfRecordName, namespaceOfRecord } from "../engine/record/key-record.ts";
-import { publishedState } from "../engine/record/record-codec.ts";
-import { unlessDamaged } from "../engine/store-failure.ts";
-import { DocumentRows } from "./document-rows.ts";
-import { beyondLimits, type OpenState, stateTerms } from "./document-terms.ts";
-import { metaOf, openForWriting, placeOfStore, UnusableIndex } from "./index-database.ts";
+import type { OpenState } from "./document-terms.ts";
+import { metaOf, openForWriting, placeOfStore, setMeta, UnusableIndex } from "./index-database.ts";
 import {
   deleteOlder,
   indexFile,
@@ -15,11 +11,8 @@ import {
   isDamage,
   makeIndexDirectory,
 } from "./index-files.ts";
+import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
 import { StoredPaths } from "./stored-paths.ts";
-
-/** The file is rebuilt when its orphaned trigram entries exceed this minimum plus ratio * docs. */
-const deadTextsMin = 50_000;
-const deadTextsRatio = 2;
 
 /** A page of records, and the range of the store's change feed that it covers. */
 export interface RecordBatch {
@@ -39,19 +32,9 @@ export interface RecordBatch {
 /** `overtaken`: the index is no longer at `since`; reread its cursor and continue from there. */
 export type BatchOutcome = "applied" | "overtaken";
 
-interface OpenIndex {
+interface OpenIndex extends IndexTables {
   readonly number: number;
   readonly file: string;
-  readonly db: Database.Database;
-  readonly paths: StoredPaths;
-}
-
-/** A namespace, and what a batch changes in it. */
-interface ChangedNamespace {
-  readonly id: number;
-  readonly root: number;
-  added: number;
-  isChanged: boolean;
 }
 
 export class IndexWriter {
@@ -138,85 +121,28 @@ export class IndexWriter {
   }
 
   async #applyTo(index: OpenIndex, batch: RecordBatch): Promise<BatchOutcome> {
-    const { db, paths, number } = index;
-    db.exec("BEGIN IMMEDIATE");
-    let isFull = false;
-    try {
-      if (cursorOf(db) !== batch.since) {
-        db.exec("ROLLBACK");
-        return "overtaken";
-      }
-      isFull = await this.#writeBatch(index, batch);
+    const { db, number } = index;
+    const isApplied = await inTransaction(index, async () => {
+      if (cursorOf(db) !== batch.since) return false;
+      const { records, force, nowMs } = batch;
+      const changed = await writeRecords(index, records, { force, openState: this.#openState });
+      const publish = db.prepare(
+        "UPDATE namespaces SET seq = seq + 1, updated_ms = ? WHERE name = ?",
+      );
+      for (const namespace of changed) publish.run(nowMs, namespace);
       setMeta(db, "cursor", batch.cursor);
       setMeta(db, "dirty", 1);
       if (batch.complete) setMeta(db, "ready", 1);
-      db.exec("COMMIT");
-    } catch (error) {
-      if (db.inTransaction) db.exec("ROLLBACK");
-      paths.forget();
-      throw error;
-    }
+      return true;
+    });
+    if (!isApplied) return "overtaken";
     if (batch.complete) deleteOlder(this.#directory, number);
-    if (isFull) this.renew();
+    if (isWasteful([db])) this.renew();
     return "applied";
   }
-
-  /** Returns true when the file holds enough orphaned entries to be replaced. */
-  async #writeBatch({ db, paths }: OpenIndex, batch: RecordBatch): Promise<boolean> {
-    const { records, nowMs, force } = batch;
-    const rows = new DocumentRows(db, Number(metaOf(db, "texts") ?? 0));
-    const namespaces = new Map<string, ChangedNamespace>();
-    for (const { name, bytes } of records) {
-      const namespace = namespaceOfRecord(name);
-      const into = namespaces.get(namespace) ?? openNamespace(db, paths, namespace);
-      namespaces.set(namespace, into);
-      const key = keyOfRecordName(name);
-      const row = rows.find(into.id, key);
-      const read = unlessDamaged(() => publishedState(name, bytes));
-      const state = "value" in read ? read.value?.state : undefined;
-      // A damaged record must not keep others out of the index; reading its key reports it.
-      const stamp = "value" in read ? state?.etag : "damaged";
-      if (row?.stamp === stamp && !force) continue;
-      into.isChanged = true;
-      if (stamp === undefined) {
-        if (row === undefined) continue;
-        rows.remove(row);
-        into.added -= 1;
-        continue;
-      }
-      const where = { root: into.root, paths };
-      const terms = state ? await stateTerms(state, this.#openState, where) : beyondLimits;
-      rows.write({ ns: into.id, key, stamp }, row, terms);
-      if (row === undefined) into.added += 1;
-    }
-    const publish = db.prepare(
-      "UPDATE namespaces SET seq = seq + 1, updated_ms = ?, docs = docs + ? WHERE id = ?",
-    );
-    for (const { id, added, isChanged } of namespaces.values()) {
-      if (isChanged) publish.run(nowMs, added, id);
-    }
-    setMeta(db, "texts", rows.texts);
-    const live = db.prepare("SELECT sum(docs) AS docs FROM namespaces").get() as { docs: number };
-    return rows.texts > deadTextsMin + (1 + deadTextsRatio) * (live.docs ?? 0);
-  }
-}
-
-function openNamespace(db: Database.Database, paths: StoredPaths, name: string): ChangedNamespace {
-  const find = db.prepare("SELECT id, root FROM namespaces WHERE name = ?");
-  const found = find.get(name) as { readonly id: number; readonly root: number } | undefined;
-  if (found !== undefined) return { ...found, added: 0, isChanged: false };
-  const root = paths.root(name);
-  const insert = db.prepare(
-    "INSERT INTO namespaces(name, root, seq, updated_ms, docs) VALUES(?, ?, 0, 0, 0)",
-  );
-  return { id: Number(insert.run(name, root).lastInsertRowid), root, added: 0, isChanged: false };
 }
 
 function cursorOf(db: Database.Database): string | undefined {
   const cursor = metaOf(db, "cursor");
   return cursor === undefined ? undefined : String(cursor);
-}
-
-function setMeta(db: Database.Database, key: string, value: string | number): void {
-  db.prepare("INSERT OR REPLACE INTO meta(key, value) VALUES(?, ?)").run(key, value);
 }

@@ -1,4 +1,4 @@
-/** Request and response over a worker thread, one request at a time; for journal and index. */
+/** Request and response over a worker thread; for journal and index. */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { type MessagePort, Worker } from "node:worker_threads";
@@ -20,22 +20,28 @@ export interface ThreadPort extends Pick<Worker, "postMessage" | "ref" | "unref"
   terminate(): unknown;
 }
 
-/** The worker's side: answers each request with the result or the error of `perform`. */
+/**
+ * The worker's side: answers each request with the result or the error of `perform`. A request
+ * starts when the previous one has ended, unless `overtakes` says that it need not wait.
+ */
 export function answerRequests<R>(
   port: MessagePort,
   place: string,
   perform: (request: R) => unknown,
+  overtakes: (request: R) => boolean = () => false,
 ): void {
+  const answer = async ({ id, request }: Asked): Promise<void> => {
+    try {
+      port.postMessage({ id, value: await perform(request as R) });
+    } catch (error) {
+      const { kind, message } = storeFailureOf(error, place);
+      port.postMessage({ id, why: kind, message });
+    }
+  };
   let last: Promise<void> = Promise.resolve();
-  port.on("message", ({ id, request }: Asked) => {
-    last = last.then(async () => {
-      try {
-        port.postMessage({ id, value: await perform(request as R) });
-      } catch (error) {
-        const { kind, message } = storeFailureOf(error, place);
-        port.postMessage({ id, why: kind, message });
-      }
-    });
+  port.on("message", (asked: Asked) => {
+    if (overtakes(asked.request as R)) void answer(asked);
+    else last = last.then(() => answer(asked));
   });
 }
 

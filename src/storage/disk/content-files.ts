@@ -2,25 +2,20 @@
  * Large bodies of a disk store, a file each: written under a temporary name, synced, renamed, and
  * the directory synced, before anything may point at them.
  */
-import { randomUUID } from "node:crypto";
-import { chmod, mkdir, open, rename, rm, stat } from "node:fs/promises";
+import { chmod, mkdir, open, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { byBytes } from "../../bytes/byte-order.ts";
 import type { ObjectStream, PageOptions, StreamPage } from "../../engine/ports/store.ts";
-import { GatheredWrites } from "./gathered-writes.ts";
 import {
   entriesOf,
-  isAlive,
   type KeptBodies,
   keepDeleted,
   keepForReaders,
   openBody,
 } from "./kept-bodies.ts";
 import { storeFailureOf } from "./sqlite-failure.ts";
-
-/** A temporary file unmodified for this long cannot belong to a running upload. */
-const temporaryAgeMs = 60 * 60_000;
+import { removeAbandoned, writeWhole } from "./whole-file.ts";
 
 /** Characters of an encoded name in one path component; file systems allow 255. */
 const componentMax = 200;
@@ -48,18 +43,11 @@ export class ContentFiles {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     const target = this.#pathOf(name);
-    const temporary = path.join(this.#temporary, `${process.pid}-${randomUUID()}`);
     await this.#call(() => mkdir(this.#temporary, { recursive: true, mode: directoryMode }));
     await this.#ensureDirectory(path.dirname(target));
-    try {
-      const size = await this.#writeSynced(temporary, source, signal);
-      await this.#call(() => rename(temporary, target));
-      await this.#call(() => syncDirectory(path.dirname(target)));
-      return { size };
-    } catch (error) {
-      await rm(temporary, { force: true });
-      throw error;
-    }
+    const size = await writeWhole({ target, temporaries: this.#temporary }, source, signal);
+    await this.#call(() => syncDirectory(path.dirname(target)));
+    return { size };
   }
 
   /** Opens a body for reading; it stays readable when it is deleted meanwhile. */
@@ -112,39 +100,7 @@ export class ContentFiles {
     if (((root?.mode ?? 0) & 0o002) !== 0) {
       await chmod(this.#root, directoryMode).catch(() => undefined);
     }
-    for (const name of await entriesOf(this.#temporary)) {
-      const file = path.join(this.#temporary, name);
-      const age = await stat(file).then(
-        ({ mtimeMs }) => nowMs - mtimeMs,
-        () => 0,
-      );
-      const owner = Number(name.split("-")[0]);
-      if (age > temporaryAgeMs || !isAlive(owner)) await rm(file, { force: true });
-    }
-  }
-
-  async #writeSynced(
-    file: string,
-    source: AsyncIterable<Uint8Array>,
-    signal: AbortSignal | undefined,
-  ): Promise<number> {
-    const handle = await this.#call(() => open(file, "wx", 0o600));
-    const writes = new GatheredWrites(handle);
-    let size = 0;
-    try {
-      for await (const chunk of source) {
-        signal?.throwIfAborted();
-        size += chunk.length;
-        await this.#call(() => writes.add(chunk));
-      }
-      await this.#call(() => writes.end());
-      signal?.throwIfAborted();
-      await this.#call(() => handle.datasync());
-      return size;
-    } finally {
-      await writes.free();
-      await handle.close();
-    }
+    await removeAbandoned(this.#temporary, nowMs);
   }
 
   async #ensureDirectory(directory: string): Promise<void> {
