@@ -69,6 +69,9 @@ export interface OverviewTrouble {
   readonly detail: string;
 }
 
+/** The state of a server's load shedding. */
+export type QrfState = "disengaged" | "soft_arm" | "engaged" | "recovery";
+
 export interface Overview {
   /** Version of the lockd that answers; undefined if it is not reported. */
   readonly version: string | undefined;
@@ -94,7 +97,7 @@ export interface Overview {
   readonly moreTransactions: boolean;
   /** How transactions are coordinated; always `local`, within one store. */
   readonly tc: { readonly mode: "local" };
-  readonly qrfState: "disengaged" | "soft_arm" | "engaged" | "recovery";
+  readonly qrfState: QrfState;
   readonly trouble: readonly OverviewTrouble[];
 }
 

@@ -1,3 +1,4 @@
+import type { QrfState } from "../api/observation.ts";
 import type { RestoreStore } from "./backup/engine-backups.ts";
 import type { Clock } from "./ports/clock.ts";
 import type { Random } from "./ports/random.ts";
@@ -23,6 +24,8 @@ export interface EngineOptions {
   readonly transactions?: Partial<TxnSettings> | undefined;
   /** Version of the program, for overviews. */
   readonly version?: string | undefined;
+  /** The state of a server's load shedding, for overviews. */
+  readonly qrfState?: (() => QrfState) | undefined;
   /** Overrides of the default queue settings. */
   readonly queues?: Partial<QueueSettings> | undefined;
   /** Opens the query index; called once. Without it queries scan. */

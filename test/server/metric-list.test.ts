@@ -106,6 +106,11 @@ lockd_storage_retries_total counter storage_operation
 lockd_ha_active gauge
 lockd_tc_leader gauge
 lockd_tc_term gauge
+lockd_lsf_lag_ms_milliseconds gauge
+lockd_certificate_expiry_timestamp_seconds gauge certificate_kind
+lockd_denylist_serials gauge
+lockd_storage_encrypted gauge
+lockd_storage_retired_keys gauge
 `;
 
 const millisecondBounds = "1 2 5 10 25 50 100 250 500 1000 2500 5000 10000 30000 +Inf".split(" ");

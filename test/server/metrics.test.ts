@@ -6,8 +6,10 @@ import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { MachineLoadSampler } from "../../src/host/machine-load.ts";
 import { LabelValues, LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
-import { meteredLockd } from "../../src/server/metrics/metered-calls.ts";
+import { callMeters } from "../../src/server/metrics/metered-calls.ts";
 import { type RunningMetrics, startMetrics } from "../../src/server/metrics/metrics-server.ts";
+import { CallsInFlight } from "../../src/server/protection/calls-in-flight.ts";
+import { watchedLockd } from "../../src/server/protection/watched-calls.ts";
 import type { ScriptedStore } from "../support/scripted-store.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
@@ -25,6 +27,7 @@ beforeAll(async () => {
   });
   ({ engine, store } = testEngine());
   const machine = new MachineLoadSampler();
+  const inFlight = new CallsInFlight();
   metrics = await startMetrics({
     metrics: counted,
     lockd: engine,
@@ -33,8 +36,11 @@ beforeAll(async () => {
     ready: () => ready,
     indexBacklog: () => [{ namespace: "billing", depth: 3, lagMs: 250 }],
     sampleMachine: () => machine.sample(),
+    inFlight,
+    certificates: () => ({ serverEndsAtMs: 1.8e12, caEndsAtMs: 2.1e12, deniedSerials: 3 }),
+    encryption: { retiredKeysInUse: () => 2 },
   });
-  lockd = meteredLockd(engine, counted);
+  lockd = watchedLockd(engine, { inFlight, meters: callMeters(counted) });
 });
 afterAll(async () => {
   await metrics.stop();
@@ -194,11 +200,18 @@ test("index and machine gauges are sampled at each scrape", async () => {
   const billing = { lockd_namespace: "billing" };
   expect(await value("lockd_index_queue_depth", billing)).toBe(3);
   expect(await value("lockd_index_queue_lag_ms_milliseconds", billing)).toBe(250);
-  const before = (await value("lockd_lsf_sample_total")) ?? 0;
-  expect(await value("lockd_lsf_sample_total")).toBe(before + 1);
   expect(await value("lockd_lsf_memory_percent")).toBeGreaterThan(1);
   const minute = { lockd_load_window: "1" };
   expect(await value("lockd_lsf_load_baseline", minute)).toBeGreaterThan(0);
+});
+
+test("the ends of certificates, the denylist and the store's keys are gauges", async () => {
+  const expiry = "lockd_certificate_expiry_timestamp_seconds";
+  expect(await value(expiry, { lockd_certificate_kind: "server" })).toBe(1.8e9);
+  expect(await value(expiry, { lockd_certificate_kind: "ca" })).toBe(2.1e9);
+  expect(await value("lockd_denylist_serials")).toBe(3);
+  expect(await value("lockd_storage_encrypted")).toBe(1);
+  expect(await value("lockd_storage_retired_keys")).toBe(2);
 });
 
 test("target_info, runtime metrics, and both formats", async () => {

@@ -4,6 +4,7 @@ import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { MachineLoadSampler } from "../../src/host/machine-load.ts";
 import { LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
 import { type RunningMetrics, startMetrics } from "../../src/server/metrics/metrics-server.ts";
+import { CallsInFlight } from "../../src/server/protection/calls-in-flight.ts";
 import { type TestEngine, testEngine } from "../support/test-engine.ts";
 
 const machine = new MachineLoadSampler();
@@ -18,6 +19,7 @@ beforeAll(async () => {
     telemetry: silentTelemetry,
     ready: () => true,
     indexBacklog: () => [],
+    inFlight: new CallsInFlight(),
     sampleMachine: () => machine.sample(),
   });
 });

@@ -1,21 +1,29 @@
 /**
- * Metrics and tracing of a server, each loaded only when enabled. When disabled they cost nothing:
- * the store, the engine and the routes are not wrapped.
+ * Metrics, tracing and load shedding of a server, each loaded only when enabled. When disabled they
+ * cost nothing: the store, the engine and the routes are not wrapped.
  */
 import type { ServedLockd } from "../../api/lockd.ts";
+import type { Clock } from "../../engine/ports/clock.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { MetricsOptions, RunningMetrics } from "../../server/metrics/metrics-server.ts";
 import type { RequestObserver } from "../../server/observe/request-observer.ts";
+import type { SheddingPlan } from "../../server/protection/load-shedder.ts";
 import type { AroundStoreCall } from "../../storage/decorators/observed-store.ts";
 import type { ServePlan } from "./serve-plan.ts";
 
 export interface ObserversInput {
-  readonly plan: Pick<ServePlan, "metricsListen" | "profilingMetrics" | "otlpEndpoint">;
+  readonly plan: Pick<ServePlan, "metricsListen" | "profilingMetrics" | "otlpEndpoint"> & {
+    readonly shedding?: SheddingPlan | undefined;
+  };
   readonly version: string;
   readonly defaultNamespace: string;
   readonly telemetry: Telemetry;
+  readonly clock?: Clock;
 }
+
+type Scraped = Pick<MetricsOptions, "lockd" | "indexBacklog" | "ready" | "certificates">;
 
 export type Observers = Awaited<ReturnType<typeof openObservers>>;
 
@@ -23,9 +31,11 @@ export async function openObservers(input: ObserversInput) {
   const { metricsListen: listener } = input.plan;
   const measures = await openMetrics(input);
   const tracing = await openTraces(input);
+  const load = await openLoad(input, measures);
   let requests: RequestObserver | undefined;
   const aroundStore: AroundStoreCall[] = [];
   let { telemetry } = input;
+  let encryption: MetricsOptions["encryption"];
   let listening: RunningMetrics | undefined;
   if (tracing !== undefined) {
     const { tracedRequests } = await import("../../server/observe/traced-requests.ts");
@@ -48,33 +58,55 @@ export async function openObservers(input: ObserversInput) {
     measures,
     /** Wraps every request; undefined when metrics and tracing are off. */
     requests,
+    qrfState: () => load?.shedder?.state ?? "disengaged",
     /** Instruments a store; returns it unchanged when metrics and tracing are off. */
     async store(inner: Store): Promise<Store> {
       if (aroundStore.length === 0) return inner;
       const { observedStore } = await import("../../storage/decorators/observed-store.ts");
       return aroundStore.reduce((store, around) => observedStore(store, around), inner);
     },
-    /** Adds metrics to a lockd; returns it unchanged when metrics are off. */
-    async lockd(inner: ServedLockd): Promise<ServedLockd> {
-      if (measures === undefined) return inner;
-      const { meteredLockd } = await import("../../server/metrics/metered-calls.ts");
-      return meteredLockd(inner, measures);
-    },
-    /** Starts the metrics listener, if configured. @throws listen_failed */
-    async listen(scraped: Pick<MetricsOptions, "lockd" | "indexBacklog" | "ready">): Promise<void> {
-      if (measures === undefined || listener === undefined) return;
+    /** Adds metrics and load shedding to a lockd; returns it unchanged when both are off. */
+    lockd: async (inner: ServedLockd): Promise<ServedLockd> => load?.watch(inner) ?? inner,
+    /** Starts load shedding and the metrics listener, if configured. @throws listen_failed */
+    async listen(scraped: Scraped): Promise<void> {
+      load?.shedder?.start();
+      if (load === undefined || measures === undefined || listener === undefined) return;
       const { startMetrics } = await import("../../server/metrics/metrics-server.ts");
-      const { MachineLoadSampler } = await import("../../host/machine-load.ts");
-      const machine = new MachineLoadSampler();
-      const sampleMachine = () => machine.sample();
-      const parts = { metrics: measures, listener, telemetry, sampleMachine };
-      listening = await startMetrics({ ...scraped, ...parts });
+      const parts = { metrics: measures, listener, telemetry, encryption };
+      listening = await startMetrics({ ...scraped, ...load, ...parts });
     },
     /** Stops the metrics listener; call before closing the engine that it reads. */
     unlisten: async () => listening?.stop(),
-    /** Flushes the remaining spans; call last. */
-    stop: async () => tracing?.stop(),
+    /** Stops sampling and flushes the remaining spans; call last. */
+    async stop(): Promise<void> {
+      load?.shedder?.stop();
+      await tracing?.stop();
+    },
   };
+}
+
+/** What metrics and load shedding share: one count of the calls, and one view of the machine. */
+async function openLoad(input: ObserversInput, measures: LockdMetrics | undefined) {
+  const {
+    plan: { shedding: plan },
+    telemetry,
+  } = input;
+  if (plan === undefined && measures === undefined) return undefined;
+  const [{ CallsInFlight }, { watchedLockd }, { LoadShedder }, { MachineLoadSampler }] =
+    await Promise.all([
+      import("../../server/protection/calls-in-flight.ts"),
+      import("../../server/protection/watched-calls.ts"),
+      import("../../server/protection/load-shedder.ts"),
+      import("../../host/machine-load.ts"),
+    ]);
+  const clock = input.clock ?? new (await import("../../host/clock.ts")).SystemClock();
+  const machine = new MachineLoadSampler();
+  const shared = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
+  const shedder = plan && new LoadShedder({ ...shared, plan, clock, telemetry, measures });
+  const meters =
+    measures && (await import("../../server/metrics/metered-calls.ts")).callMeters(measures);
+  const watch = (inner: ServedLockd) => watchedLockd(inner, { ...shared, shedder, meters });
+  return { ...shared, shedder, watch };
 }
 
 async function openMetrics({ plan, ...settings }: ObserversInput) {

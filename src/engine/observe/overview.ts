@@ -70,7 +70,7 @@ export async function makeOverview(
     ...queues,
     ...transactions,
     tc: { mode: "local" },
-    qrfState: "disengaged",
+    qrfState: parts.options.qrfState?.() ?? "disengaged",
     trouble,
   };
 }

@@ -137,3 +137,23 @@ export interface IndexMeasures {
     labels: MeasureLabels,
   ): void;
 }
+
+/** How the machine is doing. */
+export interface MachineSample {
+  /** Of the control group's limit, if there is one. */
+  readonly memoryPercent: number;
+  /** False where the system counts its caches as used memory. */
+  readonly includesReclaimable: boolean;
+  readonly rssBytes: number;
+  readonly swapBytes: number;
+  readonly swapPercent: number;
+  /** Across all cores, since the previous sample. */
+  readonly cpuPercent: number;
+  /** For 1, 5 and 15 minutes: the load average, its baseline, and their ratio. */
+  readonly windows: readonly {
+    readonly minutes: string;
+    readonly load: number;
+    readonly baseline: number;
+    readonly multiplier: number;
+  }[];
+}

@@ -4,101 +4,37 @@ import type {
   DeleteAllAttachmentsResult,
   RetrievedAttachment,
 } from "../../api/attachments.ts";
-import type { KeyAddress, ServedLockd } from "../../api/lockd.ts";
+import { LockdApiError } from "../../api/errors.ts";
+import type { KeyAddress } from "../../api/lockd.ts";
 import { isQueueStateKey, type Key } from "../../api/names.ts";
-import { attachmentCalls } from "../../api/operations/attachments.ts";
-import { keyCalls } from "../../api/operations/keys.ts";
-import type { AnyOperation } from "../../api/operations/operation.ts";
-import { queryCalls } from "../../api/operations/queries.ts";
-import { queueCalls } from "../../api/operations/queues.ts";
-import type {
-  Delivery,
-  DeliveryStream,
-  EnqueueResult,
-  QueueAddress,
-  ServedQueues,
-} from "../../api/queues.ts";
+import type { Delivery, DeliveryStream, EnqueueResult, QueueAddress } from "../../api/queues.ts";
 import type { MeasureLabels } from "../../engine/ports/metrics.ts";
 import type { ApplyResult } from "../../engine/ports/store.ts";
 import type { RequestObserver } from "../observe/request-observer.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** Counts a call when it is over; `answer` is undefined after an error. */
-type Meter = (request: unknown, answer: unknown, ms: number) => void;
+export type Meter = (request: unknown, answer: unknown, ms: number) => void;
 
-type Call = (...args: readonly unknown[]) => unknown;
+export type CallMeters = ReturnType<typeof callMeters>;
 
-/** Wraps a lockd so that its calls are measured; used only with a metrics listener. */
-export function meteredLockd(lockd: ServedLockd, metrics: LockdMetrics): ServedLockd {
-  const { queues, attachments, queries } = lockd;
-  const queueMethods = metered(metrics, queues, queueCalls, queueMeters(metrics));
-  const leaseMeters = {
-    acquire: leaseMeter(metrics, "acquire"),
-    keepAlive: leaseMeter(metrics, "keepalive"),
-    release: leaseMeter(metrics, "release"),
-  };
-  return replacing(lockd, {
-    ...metered(metrics, lockd, keyCalls, leaseMeters),
-    queues: replacing(queues, { ...queueMethods, subscribe: meteredStreams(metrics, queues) }),
-    attachments: replacing(
-      attachments,
-      metered(metrics, attachments, attachmentCalls, attachmentMeters(metrics)),
-    ),
-    queries: replacing(queries, metered(metrics, queries, queryCalls, {})),
-  });
-}
-
-/** A proxy of `target` in which `members` override its own; everything else passes through. */
-function replacing<Target extends object>(target: Target, members: object): Target {
-  return new Proxy(target, {
-    get(_target, name) {
-      if (Object.hasOwn(members, name)) return Reflect.get(members, name);
-      const value: unknown = Reflect.get(target, name, target);
-      return typeof value === "function" ? value.bind(target) : value;
+/** The meters of a lockd's calls, by part of the interface and by method. */
+export function callMeters(metrics: LockdMetrics) {
+  return {
+    keys: {
+      acquire: leaseMeter(metrics, "acquire"),
+      keepAlive: leaseMeter(metrics, "keepalive"),
+      release: leaseMeter(metrics, "release"),
     },
-  });
-}
-
-/** Wrappers for the calls that have a meter or an in-flight gauge. */
-function metered(
-  metrics: LockdMetrics,
-  target: object,
-  calls: Readonly<Record<string, AnyOperation>>,
-  meters: Readonly<Record<string, Meter>>,
-): Readonly<Record<string, Call>> {
-  const methods = Object.entries(calls).flatMap(([name, { load }]): [string, Call][] => {
-    const meter = meters[name];
-    const call: unknown = Reflect.get(target, name);
-    // Some table entries, such as dequeueWithState, have no method of their own.
-    if ((meter ?? load) === undefined || typeof call !== "function") return [];
-    return [[name, timed(call.bind(target) as Call, meter, inflightOf(metrics, load))]];
-  });
-  return Object.fromEntries(methods);
-}
-
-/** The in-flight gauge of a load class. */
-function inflightOf(metrics: LockdMetrics, load: AnyOperation["load"]) {
-  if (load === undefined) return undefined;
-  if (load === "lock" || load === "query") return metrics.gauge(`lockd.lsf.${load}.inflight`);
-  return metrics.gauge("lockd.lsf.queue.inflight").labels({ lockd_queue_kind: load });
-}
-
-function timed(
-  call: Call,
-  meter: Meter | undefined,
-  inflight: ReturnType<typeof inflightOf>,
-): Call {
-  return async (...args) => {
-    const from = performance.now();
-    let answer: unknown;
-    inflight?.inc();
-    try {
-      answer = await call(...args);
-      return answer;
-    } finally {
-      inflight?.dec();
-      meter?.(args[0], answer, performance.now() - from);
-    }
+    queues: queueMeters(metrics),
+    attachments: attachmentMeters(metrics),
+    /** Counts the deliveries of a stream as they come. */
+    async *deliveries(at: QueueAddress, stream: DeliveryStream): AsyncGenerator<Delivery> {
+      for await (const delivery of stream) {
+        countDelivery(metrics, at, delivery);
+        yield delivery;
+      }
+    },
   };
 }
 
@@ -160,36 +96,6 @@ function countDelivery(metrics: LockdMetrics, at: QueueAddress, delivery: Delive
   metrics.count("lockd.lease.acquire", 1, { ...lease, lockd_lease_kind: "queue_state" });
 }
 
-/** Deliveries of a stream are counted as they come; it is in flight until it is closed. */
-function meteredStreams(metrics: LockdMetrics, queues: ServedQueues): ServedQueues["subscribe"] {
-  const inflight = inflightOf(metrics, queueCalls.subscribe.load);
-  return async (request, call) => {
-    let isOpen = true;
-    const end = (): void => {
-      if (isOpen) inflight?.dec();
-      isOpen = false;
-    };
-    async function* counted(stream: DeliveryStream): AsyncGenerator<Delivery> {
-      for await (const delivery of stream) {
-        countDelivery(metrics, request, delivery);
-        yield delivery;
-      }
-    }
-    inflight?.inc();
-    try {
-      const stream = await queues.subscribe(request, call);
-      const close = (): Promise<void> => {
-        end();
-        return stream.close();
-      };
-      return { [Symbol.asyncIterator]: () => counted(stream), close };
-    } catch (error) {
-      end();
-      throw error;
-    }
-  };
-}
-
 function attachmentMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>> {
   const meter =
     <Answer>(
@@ -239,7 +145,17 @@ export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver):
       };
       return outer === undefined ? counted() : outer.request(observed, counted);
     },
-    operation: (observed, run) => outer?.operation(observed, run) ?? run(),
+    async operation(observed, run) {
+      try {
+        await (outer?.operation(observed, run) ?? run());
+      } catch (error) {
+        // Codes come from the error registry, so they are few.
+        if (error instanceof LockdApiError) {
+          metrics.count("lockd.http.errors", 1, { lockd_error_code: error.code });
+        }
+        throw error;
+      }
+    },
   };
 }
 

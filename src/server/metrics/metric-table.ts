@@ -92,16 +92,17 @@ export const metricTable = {
   "lockd.txn.pending": gauge([], "transactions that are not decided yet, at most 100"),
   "lockd.txn.stuck": gauge([], "pending past their deadline, or decided but unapplied"),
 
-  "lockd.lsf.sample": counter([], "samples taken; one a scrape"),
+  "lockd.lsf.sample": counter([], "samples of the load taken"),
   "lockd.lsf.queue.inflight": gauge(["lockd_queue_kind"], "queue calls that run or wait"),
   "lockd.lsf.lock.inflight": gauge([], "calls about keys that run or wait"),
   "lockd.lsf.query.inflight": gauge([], "queries in flight"),
   "lockd.lsf.goroutines": gauge([], "active resources of the event loop"),
   "lockd.lsf.rss.bytes": { ...gauge([], "resident memory of the process"), unit: "By" },
   "lockd.lsf.swap.bytes": { ...gauge([], "swap in use on this machine"), unit: "By" },
-  "lockd.lsf.memory.percent": gauge([], "memory in use on this machine"),
+  "lockd.lsf.memory.percent": gauge([], "memory in use on this machine, or in its control group"),
   "lockd.lsf.swap.percent": gauge([], "swap in use on this machine"),
   "lockd.lsf.cpu.percent": gauge([], "CPU in use on this machine since the last sample"),
+  "lockd.lsf.lag_ms": { ...gauge([], "how long a new call waits for its turn"), unit: "ms" },
   "lockd.lsf.load": gauge(["lockd_load_window"], "load of this machine"),
   "lockd.lsf.load.baseline": gauge(["lockd_load_window"], "the usual load"),
   "lockd.lsf.load.multiplier": gauge(["lockd_load_window"], "load divided by its baseline"),
@@ -123,8 +124,18 @@ export const metricTable = {
   "lockd.tc.term": gauge([], "term of the coordinator; 0 without islands"),
   "lockd.storage.retries": counter(["lockd_storage_operation"], "retried store calls"),
 
+  // Certificates and keys.
+  "lockd.certificate.expiry.timestamp_seconds": gauge(
+    ["lockd_certificate_kind"],
+    "when the server's certificate and its CA expire, in seconds since the epoch",
+  ),
+  "lockd.denylist.serials": gauge([], "revoked certificates that this server knows"),
+  "lockd.storage.encrypted": gauge([], "1 if the store is encrypted"),
+  "lockd.storage.retired_keys": gauge([], "retired keys that the store still depends on"),
+
   // HTTP requests and store calls.
   "lockd.http.requests": counter(http, "requests answered, by operation and status"),
+  "lockd.http.errors": counter(["lockd_error_code"], "requests refused or failed, by error code"),
   "lockd.http.duration_ms": ms(["lockd_operation"], "time of a request until its answer is out"),
   "lockd.http.inflight": gauge([], "requests in flight"),
   "lockd.storage.operations": counter(storage, "calls of the store"),

@@ -2,7 +2,9 @@
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
-import type { MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
+import type { MachineSample, MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
+import type { CallsInFlight } from "../protection/calls-in-flight.ts";
+import type { LoadShedder } from "../protection/load-shedder.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** The commits of one namespace that are not indexed yet. */
@@ -10,22 +12,6 @@ export interface IndexBacklog {
   readonly namespace: string;
   readonly depth: number;
   readonly lagMs: number;
-}
-
-/** How the machine is doing; see src/host/machine-load.ts. */
-export interface MachineSample {
-  readonly memoryPercent: number;
-  readonly swapBytes: number;
-  readonly swapPercent: number;
-  /** Across all cores, since the previous sample; 0 in the first. */
-  readonly cpuPercent: number;
-  /** For each window in minutes: the load average, its baseline, and their ratio. */
-  readonly windows: readonly {
-    readonly minutes: string;
-    readonly load: number;
-    readonly baseline: number;
-    readonly multiplier: number;
-  }[];
 }
 
 export interface MeteredEngine extends ServedLockd {
@@ -36,20 +22,45 @@ export interface MeteredEngine extends ServedLockd {
 export interface GaugeSources {
   readonly lockd: MeteredEngine;
   readonly indexBacklog: () => readonly IndexBacklog[];
-  readonly sampleMachine: () => Promise<MachineSample>;
+  readonly inFlight: CallsInFlight;
+  readonly shedder?: Pick<LoadShedder, "state" | "sample"> | undefined;
+  /** Used while the shedder has no sample. */
+  readonly sampleMachine: () => MachineSample;
+  /** Absent without mutual TLS. */
+  readonly certificates?: (() => CertificateFacts) | undefined;
+  /** Absent for a store in plaintext. */
+  readonly encryption?: { retiredKeysInUse(): number } | undefined;
 }
 
+interface CertificateFacts {
+  readonly serverEndsAtMs: number;
+  readonly caEndsAtMs: number;
+  readonly deniedSerials: number;
+}
+
+const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
+
 export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources): Promise<void> {
-  // Constants for now: a server coordinates only its own store and throttles nobody.
+  // Constants for now: a server coordinates only its own store.
   metrics.gauge("lockd.ha.active").set(1);
   metrics.gauge("lockd.tc.leader").set(1);
   metrics.gauge("lockd.tc.term").set(0);
-  metrics.gauge("lockd.qrf.state").set(0);
   setIndexGauges(metrics, sources.indexBacklog());
-  await Promise.all([
-    setLockdGauges(metrics, sources.lockd),
-    sources.sampleMachine().then((sample) => setMachineGauges(metrics, sample)),
-  ]);
+  setLoadGauges(metrics, sources);
+  setSecurityGauges(metrics, sources);
+  await setLockdGauges(metrics, sources.lockd);
+}
+
+function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
+  const { encryption } = sources;
+  metrics.gauge("lockd.storage.encrypted").set(encryption === undefined ? 0 : 1);
+  metrics.gauge("lockd.storage.retired_keys").set(encryption?.retiredKeysInUse() ?? 0);
+  const certificates = sources.certificates?.();
+  if (certificates === undefined) return;
+  const expiry = metrics.gauge("lockd.certificate.expiry.timestamp_seconds");
+  expiry.set({ lockd_certificate_kind: "server" }, certificates.serverEndsAtMs / 1000);
+  expiry.set({ lockd_certificate_kind: "ca" }, certificates.caEndsAtMs / 1000);
+  metrics.gauge("lockd.denylist.serials").set(certificates.deniedSerials);
 }
 
 /** A gauge whose source could not be read keeps its last value: unknown is not zero. */
@@ -104,9 +115,17 @@ function setIndexGauges(metrics: LockdMetrics, backlog: readonly IndexBacklog[])
   }
 }
 
-function setMachineGauges(metrics: LockdMetrics, sample: MachineSample): void {
-  metrics.count("lockd.lsf.sample", 1, {});
-  metrics.gauge("lockd.lsf.rss.bytes").set(process.memoryUsage.rss());
+function setLoadGauges(metrics: LockdMetrics, sources: GaugeSources): void {
+  const { inFlight, shedder } = sources;
+  for (const kind of ["producer", "consumer", "ack"] as const) {
+    metrics.gauge("lockd.lsf.queue.inflight").set({ lockd_queue_kind: kind }, inFlight.now[kind]);
+  }
+  metrics.gauge("lockd.lsf.lock.inflight").set(inFlight.now.lock);
+  metrics.gauge("lockd.lsf.query.inflight").set(inFlight.now.query);
+  metrics.gauge("lockd.qrf.state").set(qrfStateNumbers[shedder?.state ?? "disengaged"]);
+  metrics.gauge("lockd.lsf.lag_ms").set(shedder?.sample?.lagMs ?? 0);
+  const sample = shedder?.sample?.machine ?? sources.sampleMachine();
+  metrics.gauge("lockd.lsf.rss.bytes").set(sample.rssBytes);
   metrics.gauge("lockd.lsf.goroutines").set(process.getActiveResourcesInfo().length);
   metrics.gauge("lockd.lsf.memory.percent").set(sample.memoryPercent);
   metrics.gauge("lockd.lsf.swap.bytes").set(sample.swapBytes);

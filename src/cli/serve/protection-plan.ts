@@ -1,0 +1,123 @@
+/** Validates the settings of the connection guard and of load shedding. */
+import type { GuardLimits } from "../../server/protection/connection-guard.ts";
+import type { SheddingPlan } from "../../server/protection/load-shedder.ts";
+import type { Limits } from "../../server/protection/shedding-rules.ts";
+import { UsageError } from "../usage-error.ts";
+import { parseDuration, parseSize } from "../values.ts";
+import { readers, type SettingName, type SettingValues, serverSettings } from "./settings.ts";
+
+/** The default soft limit of consumers, as a share of the hard one. */
+const consumerSoftShare = 0.75;
+
+export interface ProtectedServer {
+  /** It listens on a loopback address, without TLS. */
+  readonly isPlainLoopback: boolean;
+  readonly consumersMax: number;
+}
+
+/** Each part is undefined when it is off. @throws UsageError naming the setting */
+export function protectionPlan(settings: SettingValues, server: ProtectedServer) {
+  const shedding = sheddingPlan(settings, server.consumersMax);
+  return {
+    guard: guardPlan(settings, server.isPlainLoopback),
+    shedding: readers(settings).isOn("qrf-disabled") ? undefined : shedding,
+  };
+}
+
+function guardPlan(settings: SettingValues, isPlainLoopback: boolean): GuardLimits | undefined {
+  const { text, whole, isOn } = readers(settings);
+  const limits = {
+    threshold: whole("connguard-failure-threshold", 2),
+    windowMs: msOrDefault(settings, "connguard-failure-window"),
+    blockMs: msOrDefault(settings, "connguard-block-duration"),
+    probeMs: msOrDefault(settings, "connguard-probe-timeout"),
+  };
+  if (!isOn("connguard-enabled")) return undefined;
+  const isAskedFor = isChosen(settings, "connguard-enabled");
+  if (text("listen-proto") === "unix") {
+    if (!isAskedFor) return undefined;
+    throw new UsageError(
+      "connguard-enabled needs a TCP listener, as the clients of a unix socket have no address: " +
+        "leave it out",
+    );
+  }
+  // All local programs share one address, so a port check by one would lock out the others.
+  return isPlainLoopback && !isAskedFor ? undefined : limits;
+}
+
+function sheddingPlan(settings: SettingValues, consumersMax: number): SheddingPlan {
+  const { ms, whole } = readers(settings);
+  const delays = ["qrf-soft-delay", "qrf-engaged-delay", "qrf-recovery-delay"] as const;
+  const usual = (name: SettingName): number => Number(defaultOf(name));
+  const headroom = "qrf-memory-strict-headroom-percent";
+  return {
+    limits: limitsOf(settings, usual, consumersMax),
+    chosenLimits: limitsOf(settings, () => 0, 0),
+    delaysMs: { soft_arm: ms(delays[0]), engaged: ms(delays[1]), recovery: ms(delays[2]) },
+    hasChosenDelays: delays.some((name) => isChosen(settings, name)),
+    waitMsMax: ms("qrf-max-wait"),
+    recoverySamples: whole("qrf-recovery-samples", 0) || usual("qrf-recovery-samples"),
+    headroomPercent: numberOf(settings, headroom) || usual(headroom),
+    sampleMs: msOrDefault(settings, "lsf-sample-interval"),
+    logMs: ms("lsf-log-interval"),
+  };
+}
+
+/** The limits that the operator chose; `usual` and `consumersMax` stand in for the others. */
+function limitsOf(
+  settings: SettingValues,
+  usual: (name: SettingName) => number,
+  consumersMax: number,
+): Limits {
+  const { text, whole } = readers(settings);
+  const both = (read: (level: "soft" | "hard") => number) => ({
+    soft: read("soft"),
+    hard: read("hard"),
+  });
+  const calls = (kind: "queue" | "queue-consumer" | "lock" | "query") =>
+    both((level) => whole(`qrf-${kind}-${level}-limit`, 0));
+  const bytes = (name: SettingName): number => parseSize(text(name) || "0", name);
+  const offAtZero = (name: SettingName): number =>
+    isChosen(settings, name) ? numberOf(settings, name) : usual(name);
+  const alwaysOn = (name: SettingName): number =>
+    (/^-[\d.]+$/.test(text(name)) ? 0 : offAtZero(name)) || usual(name);
+  const consumers = calls("queue-consumer");
+  const hard = consumers.hard || consumersMax;
+  return {
+    queue: ordered(calls("queue")),
+    consumer: ordered({ soft: consumers.soft || Math.floor(consumerSoftShare * hard), hard }),
+    lock: ordered(calls("lock")),
+    query: ordered(calls("query")),
+    memoryPercent: both((level) => alwaysOn(`qrf-memory-${level}-limit-percent`)),
+    rssBytes: both((level) => bytes(`qrf-memory-${level}-limit`)),
+    swapPercent: both((level) => offAtZero(`qrf-swap-${level}-limit-percent`)),
+    swapBytes: both((level) => bytes(`qrf-swap-${level}-limit`)),
+    cpuPercent: both((level) => offAtZero(`qrf-cpu-${level}-limit`)),
+    loadMultiplier: both((level) => alwaysOn(`qrf-load-${level}-limit-multiplier`)),
+  };
+}
+
+/** A hard limit of calls is also the soft one, unless that is lower. */
+function ordered({ soft, hard }: Limits["lock"]): Limits["lock"] {
+  return { soft: hard > 0 && (soft === 0 || soft > hard) ? hard : soft, hard };
+}
+
+function defaultOf(name: SettingName): string {
+  return String(serverSettings.find(([one]) => one === name)?.[1][0]);
+}
+
+/** Generated config files list every default, so a default in a file is nobody's choice. */
+function isChosen(settings: SettingValues, name: SettingName): boolean {
+  const { source, text } = settings[name];
+  return source === "file" ? text.trim() !== defaultOf(name) : source !== "default";
+}
+
+function msOrDefault(settings: SettingValues, name: SettingName): number {
+  return readers(settings).ms(name) || parseDuration(defaultOf(name), name);
+}
+
+function numberOf(settings: SettingValues, name: SettingName): number {
+  const text = readers(settings).text(name);
+  if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
+  throw new UsageError(`${name} "${text}" must be a number of at least 0, such as 80 or 2.5`);
+}

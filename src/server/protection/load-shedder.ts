@@ -1,0 +1,240 @@
+/**
+ * Samples the load, keeps the state of load shedding, and paces calls accordingly.
+ *
+ * A limit that the operator chose always counts, and delays calls by time. A default limit counts
+ * only while this server is backed up, and then makes new work give way to the holders of leases:
+ * see docs/decisions/0018-what-default-limits-do.md.
+ */
+import { failure } from "../../api/errors.ts";
+import type { LeaseAddress, LockdCall } from "../../api/lockd.ts";
+import type { QrfState } from "../../api/observation.ts";
+import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
+import type { MachineSample } from "../../engine/ports/metrics.ts";
+import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
+import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
+import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
+import {
+  type Delays,
+  delayMsOf,
+  disengaged,
+  isPaced,
+  type Limits,
+  nextStatus,
+  type Reading,
+} from "./shedding-rules.ts";
+import { callsPerTurn, WaitingLine } from "./waiting-line.ts";
+
+/** The server is backed up when a call waits this long for its turn, behind a crowd of others. */
+const backedUpLagMs = 100;
+
+const sys = "control.qrf.controller";
+
+export interface SheddingPlan {
+  /** All limits, and those among them that the operator chose. */
+  readonly limits: Limits;
+  readonly chosenLimits: Limits;
+  readonly delaysMs: Delays;
+  readonly hasChosenDelays: boolean;
+  /** A call whose delay would be longer is refused. */
+  readonly waitMsMax: number;
+  readonly recoverySamples: number;
+  /** Taken off the memory in use where the system counts its caches as used. */
+  readonly headroomPercent: number;
+  readonly sampleMs: number;
+  /** Between two samples in the log; 0: none. */
+  readonly logMs: number;
+}
+
+export interface ShedderParts {
+  readonly plan: SheddingPlan;
+  readonly inFlight: CallsInFlight;
+  /** Never throws. */
+  readonly sampleMachine: () => MachineSample;
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly measures?: Pick<LockdMetrics, "count"> | undefined;
+}
+
+export interface LoadSample {
+  readonly machine: MachineSample;
+  readonly reading: Reading;
+  /** How long the sample waited for its turn, and how many calls came in meanwhile. */
+  readonly lagMs: number;
+  readonly queued: number;
+}
+
+export class LoadShedder {
+  readonly #parts: ShedderParts;
+  readonly #line = new WaitingLine();
+  /** Ends the wait of each call that is being delayed. */
+  readonly #delayed = new Set<() => void>();
+  #status = disengaged;
+  #sample: LoadSample | undefined;
+  #arrivals = 0;
+  #isPacing = true;
+  #timer: ScheduledCall | undefined;
+  #loggedAtMs = -Infinity;
+
+  constructor(parts: ShedderParts) {
+    this.#parts = parts;
+  }
+
+  get state(): QrfState {
+    return this.#status.state;
+  }
+
+  /** The latest; undefined during the first interval. */
+  get sample(): LoadSample | undefined {
+    return this.#sample;
+  }
+
+  /** Logs the limits and starts sampling, which keeps no process alive. */
+  start(): void {
+    if (this.#timer !== undefined) return;
+    this.#parts.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#parts.plan));
+    this.#scheduleSample();
+  }
+
+  stop(): void {
+    this.endPacing();
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  /** Lets delayed calls go on, and paces no more: a drain must not wait for them. */
+  endPacing(): void {
+    this.#isPacing = false;
+    for (const end of this.#delayed) end();
+  }
+
+  /**
+   * What a call has to wait for; undefined if it may go on at once. The promise rejects with
+   * `throttled` if the wait would be too long, and with the signal's reason if the caller leaves.
+   */
+  pace(load: LoadClass, request: object, call: LockdCall | undefined): Promise<void> | undefined {
+    this.#arrivals += 1;
+    const { state } = this.#status;
+    const paced = state === "disengaged" ? undefined : this.#paceEngaged(load, request, call);
+    this.#parts.measures?.count("lockd.qrf.decision", 1, {
+      lockd_qrf_kind: load === "lock" || load === "query" ? load : `queue_${load}`,
+      lockd_qrf_state: state,
+      lockd_qrf_throttle: String(paced !== undefined),
+    });
+    return paced;
+  }
+
+  #paceEngaged(load: LoadClass, request: LeaseAddress, call: LockdCall | undefined) {
+    const [{ plan }, sample, { state }] = [this.#parts, this.#sample, this.#status];
+    if (!this.#isPacing || sample === undefined) return undefined;
+    const { reading } = sample;
+    const isChosen = isPaced(load, state, reading, plan.chosenLimits);
+    if (!isChosen) {
+      const holdsLease = (request.leaseId ?? "") !== "";
+      if (holdsLease || !isBackedUp(sample)) return undefined;
+      if (!isPaced(load, state, reading, plan.limits)) return undefined;
+    }
+    const delayMs = delayMsOf(load, this.#status, reading, plan);
+    if (delayMs > plan.waitMsMax) {
+      const details = { retryAfterMs: delayMs, qrfState: state };
+      return Promise.reject(failure("throttled", "perimeter defence engaged", details));
+    }
+    return isChosen || plan.hasChosenDelays ? this.#delay(delayMs, call) : this.#giveWay(call);
+  }
+
+  async #delay(delayMs: number, call: LockdCall | undefined): Promise<void> {
+    const signal = call?.waitSignal ?? call?.signal;
+    signal?.throwIfAborted();
+    const over = Promise.withResolvers<void>();
+    const end = (): void => over.resolve();
+    const timer = this.#parts.clock.schedule(delayMs, end);
+    signal?.addEventListener("abort", end);
+    this.#delayed.add(end);
+    await over.promise;
+    this.#delayed.delete(end);
+    signal?.removeEventListener("abort", end);
+    timer.cancel();
+    signal?.throwIfAborted();
+  }
+
+  async #giveWay(call: LockdCall | undefined): Promise<void> {
+    await this.#line.join();
+    call?.signal?.throwIfAborted();
+  }
+
+  #scheduleSample(): void {
+    const { clock, plan } = this.#parts;
+    const timer = clock.schedule(plan.sampleMs, async () => {
+      // The sample queues like a call, which measures the backlog in the sockets and in the line.
+      const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
+      await this.#line.join();
+      if (this.#timer !== timer) return;
+      this.#scheduleSample();
+      this.#takeSample(clock.monotonicMs() - fromMs, this.#arrivals - arrivals);
+    });
+    this.#timer = timer;
+  }
+
+  #takeSample(lagMs: number, queued: number): void {
+    const { plan, inFlight, sampleMachine, clock, telemetry, measures } = this.#parts;
+    const machine = sampleMachine();
+    const headroom = machine.includesReclaimable ? 0 : plan.headroomPercent;
+    const reading = {
+      ...inFlight.takePeak(),
+      memoryPercent: Math.max(0, machine.memoryPercent - headroom),
+      rssBytes: machine.rssBytes,
+      swapPercent: machine.swapPercent,
+      swapBytes: machine.swapBytes,
+      cpuPercent: machine.cpuPercent,
+      loadMultiplier: machine.windows[0]?.multiplier ?? 0,
+    };
+    const sample = { machine, reading, lagMs, queued };
+    this.#sample = sample;
+    measures?.count("lockd.lsf.sample", 1, {});
+    if (plan.logMs > 0 && clock.monotonicMs() - this.#loggedAtMs >= plan.logMs) {
+      this.#loggedAtMs = clock.monotonicMs();
+      telemetry.trace("control.lsf.observer", "lockd.lsf.sample", sampleFields(sample));
+    }
+    const from = this.#status.state;
+    const limits = isBackedUp(sample) ? plan.limits : plan.chosenLimits;
+    this.#status = nextStatus(this.#status, reading, limits, plan.recoverySamples);
+    const { state, reason } = this.#status;
+    if (state === from) return;
+    const labels = { lockd_qrf_from: from, lockd_qrf_to: state, lockd_qrf_reason: reason };
+    measures?.count("lockd.qrf.transition", 1, labels);
+    const fields = { previous_state: from, reason, ...sampleFields(sample) };
+    telemetry[state === "engaged" ? "warn" : "info"](sys, `lockd.qrf.${state}`, fields);
+  }
+}
+
+/** Lag alone is no backlog: a pause of the process, or one slow call, causes it too. */
+function isBackedUp({ lagMs, queued }: LoadSample): boolean {
+  return lagMs >= backedUpLagMs && queued > callsPerTurn;
+}
+
+const snakeCase = (name: string): string => name.replace(/[A-Z]/g, "_$&").toLowerCase();
+
+function sampleFields({ machine, reading, lagMs, queued }: LoadSample): LogFields {
+  const numbers = Object.entries({ ...reading, lagMs, queued }).map(([name, value]) => [
+    snakeCase(name),
+    Math.round(value * 10) / 10,
+  ]);
+  return { ...Object.fromEntries(numbers), includes_reclaimable: machine.includesReclaimable };
+}
+
+/** For each measure that has limits, such as `cpu_percent: "soft 50, hard 85 when backed up"`. */
+function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingPlan): LogFields {
+  const fields = (Object.keys(limits) as (keyof Limits)[]).map((measure) => {
+    const texts = (["soft", "hard"] as const).flatMap((level) => {
+      const when = chosenLimits[measure][level] > 0 ? "" : " when backed up";
+      return limits[measure][level] > 0 ? [`${level} ${limits[measure][level]}${when}`] : [];
+    });
+    return [snakeCase(measure), texts.join(", ") || undefined];
+  });
+  return {
+    ...Object.fromEntries(fields),
+    soft_delay: `${delaysMs.soft_arm}ms`,
+    engaged_delay: `${delaysMs.engaged}ms`,
+    recovery_delay: `${delaysMs.recovery}ms`,
+    max_wait: `${waitMsMax}ms`,
+  };
+}

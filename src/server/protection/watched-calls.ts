@@ -1,0 +1,118 @@
+/** The one wrapper around a served lockd: it paces calls, counts them in flight and meters them. */
+import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
+import { attachmentCalls } from "../../api/operations/attachments.ts";
+import { keyCalls } from "../../api/operations/keys.ts";
+import type { AnyOperation } from "../../api/operations/operation.ts";
+import { queryCalls } from "../../api/operations/queries.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
+import type { ServedQueues } from "../../api/queues.ts";
+import type { CallMeters, Meter } from "../metrics/metered-calls.ts";
+import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
+import type { LoadShedder } from "./load-shedder.ts";
+
+export interface Watchers {
+  readonly inFlight: CallsInFlight;
+  readonly shedder?: LoadShedder | undefined;
+  readonly meters?: CallMeters | undefined;
+}
+
+type Call = (...args: readonly unknown[]) => unknown;
+
+/** Wraps the calls that have a load class in the operation table; all others pass through. */
+export function watchedLockd(lockd: ServedLockd, watchers: Watchers): ServedLockd {
+  const { queues, attachments, queries } = lockd;
+  const { shedder, meters } = watchers;
+  return replacing(lockd, {
+    ...watchedCalls(watchers, lockd, keyCalls, meters?.keys),
+    queues: replacing(queues, {
+      ...watchedCalls(watchers, queues, queueCalls, meters?.queues),
+      subscribe: watchedSubscribe(watchers, queues),
+    }),
+    attachments: replacing(
+      attachments,
+      watchedCalls(watchers, attachments, attachmentCalls, meters?.attachments),
+    ),
+    queries: replacing(queries, watchedCalls(watchers, queries, queryCalls)),
+    beginDrain(graceMs: number): void {
+      shedder?.endPacing();
+      lockd.beginDrain(graceMs);
+    },
+  });
+}
+
+/** A proxy of `target` in which `members` override its own; everything else passes through. */
+function replacing<Target extends object>(target: Target, members: object): Target {
+  return new Proxy(target, {
+    get(_target, name) {
+      if (Object.hasOwn(members, name)) return Reflect.get(members, name);
+      const value: unknown = Reflect.get(target, name, target);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+}
+
+function watchedCalls(
+  watchers: Watchers,
+  target: object,
+  calls: Readonly<Record<string, AnyOperation>>,
+  meters: Readonly<Record<string, Meter>> = {},
+): Readonly<Record<string, Call>> {
+  const methods = Object.entries(calls).flatMap(([name, { load }]): [string, Call][] => {
+    const call: unknown = Reflect.get(target, name);
+    // Some table entries, such as dequeueWithState, have no method of their own.
+    if (load === undefined || typeof call !== "function") return [];
+    return [[name, watched(watchers, call.bind(target) as Call, load, meters[name])]];
+  });
+  return Object.fromEntries(methods);
+}
+
+/** A call is not in flight while it is paced, or pacing would keep itself engaged. */
+function watched(watchers: Watchers, run: Call, load: LoadClass, meter: Meter | undefined): Call {
+  const { inFlight, shedder } = watchers;
+  return async (...args) => {
+    const from = meter === undefined ? 0 : performance.now();
+    let answer: unknown;
+    try {
+      const paced = shedder?.pace(load, args[0] as object, args.at(-1) as LockdCall | undefined);
+      if (paced !== undefined) await paced;
+      inFlight.enter(load);
+      try {
+        answer = await run(...args);
+        return answer;
+      } finally {
+        inFlight.leave(load);
+      }
+    } finally {
+      meter?.(args[0], answer, performance.now() - from);
+    }
+  };
+}
+
+/** A subscription is paced when it opens, and in flight until it is closed. */
+function watchedSubscribe(watchers: Watchers, queues: ServedQueues): ServedQueues["subscribe"] {
+  const { inFlight, shedder, meters } = watchers;
+  return async (request, call) => {
+    const paced = shedder?.pace("consumer", request, call);
+    if (paced !== undefined) await paced;
+    let isOpen = true;
+    const end = (): void => {
+      if (isOpen) inFlight.leave("consumer");
+      isOpen = false;
+    };
+    inFlight.enter("consumer");
+    try {
+      const stream = await queues.subscribe(request, call);
+      return {
+        [Symbol.asyncIterator]: () =>
+          meters?.deliveries(request, stream) ?? stream[Symbol.asyncIterator](),
+        close(): Promise<void> {
+          end();
+          return stream.close();
+        },
+      };
+    } catch (error) {
+      end();
+      throw error;
+    }
+  };
+}
