@@ -37,10 +37,11 @@ function started(scenario: string, size: TerminalSize = small): Terminal {
 const fileOf = (name: string): string => path.join(import.meta.dirname, "screens", `${name}.txt`);
 const kept = (name: string): string => readFileSync(fileOf(name), "utf8");
 
-function compared(name: string, screen: string): void {
-  const file = fileOf(name);
-  if (process.env.UPDATE_SCREENS === "1") writeFileSync(file, screen);
-  expect(screen).toBe(kept(name));
+/** Waits for the whole screen: one of its texts may be there before a key has had its effect. */
+async function compared(name: string, terminal: Terminal, ...texts: string[]): Promise<void> {
+  const screen = await terminal.shows(...texts);
+  if (process.env.UPDATE_SCREENS === "1") writeFileSync(fileOf(name), screen);
+  await until(() => expect(terminal.screen()).toBe(kept(name)));
 }
 
 describe("in a terminal", () => {
@@ -56,28 +57,27 @@ describe("in a terminal", () => {
       const terminal = started("ordinary", size);
       await terminal.shows("worker-1");
       terminal.press(key);
-      const screen = await terminal.shows(text);
-      compared(`${name}-${size.columns}x${size.rows}`, screen);
+      await compared(`${name}-${size.columns}x${size.rows}`, terminal, text);
     }
   });
 
   test("several servers side by side, one of them lost", async () => {
     const terminal = started("several", large);
     await terminal.shows("not reachable");
-    compared("several-160x50", await terminal.shows("100,000"));
+    await compared("several-160x50", terminal, "100,000");
     terminal.resize(small);
-    compared("several-80x24", await terminal.shows("every 300ms"));
+    await compared("several-80x24", terminal, "every 300ms");
   });
 
   test("help, a detail with hostile text, and a confirmation prompt", async () => {
     const terminal = started("writable");
     await terminal.shows("worker-1");
     terminal.press("?");
-    compared("help-80x24", await terminal.shows("Esc closes"));
+    await compared("help-80x24", terminal, "Esc closes");
     terminal.press("Escape", "2", "Down", "Enter");
-    compared("detail-80x24", await terminal.shows("committed state"));
+    await compared("detail-80x24", terminal, "committed state");
     terminal.press("Escape", "R");
-    compared("confirm-80x24", await terminal.shows("type yes"));
+    await compared("confirm-80x24", terminal, "type yes");
     terminal.type("yes");
     terminal.press("Enter");
     await terminal.shows("release done");
@@ -88,19 +88,19 @@ describe("in a terminal", () => {
     await terminal.shows("worker-1");
     terminal.press("2", "/");
     terminal.type("order-00000");
-    compared("filter-80x24", await terminal.shows("/order-00000▏"));
+    await compared("filter-80x24", terminal, "/order-00000▏");
   });
 
   test("a part that failed to load is shown beside the others", async () => {
     const terminal = started("degraded");
     await terminal.shows("worker-1");
     terminal.press("3");
-    compared("degraded-80x24", await terminal.shows("store_unavailable"));
+    await compared("degraded-80x24", terminal, "[3 queues]", "store_unavailable");
   });
 
   test("an unreachable server is shown with the age of its data", async () => {
     const terminal = started("lost");
-    compared("lost-80x24", await terminal.shows("not reachable"));
+    await compared("lost-80x24", terminal, "not reachable");
   });
 
   test("100,000 keys: scrolling past the end of a page loads the next", async () => {
@@ -124,8 +124,7 @@ describe("in a terminal", () => {
     terminal.resize(large);
     await terminal.shows("LEASE");
     terminal.resize(small);
-    await terminal.shows("fullest queues");
-    expect(terminal.screen()).toBe(before);
+    await until(() => expect(terminal.screen()).toBe(before));
   });
 
   test("shrinking column by column ends with the same screen as starting small", async () => {
@@ -134,9 +133,7 @@ describe("in a terminal", () => {
     terminal.resize({ columns: 81, rows: 24 });
     await terminal.shows("worker-1");
     terminal.resize(small);
-    await until(async () => {
-      expect(await terminal.shows("worker-1")).toBe(kept("overview-80x24"));
-    });
+    await until(() => expect(terminal.screen()).toBe(kept("overview-80x24")));
   });
 
   test("Ctrl-L and resuming after a stop both clear foreign output", async () => {
