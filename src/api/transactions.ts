@@ -25,6 +25,11 @@ export interface DecideRequest {
   /** Extends the deadline of a pending transaction; never shortens it. */
   readonly expiresAtUnix?: number | undefined;
   readonly tcTerm?: Decimal | undefined;
+  /**
+   * The transaction concerns this store alone, so a user's certificate may decide it even before
+   * the store has heard of it. Default in our clients: true, unless there is a term.
+   */
+  readonly txnLocal?: boolean | undefined;
 }
 
 /** A decision made elsewhere, to be applied to this store only. */

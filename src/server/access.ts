@@ -8,6 +8,7 @@ import {
   everywhere,
   type PeerRole,
   type Permission,
+  somewhere,
 } from "../api/operations/operation.ts";
 import { altNamesOf, identityOf, mayBeUsedFor, rolesOf } from "../security/certificate.ts";
 import { type Claims, grants, permIn, readClaims, wildcard } from "../security/claims.ts";
@@ -51,7 +52,7 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
     if (!isUser) refuse("has no spiffe:// URI, so it has no rights in any namespace");
     const { access, namespace: asked } = permission;
     const namespace =
-      asked === everywhere ? asked : normalizeNamespace(asked, rules.defaultNamespace);
+      typeof asked === "symbol" ? asked : normalizeNamespace(asked, rules.defaultNamespace);
     const lack = lackOfAccess(claims, access, namespace);
     if (lack !== undefined) refuse(lack);
   };
@@ -61,8 +62,12 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
 function lackOfAccess(
   claims: Claims,
   access: Access,
-  namespace: string | typeof everywhere,
+  namespace: string | typeof everywhere | typeof somewhere,
 ): string | undefined {
+  if (namespace === somewhere) {
+    const isEnough = [...claims.values()].some((perm) => grants(perm, access));
+    return isEnough ? undefined : `has ${access} access to no namespace`;
+  }
   if (namespace === everywhere) {
     // A namespace's own claim narrows the wildcard, so a call on all of them must respect it too.
     if (!claims.has(wildcard)) return `lacks ${access} access to all namespaces`;

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { ServedLockd } from "../../src/api/lockd.ts";
-import { everywhere, type Permission } from "../../src/api/operations/operation.ts";
+import { everywhere, type Permission, somewhere } from "../../src/api/operations/operation.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { Exchange } from "../../src/server/exchange.ts";
@@ -47,6 +47,7 @@ afterAll(() => {
 function said(permission: Permission): string {
   if ("role" in permission) return permission.role;
   const { access, namespace } = permission;
+  if (namespace === somewhere) return `${access} somewhere`;
   return `${access} in ${namespace === everywhere ? "all" : namespace}`;
 }
 
@@ -100,13 +101,16 @@ const rules: readonly [route: string, needs: string, asking?: Call & { search?: 
   ["POST /v1/namespace", "read and write in n"],
   ["GET /v1/x/overview", "read in all"],
   ["GET /v1/x/overview", "read in a, read in b", { search: "&namespaces=a,b" }],
-  ["GET /v1/x/names", "read in n"],
+  ["GET /v1/x/names", "read in n", { search: "&kind=key" }],
+  ["GET /v1/x/names", "read in all", { search: "&kind=namespace" }],
+  ["GET /v1/x/names", "read in all", { search: "&kind=txn" }],
   ["GET /v1/x/events", "read in n"],
-  ["POST /v1/txn/decide", "read and write in all"],
+  ["POST /v1/txn/decide", "read and write somewhere"],
+  ["POST /v1/txn/decide", "coordinator, read and write somewhere", { body: '{"tc_term":3}' }],
   ["POST /v1/txn/decide", "read and write in a, read and write in b", { body: participants }],
-  ["POST /v1/txn/commit", "read and write in all"],
-  ["POST /v1/txn/rollback", "read and write in all"],
-  ["POST /v1/txn/replay", "read and write in all"],
+  ["POST /v1/txn/commit", "coordinator, read and write in all"],
+  ["POST /v1/txn/rollback", "coordinator, read and write in all"],
+  ["POST /v1/txn/replay", "read and write somewhere"],
   ["GET /v1/x/txn/list", "read in all"],
   ["GET /v1/x/txn/explain", "read in all"],
   ["GET /v1/x/backup", "read in all"],

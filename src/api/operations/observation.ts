@@ -53,9 +53,8 @@ const transaction: is.Fields<TxnSummary> = {
 
 /** Read access to each named namespace, or to all if none is named. */
 function readingOf(namespaces: readonly (string | undefined)[]): readonly Permission[] {
-  const named = namespaces.filter((one) => (one ?? "").trim() !== "");
-  if (named.length === 0) return [{ access: "read", namespace: everywhere }];
-  return named.map((namespace) => ({ access: "read", namespace }));
+  if (namespaces.length === 0) return [{ access: "read", namespace: everywhere }];
+  return namespaces.map((namespace) => ({ access: "read", namespace }));
 }
 
 /** Limit of a response; 200 leases, 100 queues and 100 transactions stay far below it. */
@@ -112,7 +111,9 @@ const plainCalls = {
     verb: "names",
     path: "/v1/x/names",
     method: "GET",
-    access: ({ namespace }) => readingOf([namespace]),
+    // Namespaces and transactions are listed across all namespaces, whichever is named.
+    access: ({ kind, namespace }) =>
+      readingOf(kind === "key" || kind === "queue" ? [namespace] : []),
     changes: false,
     bare: true,
     answerBytesMax,
@@ -136,7 +137,9 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
   path: "/v1/x/events",
   answers: "text/event-stream",
   method: "GET",
-  access: ({ namespace }) => readingOf([namespace]),
+  // A key, prefix or queue without a namespace is one of the default namespace.
+  access: ({ namespace = "", key, prefix, queue }) =>
+    readingOf(namespace.trim() === "" && (key ?? prefix ?? queue) === undefined ? [] : [namespace]),
   changes: false,
   request: {
     namespace: is.optionalText,

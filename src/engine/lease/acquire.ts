@@ -4,11 +4,10 @@ import { failure, type LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { EngineParts } from "../engine-parts.ts";
-import { ownerLengthMax } from "../limits.ts";
 import type { EngineOptions } from "../options.ts";
 import { recordName } from "../record/key-record.ts";
 import { InDoubt } from "../record/record-shell.ts";
-import { chosenTxnId } from "../requests/checked.ts";
+import { checkOwner, chosenTxnId } from "../requests/checked.ts";
 import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
@@ -27,7 +26,7 @@ export async function acquireLease(
   raw: AcquireRequest,
   call: LockdCall,
 ): Promise<AcquireResult> {
-  const request = checked(parts, raw);
+  const request = checked(parts, raw, call);
   const { lease, record, isReplay } = await granted(parts, request, call);
   if (request.explicit) await parts.transactions().join(lease.txnId, request.name);
   return {
@@ -63,18 +62,17 @@ async function granted(
   return wait(parts, request, call, seen);
 }
 
-function checked(parts: EngineParts, raw: AcquireRequest) {
+function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall) {
   const { options } = parts;
   const namespace = normalizeNamespace(raw.namespace, options.defaultNamespace);
   parts.refuseWhenDraining();
-  const owner = raw.owner ?? "";
-  if (owner.trim() === "") throw failure("missing_owner", "no owner given");
-  if (owner.length > ownerLengthMax) {
-    throw failure("invalid_body", `the owner is longer than ${ownerLengthMax} characters`);
-  }
+  const named = raw.owner ?? "";
+  // A certificate says who the owner is, so the caller need not.
+  const owner =
+    named.trim() === "" && caller !== undefined ? caller.identity : checkOwner(named, caller);
   const txnId = raw.txnId?.trim() ?? "";
   const ttlSeconds = ttlSecondsOf(raw.ttlSeconds, options);
-  const binding = bindingOf(raw, { namespace, owner, txnId }, ttlSeconds);
+  const binding = bindingOf(raw, { namespace, owner, txnId, caller }, ttlSeconds);
   const given = raw.key === undefined ? "" : acquiredKeyText(raw.key, namespace);
   const isGenerated = given === "" && (raw.key ?? "").trim() === "";
   const generated = binding === undefined ? options.random.uuid : () => derivedKey(binding);

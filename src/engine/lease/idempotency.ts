@@ -5,11 +5,12 @@
 import { createHash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/lockd.ts";
+import type { Caller } from "../../api/operations/operation.ts";
 import type { AcquireBinding, KeyRecord, Lease } from "../record/key-record.ts";
 import { isExpired } from "./lease-rules.ts";
 
-/** Length of an idempotency key. It alone proves who the caller is, so it must not be short. */
-const idempotencyKeyLengthMin = 16;
+/** Without a certificate the key alone proves who the caller is, so it must not be short. */
+const anonymousKeyLengthMin = 16;
 const idempotencyKeyLengthMax = 128;
 
 /** Hashes that identify the caller and the request's parameters. */
@@ -17,21 +18,29 @@ export type RequestBinding = Pick<AcquireBinding, "keyHash" | "requestHash">;
 
 const keyPattern = /^[\x21-\x7e]+$/;
 
-/** Undefined for a request without an idempotency key. @throws invalid_idempotency_key */
+/**
+ * Undefined for a request without an idempotency key. The owner ends with the caller's identity,
+ * so another certificate never gets this lease. @throws invalid_idempotency_key
+ */
 export function bindingOf(
   raw: AcquireRequest,
-  checked: { readonly namespace: string; readonly owner: string; readonly txnId: string },
+  checked: {
+    readonly namespace: string;
+    readonly owner: string;
+    readonly txnId: string;
+    readonly caller?: Caller | undefined;
+  },
   ttlSeconds: number,
 ): RequestBinding | undefined {
   const { idempotencyKey, key = "", ifNotExists = false } = raw;
   if (idempotencyKey === undefined) return undefined;
   const { length } = idempotencyKey;
-  const isLong = length >= idempotencyKeyLengthMin && length <= idempotencyKeyLengthMax;
+  const lengthMin = checked.caller === undefined ? anonymousKeyLengthMin : 1;
+  const isLong = length >= lengthMin && length <= idempotencyKeyLengthMax;
   if (!isLong || !keyPattern.test(idempotencyKey)) {
     throw failure(
       "invalid_idempotency_key",
-      `an idempotency key is ${idempotencyKeyLengthMin} to ${idempotencyKeyLengthMax} visible ` +
-        "ASCII characters",
+      `an idempotency key is ${lengthMin} to ${idempotencyKeyLengthMax} visible ASCII characters`,
     );
   }
   return {

@@ -39,9 +39,10 @@ export interface Consumer {
 export async function withConsumer<Answer>(
   parts: QueueParts,
   request: DequeueRequest,
+  { caller }: LockdCall,
   use: (consumer: Consumer) => Promise<Answer>,
 ): Promise<Answer> {
-  const checked = checkDequeue(request, parts.options.defaultNamespace);
+  const checked = checkDequeue(request, parts.options.defaultNamespace, caller);
   await parts.transactions().recovery.messageTraffic();
   parts.refuseWhenDraining();
   return parts.directory.withConsumer(checked.target, (queue) =>
@@ -55,7 +56,7 @@ export function dequeue(
   request: DequeueRequest,
   call: LockdCall,
 ): Promise<readonly Delivery[]> {
-  return withConsumer(parts, request, async (consumer) => {
+  return withConsumer(parts, request, call, async (consumer) => {
     const { pageSize, withState } = consumer.request;
     const count = withState ? 1 : pageSize;
     const page = await takeReady(consumer, count);

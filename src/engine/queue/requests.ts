@@ -9,10 +9,10 @@ import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
+import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import type { LeaseClaim } from "../lease/lease-rules.ts";
-import { ownerLengthMax } from "../limits.ts";
-import { chosenTxnId, present } from "../requests/checked.ts";
+import { checkOwner, chosenTxnId, present } from "../requests/checked.ts";
 import {
   instantMsMax,
   isMessageId,
@@ -76,13 +76,13 @@ function durationMs(seconds: number): number {
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
 
 /** @throws as checkQueue, missing_owner, invalid_txn, invalid_body */
-export function checkDequeue(request: api.DequeueRequest, defaultNamespace: string) {
+export function checkDequeue(
+  request: api.DequeueRequest,
+  defaultNamespace: string,
+  caller?: Caller,
+) {
   const target = checkQueue(request, defaultNamespace);
-  const owner = present(request.owner);
-  if (owner === "") throw failure("missing_owner", "no owner given");
-  if (owner.length > ownerLengthMax) {
-    throw failure("invalid_body", `the owner is longer than ${ownerLengthMax} characters`);
-  }
+  const owner = checkOwner(present(request.owner), caller);
   const txnId = chosenTxnId(request.txnId);
   const wait = wholeSeconds(request.waitSeconds, "wait_seconds");
   const page = wholeSeconds(request.pageSize, "page_size");

@@ -22,7 +22,7 @@ export function subscribe(
   request: DequeueRequest,
   call: LockdCall,
 ): Promise<DeliveryStream> {
-  return withConsumer(parts, request, async (consumer) => {
+  return withConsumer(parts, request, call, async (consumer) => {
     const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
     return new Subscription(consumer, first, call.signal);
   });

@@ -14,9 +14,11 @@ import {
   normalizeKey,
   normalizeNamespace,
 } from "../../api/names.ts";
+import type { Caller } from "../../api/operations/operation.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
 import { parseMutations } from "../../lql/mutation/parse-mutations.ts";
 import type { CasClaim, LeaseClaim } from "../lease/lease-rules.ts";
+import { ownerLengthMax } from "../limits.ts";
 
 export interface CheckedKey {
   readonly namespace: Namespace;
@@ -216,4 +218,13 @@ export function checkUpdateMetadata(request: api.UpdateMetadataRequest, defaultN
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);
   const key = normalizeKey(text);
   return { claim: { namespace, key, leaseId, txnId, fencingToken }, ifVersion, queryHidden };
+}
+
+/** The owner as it is stored: followed by the caller's identity. @throws missing_owner */
+export function checkOwner(owner: string, caller: Caller | undefined): string {
+  if (owner.trim() === "") throw failure("missing_owner", "no owner given");
+  if (owner.length > ownerLengthMax) {
+    throw failure("invalid_body", `the owner is longer than ${ownerLengthMax} characters`);
+  }
+  return caller === undefined ? owner : `${owner}/${caller.identity}`;
 }

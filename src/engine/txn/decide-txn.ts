@@ -27,6 +27,8 @@ export interface DecisionRequest {
    * expired, or it is decided and still has its record.
    */
   readonly only?: "expired" | "decided" | undefined;
+  /** Throws unless the caller may decide for the recorded participants; asked at the write. */
+  readonly permit?: ((recorded: readonly Participant[]) => void) | undefined;
 }
 
 /** The current time and the configured durations. */
