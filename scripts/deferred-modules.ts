@@ -20,7 +20,10 @@ const late = new Map<string, () => string>([
   ],
 ]);
 
-/** Exports only plain functions, not classes or values; importing one of those fails the build. */
+/** Classes that can be deferred, because nothing extends them or tests for them. */
+const constructedOnly = new Set(["X509Certificate"]);
+
+/** Exports only those and plain functions; importing another class or a value fails the build. */
 function lateFunctions(name: string): string {
   const members = Object.entries(builtin(name) as Record<string, unknown>);
   const names = members.flatMap(([member, value]) =>
@@ -30,6 +33,9 @@ function lateFunctions(name: string): string {
   return [
     load,
     ...names.map((member) => `export const ${member} = (...words) => load().${member}(...words);`),
+    ...members
+      .filter(([member]) => constructedOnly.has(member))
+      .map(([it]) => `export function ${it}(...words) { return new (load().${it})(...words); }`),
   ].join("\n");
 }
 
