@@ -4,6 +4,7 @@ import path from "node:path";
 
 for (const name of [
   "lease-cycle",
+  "security",
   "reads",
   "large-state",
   "attachments",

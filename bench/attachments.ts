@@ -2,13 +2,15 @@
  * An attachment in and out, against a bare server that copies the bytes to a synced file. Argument:
  * megabytes, 256 by default.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { Readable } from "node:stream";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
-import { type Measured, startLockd, startProgram } from "./support/children.ts";
+import { type Measured, memoryGrowth, startLockd, startProgram } from "./support/children.ts";
+import { median } from "./support/median.ts";
 
 const megabytes = Number(process.argv[2] ?? "256");
 const size = megabytes * 1_000_000;
@@ -29,10 +31,6 @@ async function timed(run: () => Promise<unknown>): Promise<number> {
   return performance.now() - from;
 }
 
-function median(times: readonly number[]): number {
-  return [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? Number.NaN;
-}
-
 /** Milliseconds of processor time a server spent while something ran. */
 async function cpuMs(of: Measured, run: () => Promise<unknown>): Promise<number> {
   const before = of.cpuMicros();
@@ -42,17 +40,7 @@ async function cpuMs(of: Measured, run: () => Promise<unknown>): Promise<number>
 
 /** Highest resident memory of both while something runs, above what it was before, in words. */
 async function growth(run: () => Promise<unknown>): Promise<string> {
-  const servers = [server, copy];
-  const before = servers.map((of) => of.rssMegabytes());
-  const highest = [...before];
-  const looking = setInterval(() => {
-    for (const [at, of] of servers.entries()) {
-      highest[at] = Math.max(highest[at] ?? 0, of.rssMegabytes());
-    }
-  }, 20);
-  await run();
-  clearInterval(looking);
-  const [ours, raw] = highest.map((most, at) => (most - (before[at] ?? 0)).toFixed(0));
+  const [ours, raw] = (await memoryGrowth([server, copy], run)).map((mib) => mib.toFixed(0));
   return `${ours} MiB (raw copy: ${raw})`;
 }
 

@@ -4,6 +4,7 @@
  * the same number of cycles of acquire, update, release on keys that exist. What the index has
  * still to take in at the end counts too. Each update changes one number in a document of 1 KB.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -11,6 +12,7 @@ import { type Measured, startProgram } from "./support/children.ts";
 import { commit } from "./support/cycles.ts";
 import { documentOf } from "./support/documents.ts";
 import { HttpConnection } from "./support/http-connection.ts";
+import { median } from "./support/median.ts";
 
 const pairs = Number(process.argv[2] ?? 7);
 const lanes = 16;
@@ -58,9 +60,6 @@ async function cpuOfCycle(place: string, kind: "index" | "no-index", keys: numbe
   await server.stop();
   return cpu / (lanes * cyclesALane);
 }
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((one, other) => one - other)[Math.floor(values.length / 2)] ?? 0;
 
 console.log("| existing keys | CPU µs a cycle without | with | overhead of each pair | median |");
 console.log("| --- | --: | --: | --- | --: |");

@@ -1,10 +1,12 @@
 /** A 20 MB document in and out, against a bare server that copies the bytes to a synced file. */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { type Measured, startLockd, startProgram } from "./support/children.ts";
+import { median } from "./support/median.ts";
 
 const support = path.join(import.meta.dirname, "support");
 const rounds = 8;
@@ -24,10 +26,6 @@ async function timed(run: () => Promise<unknown>): Promise<number> {
   const from = performance.now();
   await run();
   return performance.now() - from;
-}
-
-function median(times: readonly number[]): number {
-  return [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? 0;
 }
 
 /** Highest resident memory while something runs, above what it was before. */

@@ -2,12 +2,14 @@
  * `/count++` in a 20 MB document, against a bare server that copies the document to a synced file.
  * A wildcard over every row is shown as well.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { type Measured, startLockd, startProgram } from "./support/children.ts";
+import { median } from "./support/median.ts";
 
 const support = path.join(import.meta.dirname, "support");
 const rounds = 12;
@@ -22,10 +24,6 @@ async function timed(run: () => Promise<unknown>): Promise<number> {
   const from = performance.now();
   await run();
   return performance.now() - from;
-}
-
-function median(times: readonly number[]): number {
-  return [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? 1;
 }
 
 /** Highest resident memory while something runs, above what it was before. */

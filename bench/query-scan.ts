@@ -2,6 +2,7 @@
  * Queries by scanning: a whole scan against `JSON.parse` of the same documents, how long it
  * works at a stretch, and the memory of a server that streams a gigabyte of documents.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -17,6 +18,7 @@ import { checkSelector } from "../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../src/lql/selector/parse-selector.ts";
 import { openStore } from "../src/storage/open.ts";
 import { startLockd } from "./support/children.ts";
+import { median } from "./support/median.ts";
 
 const smallCount = 20_000;
 const largeCount = 1_000;
@@ -32,10 +34,6 @@ const order = (n: number) => ({
   created_at: "2025-03-01T10:00:00Z",
   status: n % 100 === 0 ? "open" : "shipped",
 });
-
-function median(times: readonly number[]): number {
-  return [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? 0;
-}
 
 /** Processor time of this process, which a busy machine changes less than the time on the wall. */
 async function cpuMs(run: () => Promise<unknown>): Promise<number> {

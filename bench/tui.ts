@@ -2,6 +2,7 @@
  * The dashboard: time to its first frame against a bare Ink program, and its CPU while nothing
  * happens. Both in a pseudo-terminal made by `script` (util-linux).
  */
+
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,6 +10,7 @@ import path from "node:path";
 import { build } from "esbuild";
 import { withoutDevtools } from "../scripts/dashboard-apart.ts";
 import { startLockd } from "./support/children.ts";
+import { median } from "./support/median.ts";
 
 const rounds = Number(process.argv[2] ?? 15);
 const idleSeconds = 20;
@@ -89,8 +91,6 @@ function cpuMs(pid: number): number {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) * 10;
 }
-
-const median = (values: number[]): number => values.sort((a, b) => a - b)[values.length >> 1] ?? 0;
 
 await buildHello();
 const server = await startLockd("mem://");

@@ -57,24 +57,42 @@ export async function startProgram(file: string, args: readonly string[]): Promi
   return measured(child, first.toString().trim().split("\n")[0] ?? "");
 }
 
-/** The built product as an operator starts it. */
-export async function startLockd(storeUrl: string): Promise<Measured> {
-  const program = path.join(import.meta.dirname, "../../bin/lockd.js");
+export const lockdProgram = path.join(import.meta.dirname, "../../bin/lockd.js");
+
+/** The built product as an operator starts it, without the settings and bundles of this user. */
+export async function startLockd(
+  storeUrl: string,
+  flags: readonly string[] = [],
+): Promise<Measured> {
   const words = ["serve", "--store", storeUrl, "--listen", "127.0.0.1:0", "--drain-grace", "0s"];
-  const child = spawn(program, words, {
+  const child = spawn(lockdProgram, [...words, ...flags], {
     stdio: ["ignore", "ignore", "pipe"],
-    env: { ...process.env, NODE_ENV: "production" },
+    env: { ...process.env, NODE_ENV: "production", LOCKD_CONFIG_DIR: import.meta.dirname },
   });
   let heard = "";
   const url = await new Promise<string>((resolve, reject) => {
     child.stderr.on("data", (chunk: Buffer) => {
       heard += chunk.toString();
-      const address = /"address":"(http:[^"]+)"/.exec(heard)?.[1];
+      const address = /"address":"(https?:[^"]+)"/.exec(heard)?.[1];
       if (address !== undefined) resolve(address);
     });
     child.once("exit", () => reject(new Error(`lockd did not start: ${heard}`)));
   });
   return measured(child, url);
+}
+
+/** For each server: the most memory in MiB while `run` runs, above what it had before. */
+export async function memoryGrowth(
+  servers: readonly Measured[],
+  run: () => Promise<unknown>,
+): Promise<number[]> {
+  const before = servers.map((server) => server.rssMegabytes());
+  let highest = before;
+  const looking = setInterval(() => {
+    highest = servers.map((server, at) => Math.max(highest[at] ?? 0, server.rssMegabytes()));
+  }, 20);
+  await run().finally(() => clearInterval(looking));
+  return highest.map((most, at) => most - (before[at] ?? 0));
 }
 
 /** For servers that are no Node program. */

@@ -1,9 +1,23 @@
 /** One keep-alive connection that sends a request at a time; as cheap as a client can be. */
+import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
+import { connect as connectSecurely } from "node:tls";
+import { parseClientBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 
 export interface RawAnswer {
   readonly head: string;
   readonly body: string;
+}
+
+/** For `https:`, with the bundle that `LOCKD_CLIENT_BUNDLE` names. */
+function socketTo({ protocol, hostname, port }: URL): Socket {
+  if (protocol !== "https:") return connect(Number(port), hostname);
+  const file = process.env.LOCKD_CLIENT_BUNDLE ?? "";
+  const options = tlsOptionsOf(parseClientBundle(readFileSync(file), file));
+  return connectSecurely(Number(port), hostname, {
+    ...options,
+    checkServerIdentity: () => undefined,
+  });
 }
 
 export class HttpConnection {
@@ -12,8 +26,7 @@ export class HttpConnection {
   #settle: ((answer: RawAnswer) => void) | undefined;
 
   constructor(url: string) {
-    const { hostname, port } = new URL(url);
-    this.#socket = connect(Number(port), hostname);
+    this.#socket = socketTo(new URL(url));
     this.#socket.setNoDelay(true);
     this.#socket.on("data", (chunk) => this.#hear(chunk.toString("latin1")));
     this.#socket.on("error", (error) => {
