@@ -50,9 +50,9 @@ export class EngineObservation implements api.Observation {
     this.#engine = engine;
   }
 
-  async overview(request: api.OverviewRequest): Promise<api.Overview> {
+  async overview(request: api.OverviewRequest, call?: LockdCall): Promise<api.Overview> {
     await this.#reportExpired();
-    return makeOverview(this.#parts, this.#engine, request);
+    return makeOverview(this.#parts, this.#engine, request, call);
   }
 
   names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {

@@ -1,5 +1,6 @@
 /** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
 import { failure, LockdError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import {
   type Overview,
@@ -26,6 +27,7 @@ export async function makeOverview(
   parts: EngineParts,
   engine: ObservedEngine,
   request: OverviewRequest,
+  call: LockdCall | undefined,
 ): Promise<Overview> {
   const { store, clock, defaultNamespace, version } = parts.options;
   const namespaces = (request.namespaces ?? []).map((raw) =>
@@ -45,7 +47,7 @@ export async function makeOverview(
   const [complete, queues, transactions] = await Promise.all([
     engine.known.visit((key) => selection.offer(key)).catch(without("leases", false)),
     queueRows(parts, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
-    txnRows(parts, trouble).catch(
+    txnRows(parts, call?.caller === undefined ? [] : namespaces, trouble).catch(
       without("transactions", { transactions: [], moreTransactions: false }),
     ),
   ]);
@@ -109,13 +111,25 @@ async function queueRows({ queues }: EngineParts, namespaces: readonly string[])
   };
 }
 
-/** A damaged transaction is reported in `trouble` and does not hide the others. */
-async function txnRows({ transactions }: EngineParts, trouble: OverviewTrouble[]) {
-  const page = await transactions().list({ limit: overviewRowsMax });
+/**
+ * A damaged transaction is reported in `trouble` and does not hide the others. A caller who was
+ * authorised for some namespaces, `within`, sees only the transactions that lie wholly in them.
+ */
+async function txnRows(parts: EngineParts, within: readonly string[], trouble: OverviewTrouble[]) {
+  const page = await parts.transactions().list({ limit: overviewRowsMax });
+  const moreTransactions = page.cursor !== undefined;
+  if (within.length > 0) {
+    const transactions = page.transactions.filter(
+      ({ participants }) =>
+        participants.length > 0 &&
+        participants.every(({ namespace }) => within.includes(namespace)),
+    );
+    return { transactions, moreTransactions };
+  }
   for (const { detail } of page.damaged) {
     trouble.push({ part: "transactions", code: "store_corrupt", detail });
   }
-  return { transactions: page.transactions, moreTransactions: page.cursor !== undefined };
+  return { transactions: page.transactions, moreTransactions };
 }
 
 /** @throws invalid_observation */
