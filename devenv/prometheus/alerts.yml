@@ -20,3 +20,22 @@ groups:
         expr: lockd_index_queue_lag_ms_milliseconds > 60000
         annotations:
           summary: "the index of {{ $labels.lockd_namespace }} on {{ $labels.instance }} is a minute behind"
+      - alert: LockdCertificateExpires
+        expr: lockd_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        annotations:
+          summary: "the {{ $labels.lockd_certificate_kind }} certificate of {{ $labels.instance }} expires within 30 days"
+      - alert: LockdRefusesRights
+        expr: increase(lockd_http_errors_total{lockd_error_code=~"namespace_forbidden|invalid_namespace_claims|tc_forbidden"}[5m]) > 0
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing a caller with {{ $labels.lockd_error_code }}"
+      - alert: LockdBlocksAddresses
+        expr: increase(lockd_connguard_events_total{lockd_connguard_event="rejected"}[5m]) > 0
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} keeps turning away an address whose connections failed"
+      - alert: LockdRetiredKeyInUse
+        expr: lockd_storage_retired_keys > 0
+        for: 7d
+        annotations:
+          summary: "the store of {{ $labels.instance }} still depends on a retired key"
