@@ -8,6 +8,7 @@ import { EveryKey } from "../../src/indexing/open-index.ts";
 import { StoreIndex } from "../../src/indexing/store-index.ts";
 import { startServer } from "../../src/server/server.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
+import { protectionOf, type SettingFlags } from "./protection-settings.ts";
 
 export interface ObservedServer {
   readonly url: string;
@@ -18,7 +19,11 @@ export interface ObservedServer {
 
 /** A server as `lockd serve` puts it together, with metrics and, if asked for, traces. */
 export async function startObservedServer(
-  options: { readonly otlp?: string; readonly telemetry?: Telemetry } = {},
+  options: {
+    readonly otlp?: string;
+    readonly telemetry?: Telemetry;
+    readonly flags?: SettingFlags;
+  } = {},
 ): Promise<ObservedServer> {
   const [clock, random] = [new SystemClock(), systemRandom()];
   const addresses: string[] = [];
@@ -27,8 +32,10 @@ export async function startObservedServer(
     plan: {
       metricsListen: { proto: "tcp", host: "127.0.0.1", port: 0 },
       profilingMetrics: false,
+      shedding: protectionOf(options.flags).shedding,
       otlpEndpoint: options.otlp === undefined ? undefined : parseOtlpEndpoint(options.otlp),
     },
+    clock,
     version: "1.2.3",
     defaultNamespace: "default",
     telemetry: {
@@ -47,6 +54,7 @@ export async function startObservedServer(
   const engine = new Engine({
     ...ports,
     index: () => index,
+    qrfState: observers.qrfState,
     defaultNamespace: "default",
     jsonBytesMax: 1024 * 1024,
     defaultTtlSeconds: 30,
