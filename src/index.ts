@@ -11,8 +11,10 @@ import { clientOver } from "./sdk/client.ts";
 import type { DrainListener } from "./sdk/client-base.ts";
 import { needNativeNode } from "./sdk/old-node.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts";
+import { namedBundle, namedCredentials } from "./security/client-credentials.ts";
 
 export { isValidCorrelationId } from "./api/correlation-id.ts";
+export type { BundleOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
 export type * as wire from "./api/lockd.ts";
 export type { Lockd } from "./api/lockd.ts";
@@ -41,26 +43,30 @@ export { runConsumers, startConsumers } from "./sdk/queue/consumer-group.ts";
 export type * from "./sdk/queue/queue-types.ts";
 export type * from "./sdk/txn/txn-types.ts";
 export type * from "./sdk/types.ts";
+export { loadBundle } from "./security/client-credentials.ts";
 
 /**
  * A client over HTTP, or over the transport that is given. Makes no request.
  *
- * @example const client = createClient({ endpoints: "https://a,https://b" });
+ * @example const client = createClient({ endpoints: "a,b", bundlePath: "~/.lockd/client.pem" });
  * @throws LockdConfigError
  */
 export function createClient(options: ClientOptions): LockdClient {
   const { endpoints, shuffle, disableMtls, transport } = options;
+  const hasBundle = namedBundle(options) !== undefined;
   if (transport !== undefined) {
-    if (endpoints === undefined) return clientOver(() => transport, options);
-    throw new LockdConfigError("invalid_option", "give endpoints or a transport, not both");
+    if (endpoints === undefined && !hasBundle) return clientOver(() => transport, options);
+    const other = hasBundle ? "a bundle" : "endpoints";
+    throw new LockdConfigError("invalid_option", `give ${other} or a transport, not both`);
   }
+  const credentials = disableMtls === true ? undefined : namedCredentials(options);
   const traceContext = options.traceContext ?? activeTraceContext;
   const open = (onDraining: DrainListener): Lockd =>
-    new HttpLockd({ ...options, traceContext, onDraining });
+    new HttpLockd({ ...options, credentials, traceContext, onDraining });
   const extending =
     endpoints === undefined
       ? undefined
-      : { kind: "http" as const, endpoints, shuffle, disableMtls };
+      : { kind: "http" as const, endpoints, shuffle, disableMtls, credentials };
   return clientOver(open, options, extending);
 }
 

@@ -130,7 +130,8 @@ export abstract class BaseCommand {
 
   /** Connects to the store or server that the flags select; closed when the command ends. */
   protected async connect(input: ConnectInput = this.input): Promise<Connection> {
-    this.#connection = await connect(input);
+    const takesTcBundle = this.context.id.startsWith("txn:");
+    this.#connection = await connect({ ...input, takesTcBundle });
     if (excluding.has(this.context.id)) await noteUnreliable(this.#connection.mode);
     return this.#connection;
   }

@@ -34,7 +34,7 @@ export const globalFlags = inGlobalGroup({
   server: Flags.string({
     char: "s",
     env: "LOCKD_CLIENT_SERVER",
-    description: "use a server: http://host:port or unix:///path, several with commas",
+    description: "use a server: host[:port], http://host:port or unix:///path, several with commas",
   }),
   inline: Flags.boolean({
     description: "use the store on this machine even when a server is configured",
@@ -51,9 +51,18 @@ export const globalFlags = inGlobalGroup({
     env: "LOCKD_CLIENT_ISLAND",
     description: "use a named island of the config file",
   }),
+  bundle: Flags.string({
+    char: "b",
+    description:
+      "client bundle, default <config-dir>/client*.pem; inline, the server bundle with the " +
+      "store's key [env: LOCKD_CLIENT_BUNDLE]",
+  }),
+  "disable-storage-encryption": Flags.boolean({
+    description: "inline: create a new store unencrypted although a server bundle is named",
+  }),
   "disable-mtls": Flags.boolean({
     env: "LOCKD_CLIENT_DISABLE_MTLS",
-    description: "plain HTTP for endpoints without a scheme",
+    description: "use no bundle, and plain HTTP for endpoints without a scheme",
   }),
   timeout: timeLimit("timeout", {
     env: "LOCKD_CLIENT_TIMEOUT",

@@ -40,7 +40,7 @@ export interface ServerOptions {
   endpoints?: string | readonly string[] | undefined;
   /** Try the endpoints in random order for each request. Default true. */
   shuffle?: boolean | undefined;
-  /** Use plain HTTP for endpoints without a scheme. Default false. */
+  /** Use plain HTTP for endpoints without a scheme, and no bundle. Default false. */
   disableMtls?: boolean | undefined;
   /** Timeout in milliseconds of ordinary requests. Default 15000; 3000 with several endpoints. */
   httpTimeoutMs?: number | undefined;

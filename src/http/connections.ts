@@ -1,6 +1,13 @@
-import type { Pool } from "undici";
+import type { SecureContext } from "node:tls";
+import type { buildConnector, Pool } from "undici";
+import type { Credentials } from "../api/credentials.ts";
+import { LockdConfigError } from "../api/errors.ts";
+import { pause, untilAborted } from "../host/pause.ts";
 import type { Endpoint } from "./endpoints.ts";
-import type { RequestDispatcher } from "./exchange.ts";
+import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
+import type { ResolvedHttpOptions } from "./http-options.ts";
+import type { TlsConnector } from "./tls-connector.ts";
+import { tlsRefusal } from "./tls-refusal.ts";
 
 /** Connect timeout; after it the next endpoint is tried. */
 const connectTimeoutMsMax = 10_000;
@@ -15,22 +22,29 @@ export type HttpLibrary = "undici" | "node";
 const idleMsDefault = 4_000;
 const idleMsMax = 300_000;
 
+/** How long a failed call waits to learn whether its connection broke because we are refused. */
+const explainMsMax = 2_000;
+
 /** Connections to the endpoints, made when first needed and kept while they are used. */
 export class Connections {
-  readonly #library: HttpLibrary;
+  readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
+  readonly #secureContext: SecureContext | undefined;
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
+  readonly #connectors = new Map<string, TlsConnector>();
 
-  constructor(options: { readonly httpLibrary: HttpLibrary; readonly httpTimeoutMs: number }) {
-    this.#library = options.httpLibrary;
+  /** @throws LockdConfigError */
+  constructor(options: ResolvedHttpOptions) {
+    this.#options = options;
     this.#connectTimeoutMs = Math.min(options.httpTimeoutMs, connectTimeoutMsMax);
+    this.#secureContext = options.credentials && secureContextOf(options.credentials);
   }
 
   /** The connections to an endpoint; loads the HTTP library on its first use. */
   to(endpoint: Endpoint): Promise<RequestDispatcher> {
     let opened = this.#opened.get(endpoint.url);
     if (opened === undefined) {
-      opened = this.#library === "node" ? this.#node(endpoint) : this.#pool(endpoint);
+      opened = this.#options.httpLibrary === "node" ? this.#node(endpoint) : this.#pool(endpoint);
       this.#opened.set(endpoint.url, opened);
       // If the library failed to load, there is nothing to close later.
       opened.catch(() => this.#opened.delete(endpoint.url));
@@ -38,24 +52,60 @@ export class Connections {
     return opened;
   }
 
+  /** The fault with a `TlsRefusal` as its cause, if that is what lies behind it. */
+  async explained(
+    endpoint: Endpoint,
+    fault: ExchangeFault,
+    { clock, signal, limitMs = Infinity }: Pick<ExchangeLimits, "clock" | "signal" | "limitMs">,
+  ): Promise<ExchangeFault> {
+    const { credentials, bundleAdvice } = this.#options;
+    const connector = this.#connectors.get(endpoint.url);
+    const stated = tlsRefusal(fault.cause, credentials ?? bundleAdvice);
+    // A handshake that failed has carried no request.
+    if (stated !== undefined) return { ...fault, sent: false, cause: stated };
+    if (connector === undefined || !fault.sent || fault.reason !== "connection") return fault;
+    const over = new AbortController();
+    const late = pause(clock, Math.min(explainMsMax, limitMs), over.signal).catch(() => {});
+    const found = untilAborted(Promise.race([connector.refusal(), late]), signal);
+    const cause = await found.finally(() => over.abort());
+    return cause === undefined ? fault : { ...fault, sent: connector.wasAccepted, cause };
+  }
+
   /** Lets running requests finish and closes everything. */
   async drain(): Promise<void> {
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
+    await Promise.all([...this.#connectors.values()].map((connector) => connector.settled()));
   }
 
   async destroy(): Promise<void> {
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
+    for (const connector of this.#connectors.values()) connector.destroy();
+  }
+
+  /** Undefined unless the endpoint is reached with mutual TLS. */
+  async #connector(endpoint: Endpoint): Promise<TlsConnector | undefined> {
+    const { credentials, clock } = this.#options;
+    const secureContext = this.#secureContext;
+    if (!credentials || !secureContext || !endpoint.origin.startsWith("https:")) return undefined;
+    const { TlsConnector } = await import("./tls-connector.ts");
+    const limits = { clock, connectTimeoutMs: this.#connectTimeoutMs };
+    const connector = new TlsConnector({ endpoint, credentials, secureContext, ...limits });
+    this.#connectors.set(endpoint.url, connector);
+    return connector;
   }
 
   async #node(endpoint: Endpoint): Promise<RequestDispatcher> {
     const { NodeDispatcher } = await import("./node-dispatcher.ts");
     const connectTimeoutMs = this.#connectTimeoutMs;
-    return NodeDispatcher.make({ endpoint, connectTimeoutMs, idleMs: idleMsDefault });
+    const connector = await this.#connector(endpoint);
+    return NodeDispatcher.make({ endpoint, connector, connectTimeoutMs, idleMs: idleMsDefault });
   }
 
   async #pool(endpoint: Endpoint): Promise<RequestDispatcher> {
     const { default: PoolClass } = await import("undici/lib/dispatcher/pool.js");
+    const connector = await this.#connector(endpoint);
     const pool: Pool = new PoolClass(endpoint.origin, {
+      ...(connector === undefined ? {} : { connect: undiciConnect(connector) }),
       ...(endpoint.socketPath === undefined ? {} : { socketPath: endpoint.socketPath }),
       // A waiting acquire keeps its connection busy for as long as it waits: never cap them.
       connections: null,
@@ -71,4 +121,23 @@ export class Connections {
     // undici accepts an async iterable as a body, although its types do not say so.
     return pool as RequestDispatcher;
   }
+}
+
+/** Its `ca` replaces the system's CAs. @throws LockdConfigError, as for a key that is too weak */
+function secureContextOf({ tls, source }: Credentials): SecureContext {
+  const { createSecureContext } = process.getBuiltinModule("node:tls");
+  try {
+    return createSecureContext({ ...tls, minVersion: "TLSv1.2" });
+  } catch (cause) {
+    const message = `bundle ${source} cannot be used: ${(cause as Error).message}`;
+    throw new LockdConfigError("invalid_bundle", message, { cause });
+  }
+}
+
+function undiciConnect(connector: TlsConnector): buildConnector.connector {
+  return (_options, done) =>
+    void connector.connect().then(
+      (socket) => done(null, socket),
+      (error: Error) => done(error, null),
+    );
 }

@@ -15,6 +15,7 @@ import {
 } from "./http-options.ts";
 import { headerText, readAnswer } from "./read-answer.ts";
 import { type CallProgress, firstAnswer, persist } from "./retry.ts";
+import { plainHttpRefusal } from "./tls-refusal.ts";
 import { type CallDetails, type WireCall, wireCall } from "./wire-call.ts";
 
 /** How to send one operation and how to read its response. */
@@ -151,7 +152,18 @@ export class HttpCarrier {
       { method, path, headers, body: wire.body?.open() ?? null },
       { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream },
     );
-    if ("kind" in outcome) return outcome;
+    if ("kind" in outcome) {
+      const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
+      return await this.#connections.explained(endpoint, outcome, {
+        clock,
+        signal,
+        limitMs: leftMs,
+      });
+    }
+    const { status, body } = outcome;
+    const cause =
+      status === 400 && body instanceof Uint8Array && plainHttpRefusal(endpoint.url, body);
+    if (cause) return { kind: "fault", sent: false, reason: "connection", cause };
     const draining = headerText(outcome.headers, "shutdown-imminent");
     if (/^\s*(1|true|yes|on)\s*$/i.test(draining ?? "")) onDraining?.(endpoint.url);
     call.onEndpoint?.(endpoint.url);

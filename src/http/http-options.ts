@@ -1,4 +1,5 @@
 import type { AcquireBackoff } from "../api/carrier-call.ts";
+import type { Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { CommonOptions, Complete, ServerOptions } from "../host/client-ports.ts";
 import {
@@ -19,6 +20,10 @@ const httpTimeoutMsSeveral = 3_000;
 export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   /** Path of a unix socket, taken as it is, in place of endpoints. */
   readonly socketPath?: string | undefined;
+  /** For mutual TLS with `https://` endpoints; without them the system's CAs are trusted. */
+  readonly credentials?: Credentials | undefined;
+  /** What to tell a user without credentials when the server turns out to need them. */
+  readonly bundleAdvice?: string | undefined;
   /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
   /** Pauses of a waiting acquire. */
@@ -30,8 +35,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
 /** The options, validated and with defaults applied. */
 export interface ResolvedHttpOptions
   extends ResolvedCommonOptions,
-    Complete<Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs">>,
-    Pick<HttpLockdOptions, "onDraining" | "traceContext"> {
+    Complete<Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">>,
+    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials"> {
   readonly endpoints: readonly Endpoint[];
 }
 
@@ -49,6 +54,8 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
   return {
     ...common,
     endpoints,
+    credentials: options.credentials,
+    bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
     shuffle: options.shuffle ?? true,
     httpLibrary: options.httpLibrary ?? "undici",
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,

@@ -13,9 +13,12 @@ import type {
   RequestDispatcher,
 } from "./exchange.ts";
 import type { AnswerHeaders } from "./read-answer.ts";
+import type { TlsConnector } from "./tls-connector.ts";
 
 export interface NodeDispatcherOptions {
   readonly endpoint: Endpoint;
+  /** Makes the connections, if they use mutual TLS. */
+  readonly connector: TlsConnector | undefined;
   /** Milliseconds to make a connection. */
   readonly connectTimeoutMs: number;
   /** Milliseconds an idle connection is kept, unless the server hints at less. */
@@ -38,9 +41,17 @@ export class NodeDispatcher implements RequestDispatcher {
 
   /** Opens no connection; loads TLS only for an endpoint that needs it. */
   static async make(options: NodeDispatcherOptions): Promise<NodeDispatcher> {
+    const { connector } = options;
     const secure = options.endpoint.origin.startsWith("https:");
     const AgentClass = secure ? (await import("node:https")).Agent : HttpAgent;
     const agent = new AgentClass({ keepAlive: true, timeout: options.idleMs });
+    if (connector !== undefined) {
+      agent.createConnection = (_options, done) =>
+        void connector.connect().then(
+          (socket) => done?.(null, socket),
+          (error: Error) => done?.(error, undefined as never),
+        );
+    }
     return new NodeDispatcher(options, agent);
   }
 

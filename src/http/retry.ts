@@ -31,7 +31,8 @@ import { isPassiveAnswer } from "./answer-error.ts";
 import type { Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, HttpAnswer } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
-import { isFatalTlsFailure, transportFailure } from "./transport-failure.ts";
+import { TlsRefusal } from "./tls-refusal.ts";
+import { transportFailure } from "./transport-failure.ts";
 import type { WireCall } from "./wire-call.ts";
 
 /** The state of one call across all its attempts. */
@@ -82,11 +83,9 @@ export async function firstAnswer(
     }
     if (wire.body?.failure !== undefined) throw wire.body.failure.cause;
     last = outcome;
-    // A refused certificate means that no request was processed, so the outcome is known.
-    if (isFatalTlsFailure(outcome.cause)) break;
-    if (!outcome.sent) continue;
-    if (wire.changes) progress.outcomeUnknown = true;
-    if (!wire.repeatable || isSpent) break;
+    if (outcome.sent && wire.changes) progress.outcomeUnknown = true;
+    if (outcome.cause instanceof TlsRefusal) break;
+    if (outcome.sent && (!wire.repeatable || isSpent)) break;
   }
   const { operation } = wire;
   const { outcomeUnknown, call } = progress;

@@ -1,39 +1,11 @@
 /** Turns a failure to get any response into the error that callers see. */
 import { LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
 import type { ExchangeFault } from "./exchange.ts";
-
-/** Certificate errors, which neither a retry nor another endpoint can fix. */
-const fatalCodes = new Set([
-  "CERT_CHAIN_TOO_LONG",
-  "CERT_HAS_EXPIRED",
-  "CERT_NOT_YET_VALID",
-  "CERT_REJECTED",
-  "CERT_REVOKED",
-  "CERT_SIGNATURE_FAILURE",
-  "CERT_UNTRUSTED",
-  "DEPTH_ZERO_SELF_SIGNED_CERT",
-  "ERR_TLS_CERT_ALTNAME_INVALID",
-  "HOSTNAME_MISMATCH",
-  "INVALID_CA",
-  "INVALID_PURPOSE",
-  "PATH_LENGTH_EXCEEDED",
-  "SELF_SIGNED_CERT_IN_CHAIN",
-  "UNABLE_TO_GET_ISSUER_CERT",
-  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
-  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
-]);
-
-/** The other side's alerts about our certificate. */
-const fatalAlert = /^ERR_SSL_.*ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|HANDSHAKE_FAILURE)/;
+import { TlsRefusal } from "./tls-refusal.ts";
 
 /** TLS error codes for a peer that does not speak TLS. */
 const noTls =
   /^(ERR_SSL_WRONG_VERSION_NUMBER|ERR_SSL_HTTP_REQUEST|ERR_SSL_PACKET_LENGTH_TOO_LONG)$/;
-
-/** True when `cause` says that a certificate was refused, by us or by the server. */
-export function isFatalTlsFailure(cause: unknown): boolean {
-  return hasCode(cause, (code) => fatalCodes.has(code) || fatalAlert.test(code));
-}
 
 /** True if the peer does not speak TLS, such as a plain HTTP server. */
 function isAnsweredWithoutTls(cause: unknown): boolean {
@@ -48,6 +20,11 @@ function hasCode(cause: unknown, test: (code: string, message: string) => boolea
   const code = "code" in cause ? String(cause.code) : "";
   return test(code, cause.message) || hasCode(cause.cause, test);
 }
+
+/** A connection guard closes without a word, and so does a proxy whose server is down. */
+const turnedAway =
+  "closed before the TLS handshake: the server is going down, or it blocks this address for some " +
+  "minutes after failed handshakes";
 
 /** The attempts that a call made. */
 interface Tried {
@@ -70,7 +47,7 @@ export function transportFailure(
   }
   const at = `${operation} at ${endpoint}`;
   const reason = reasonText(cause);
-  if (isFatalTlsFailure(cause)) {
+  if (cause instanceof TlsRefusal) {
     const message = `TLS of ${endpoint} was refused: ${reason}`;
     return new LockdTransportError("tls_fatal", message, details);
   }
@@ -82,10 +59,17 @@ export function transportFailure(
     return new LockdTransportError("transport", message, details);
   }
   const what = fault.sent ? "the connection broke" : "no connection";
-  const plain = endpoint?.replace(/^https/, "http");
-  const why = isAnsweredWithoutTls(cause)
-    ? `the server there does not use TLS; for plain HTTP write ${plain}`
-    : reason;
+  if (isAnsweredWithoutTls(cause)) {
+    const plain = endpoint?.replace(/^https/, "http");
+    const why = `the server there does not use TLS; for plain HTTP write ${plain}`;
+    const fatal = endpoints.length === 1;
+    return new LockdTransportError("transport", `${at}: ${what} (${why})`, { ...details, fatal });
+  }
+  const isTurnedAway =
+    !fault.sent &&
+    endpoint?.startsWith("https:") &&
+    hasCode(cause, (code) => code === "ECONNRESET");
+  const why = isTurnedAway ? turnedAway : reason;
   const code = fault.reason === "truncated" ? "truncated" : "transport";
   return new LockdTransportError(code, `${at}: ${what} (${why})`, details);
 }

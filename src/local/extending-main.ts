@@ -15,9 +15,7 @@ import { isNotOurs, withNewestTag } from "../sdk/queue/queue-terms.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
 function carrierOf(data: ExtendingCarrier): Lockd {
-  if (data.kind === "local") return new LocalLockd({ store: data.store });
-  const { endpoints, shuffle, disableMtls } = data;
-  return new HttpLockd({ endpoints, shuffle, disableMtls });
+  return data.kind === "local" ? new LocalLockd(data) : new HttpLockd(data);
 }
 
 const lockd = carrierOf(workerData as ExtendingCarrier);

@@ -1,4 +1,5 @@
 import type { AcquireBackoff } from "../api/carrier-call.ts";
+import type { BundleOptions } from "../api/credentials.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { CommonOptions, ServerOptions } from "../host/client-ports.ts";
 import type { ObservationMethods } from "./observation/observation-types.ts";
@@ -333,7 +334,7 @@ export interface SessionOptions extends CommonOptions {
   logger?: ClientLogger | undefined;
 }
 
-export interface ClientOptions extends SessionOptions, ServerOptions {
+export interface ClientOptions extends SessionOptions, ServerOptions, BundleOptions {
   /** Carries the calls instead of HTTP (an engine in this process); closed with the client. */
   transport?: Lockd | undefined;
 }

@@ -6,14 +6,13 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { LockdConfigError, LockdProtocolError, LockdTransportError } from "../../src/api/errors.ts";
 import type { BodyOutStream } from "../../src/api/lockd.ts";
-import { keyCalls } from "../../src/api/operations/keys.ts";
-import { resolveHttpOptions } from "../../src/http/http-options.ts";
-import { firstAnswer } from "../../src/http/retry.ts";
-import { isFatalTlsFailure } from "../../src/http/transport-failure.ts";
-import { wireCall } from "../../src/http/wire-call.ts";
+import { tlsRefusal } from "../../src/http/tls-refusal.ts";
+import { credentialsIn } from "../../src/security/client-credentials.ts";
+import { TestCa } from "../support/certificates.ts";
 import { JumpingClock } from "../support/jumping-clock.ts";
 import { failed, hang, ok, ScriptedServer } from "../support/scripted-server.ts";
 import { carrier, failureOf, lease, serve } from "./http-fixture.ts";
+import { tlsFront } from "./tls-front.ts";
 
 const stateHeaders = { etag: "e3", "x-key-version": "3", "x-fencing-token": "7" };
 
@@ -287,22 +286,21 @@ describe("TLS", () => {
     ["ECONNRESET", false],
   ])("%s is fatal: %s", (code, fatal) => {
     const cause = Object.assign(new Error("tls"), { code });
-    expect(isFatalTlsFailure(new Error("outer", { cause }))).toBe(fatal);
+    expect(tlsRefusal(new Error("outer", { cause }), "") !== undefined).toBe(fatal);
   });
 
   it("a certificate refused after the request was sent is not an unknown outcome", async () => {
-    const options = resolveHttpOptions({ endpoints: "https://a" });
-    const code = "ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED";
-    const cause = Object.assign(new Error("tls"), { code });
-    const { signal: closing } = new AbortController();
-    const progress = { call: {}, signal: undefined, closing, deadlineMs: undefined };
-    const asking = firstAnswer(
-      options,
-      wireCall(keyCalls.release, lease),
-      { ...progress, outcomeUnknown: false, rotation: 0 },
-      async () => ({ kind: "fault", sent: true, reason: "connection", cause }),
-    );
-    expect(await failureOf(asking)).toMatchObject({ code: "tls_fatal", outcomeUnknown: false });
+    const ca = await TestCa.make();
+    const bundle = await ca.server();
+    const front = await tlsFront(bundle, "http://127.0.0.1:1");
+    // A client that trusts the server, but has no certificate to present.
+    const own = credentialsIn(bundle.pem, "my.pem");
+    const credentials = { ...own, tls: { ...own.tls, cert: "", key: "" } };
+    expect(await failureOf(carrier(front.url, { credentials }).release(lease))).toMatchObject({
+      code: "tls_fatal",
+      message: expect.stringContaining("(certificate required)"),
+      outcomeUnknown: false,
+    });
   });
 });
 

@@ -56,6 +56,7 @@ function connectInput(
       store: isServer ? undefined : flags.get("store"),
       island: flags.get("island"),
       context,
+      bundle: isServer ? undefined : flags.get("bundle"),
       inline: flags.has("inline"),
       "disable-mtls":
         flags.has("disable-mtls") || /^(1|true)$/.test(env.LOCKD_CLIENT_DISABLE_MTLS ?? ""),

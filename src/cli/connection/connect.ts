@@ -1,7 +1,9 @@
 /** Chooses how a command reaches a key: inline, a server, or an island. */
 import path from "node:path";
 import { pathToFileURL } from "node:url";
+import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
+import type { HttpLockdOptions } from "../../http/http-options.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
@@ -18,6 +20,7 @@ import {
   serverValue,
 } from "./config-file.ts";
 import { type ActiveContext, activeContext } from "./contexts.ts";
+import { handedOff, type Variables } from "./hand-off.ts";
 
 /** The global flags as parsed, environment included. */
 export type ConnectFlags = Given<typeof globalFlags>;
@@ -27,15 +30,24 @@ export interface ConnectInput {
   /** Names of the flags given on the command line, as opposed to the environment. */
   readonly typed: ReadonlySet<string>;
   readonly env: NodeJS.ProcessEnv;
+  /** True for commands that may also present a coordinator's client bundle, and prefer it. */
+  readonly takesTcBundle?: boolean;
 }
 
-export type Mode =
-  | { readonly kind: "inline"; readonly storeUrl: string; readonly source: string }
-  | { readonly kind: "server"; readonly endpoints: string; readonly source: string };
+export type Mode = {
+  readonly source: string;
+  /** What another process needs besides the place to connect as we did; set by `connect`. */
+  readonly variables?: Variables;
+} & (
+  | { readonly kind: "inline"; readonly storeUrl: string }
+  | { readonly kind: "server"; readonly endpoints: string; readonly island?: string }
+);
 
 export interface Connection {
   readonly lockd: Lockd;
   readonly mode: Mode;
+  /** What we present to the server, with mutual TLS. */
+  readonly credentials?: Credentials | undefined;
   /** True while this process accesses the store directly, not through a server that owns it. */
   readonly worksInline: () => boolean;
 }
@@ -57,8 +69,50 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   // Validated in inline mode too, so that a bad value fails early.
   const limits = timeLimits(input.flags, config);
   if (mode.kind === "inline") return await openInline(mode);
-  const lockd = await openServer(input, config, { endpoints: mode.endpoints, ...limits });
-  return { lockd, mode, worksInline: () => false };
+  const { variables, ...route } = await routeTo(input, config, mode);
+  const lockd = await openServer(input, config, { ...route, ...limits });
+  const { endpoints, credentials } = route;
+  const used = { ...mode, endpoints, variables: handedOff(variables, input.env) };
+  return { lockd, mode: used, credentials, worksInline: () => false };
+}
+
+interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
+  readonly endpoints: string;
+  readonly variables: Variables;
+}
+
+/** Whether to use mutual TLS, and with which bundle; loads its code only for `https://`. */
+async function routeTo(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "server" },
+): Promise<Route> {
+  const { parseEndpoints } = await import("../../http/endpoints.ts");
+  const disableMtls = isMtlsDisabled(input, config, mode.island);
+  const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
+  // With their schemes spelled out, they mean the same to a command without the switch.
+  const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
+  if (!urls.some((url) => url.startsWith("https:"))) return { endpoints, variables: {} };
+  if (disableMtls) {
+    const bundleAdvice = "no bundle is used, because mutual TLS is disabled (--disable-mtls)";
+    return { endpoints, bundleAdvice, variables: { LOCKD_CLIENT_DISABLE_MTLS: "1" } };
+  }
+  const { findClientBundle } = await import("./client-bundle.ts");
+  const { credentials, source, problems } = findClientBundle(input, config, mode);
+  if (credentials === undefined) {
+    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
+    return { endpoints, bundleAdvice, variables: {} };
+  }
+  if (input.flags.verbose === true) note(`client.bundle source=${source} ${credentials.source}`);
+  return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
+}
+
+function isMtlsDisabled({ flags }: ConnectInput, config: LoadedConfig, island?: string): boolean {
+  if (flags["disable-mtls"] === true) return true;
+  const key = `islands.${island}.disable-mtls`;
+  const ofIsland = island === undefined ? undefined : clientValue(config, key);
+  if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);
+  return parseSwitch(clientSetting(config, "disable-mtls") ?? "false", "client.disable_mtls");
 }
 
 /** In milliseconds; unset or 0 gives undefined, meaning the default. @throws UsageError */
@@ -91,18 +145,16 @@ async function openInline(mode: Mode & { readonly kind: "inline" }): Promise<Con
 async function openServer(
   { flags, typed }: ConnectInput,
   config: LoadedConfig,
-  options: { readonly endpoints: string } & ReturnType<typeof timeLimits>,
+  options: HttpLockdOptions,
 ): Promise<Lockd> {
   const { HttpLockd } = await import("../../http/http-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   const shuffle = clientSetting(config, "endpoint-shuffle");
-  const plain = clientSetting(config, "disable-mtls") ?? "false";
   const retries = firstGiven(flags.retries, clientSetting(config, "retries"));
   return new HttpLockd({
     ...options,
     httpLibrary: "node",
     traceContext: inheritedTraceContext(process.env),
-    disableMtls: flags["disable-mtls"] === true || parseSwitch(plain, "client.disable_mtls"),
     shuffle:
       typed.has("endpoint-shuffle") || shuffle === undefined
         ? (flags["endpoint-shuffle"] ?? true)
@@ -156,7 +208,7 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
     if (kind === "store") return inline(flags.store ?? text, source, env);
     const named = kind === "server" ? text : islandEndpoints(config, text);
     const endpoints = named === "default" ? "https://127.0.0.1:9341" : named;
-    return { kind: "server", endpoints, source };
+    return { kind: "server", endpoints, source, ...(kind === "island" ? { island: text } : {}) };
   }
   return inlineMode(input, config, "default");
 }

@@ -1,11 +1,14 @@
 /** Input and output of the `lockd context` commands. */
 
+import { existsSync } from "node:fs";
+import path from "node:path";
 import { parseEndpoints } from "../../http/endpoints.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { columns, table } from "../output/plain-text.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
+import { expandHome } from "./config-file.ts";
 import {
   type Context,
   type ContextFile,
@@ -32,6 +35,11 @@ export function contextInput(
   const { store } = settings;
   if (store !== undefined && !/^[a-z0-9+.-]+:\/\/\S/i.test(store)) {
     throw new UsageError(`"${store}" is not a store URL; write for example disk:///var/lib/lockd`);
+  }
+  // The context is used from other directories.
+  if (settings.bundle !== undefined) {
+    settings.bundle = path.resolve(expandHome(settings.bundle, process.env));
+    if (!existsSync(settings.bundle)) throw new UsageError(`there is no bundle ${settings.bundle}`);
   }
   if (settings.retries !== undefined) parseWhole(settings.retries, "--retries", -1);
   return settings;

@@ -3,10 +3,9 @@
  * because rewriting that one would lose the user's comments.
  */
 
-import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import path from "node:path";
-import { setTimeout } from "node:timers/promises";
-import { failure, LockdError } from "../../api/errors.ts";
+import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
@@ -17,19 +16,13 @@ import { configDirectory, knownConfigDirectory } from "./config-file.ts";
 /** A sanity limit. */
 const contextsMax = 1_000;
 
-/** Longest wait for the lock file, and the average pause between attempts. */
-const lockWaitMsMax = 15_000;
-const lockRetryMs = 20;
-
-/** A change takes a few milliseconds, so an older lock file was left by a killed process. */
-const lockAgeMsMax = 5_000;
-
 /** Settings a context may hold; spelled as the flags. */
 export const contextSettings = [
   "server",
   "island",
   "store",
   "namespace",
+  "bundle",
   "disable-mtls",
   "timeout",
   "close-timeout",
@@ -104,43 +97,23 @@ export async function changeContexts(
 ): Promise<ContextFile> {
   if (dryRun) return change(readContexts(env));
   const file = contextFilePath(env);
-  const lock = `${file}.lock`;
+  const { withFileLock } = await import("../output/file-lock.ts");
   const { replaceFile } = await import("../output/replace-file.ts");
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   try {
     makeDirectory(path.dirname(file), 0o700);
-    await makeLock(lock);
-    try {
+    return await withFileLock(`${file}.lock`, async () => {
       const next = change(readContexts(env));
       if (next.contexts.size > contextsMax) {
         throw new UsageError(`${contextsMax} contexts are enough; remove one first`);
       }
       await replaceFile(file, textOf(next), { mode: 0o600 });
       return next;
-    } finally {
-      rmSync(lock, { force: true });
-    }
+    });
   } catch (error) {
     if (error instanceof LockdError || !(error instanceof Error)) throw error;
     throw new UsageError(`the contexts in ${file} cannot be changed: ${error.message}`, error);
   }
-}
-
-/** Creates the lock file exclusively, waiting for other holders. @throws file_busy */
-async function makeLock(lock: string): Promise<void> {
-  const untilMs = performance.now() + lockWaitMsMax;
-  while (performance.now() < untilMs) {
-    try {
-      writeFileSync(lock, "", { flag: "wx", mode: 0o600 });
-      return;
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
-    }
-    const madeMs = statSync(lock, { throwIfNoEntry: false })?.mtimeMs ?? Number.POSITIVE_INFINITY;
-    if (Date.now() - madeMs > lockAgeMsMax) rmSync(lock, { force: true });
-    await setTimeout(lockRetryMs * (0.5 + Math.random()));
-  }
-  throw failure("file_busy", `${lock} was there for ${lockWaitMsMax / 1_000} s`);
 }
 
 function textOf({ current, contexts }: ContextFile): string {

@@ -1,6 +1,7 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
 import type { Mode } from "../connection/connect.ts";
+import { addedNames, addedVariable } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { columns, isoTime, plainText, spanText } from "../output/plain-text.ts";
 
@@ -21,6 +22,7 @@ export function acquireLines(lease: AcquireResult, mode: Mode): string {
     exportLine("LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix),
     exportLine("LOCKD_CLIENT_NAMESPACE", lease.namespace),
     exportLine("LOCKD_CLIENT_CORRELATION_ID", lease.correlationId),
+    ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
   ];
   return `${lines.join("\n")}\n`;
 }
@@ -42,8 +44,11 @@ const acquireNames = [
   "CORRELATION_ID",
 ];
 
-export function releaseLines(): string {
-  return acquireNames.map((name) => `${unsetLine(`LOCKD_CLIENT_${name}`)}\n`).join("");
+export function releaseLines(env = process.env): string {
+  const added = addedNames(env);
+  const names = acquireNames.map((name) => `LOCKD_CLIENT_${name}`);
+  if (added.length > 0) names.push(...added, addedVariable);
+  return names.map((name) => `${unsetLine(name)}\n`).join("");
 }
 
 /** A Unix time as `SECONDS (2026-01-31T12:00:00Z)`. */

@@ -1,7 +1,7 @@
 /** Retry policy for broken connections and unavailable servers. */
 
 import { exitCodes } from "../../api/error-registry.ts";
-import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import { doublingPauses } from "../../host/backoff.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 
@@ -17,6 +17,7 @@ const transientExits: ReadonlySet<number> = new Set([
 /** True for transient errors, after which the same request may succeed. */
 export function mayRetry(error: unknown): boolean {
   if (!(error instanceof LockdError)) return false;
+  if (error instanceof LockdTransportError) return !error.fatal;
   if (error instanceof LockdApiError && error.status >= 500 && error.status !== 501) return true;
   return transientExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
 }

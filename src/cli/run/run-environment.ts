@@ -114,6 +114,7 @@ function commandEnvironment({ mode, env }: Outer, leaseIds: readonly string[]): 
   const outer = env[runLeasesVariable]?.split(":") ?? [];
   const marked: Env = {
     ...env,
+    ...mode.variables,
     [runLeasesVariable]: [...new Set([...outer, ...leaseIds])].join(":"),
   };
   delete marked[nohupVariable];

@@ -1,6 +1,6 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
 
-import { failure, type LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import { failure, type LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type {
   DecideRequest,
@@ -103,7 +103,6 @@ export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal
 }
 
 function isTransient(error: unknown): boolean {
-  if (error instanceof LockdTransportError) return !error.fatal;
   return mayRetry(error) || (error instanceof LockdError && error.code === "tc_not_leader");
 }
 

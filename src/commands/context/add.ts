@@ -8,12 +8,13 @@ import { writeResult } from "../../cli/output/output.ts";
 export default class ContextAdd extends BaseCommand {
   static override summary = "Give a name to a set of connection settings";
   static override description =
-    "One of --server, --island and --store says where; --namespace, --timeout, --close-timeout, " +
-    "--keepalive-timeout, --retries, --disable-mtls and --no-endpoint-shuffle are kept with it " +
-    "when they are given here. Exit code 4: there is one of that name; see --force.";
+    "One of --server, --island and --store says where; --namespace, --bundle, --timeout, " +
+    "--close-timeout, --keepalive-timeout, --retries, --disable-mtls and --no-endpoint-shuffle " +
+    "are kept with it when they are given here. " +
+    "Exit code 4: there is one of that name; see --force.";
   static override usage = "context add NAME [FLAGS]";
   static override examples = [
-    "lockd context add production --server https://a:9341,https://b:9341 -n shop",
+    "lockd context add production --server a:9341,b:9341 --bundle client.pem -n shop",
     "lockd context add local --store disk:///var/lib/lockd --use",
     "lockd context add eu --island eu --timeout 5s",
     "lockd context add local --store disk:///srv/lockd --force --dry-run",

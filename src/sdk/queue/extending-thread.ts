@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
+import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdTransportError } from "../../api/errors.ts";
 import type { ExtendRequest, ExtendResult } from "../../api/queues.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
@@ -11,7 +12,10 @@ import { isNotOurs } from "./queue-terms.ts";
 
 /** How the thread reaches the queues by itself. */
 export type ExtendingCarrier =
-  | ({ readonly kind: "http" } & Pick<ClientOptions, "endpoints" | "shuffle" | "disableMtls">)
+  | (Pick<ClientOptions, "endpoints" | "shuffle" | "disableMtls"> & {
+      readonly kind: "http";
+      readonly credentials?: Credentials | undefined;
+    })
   | { readonly kind: "local"; readonly store: string };
 
 /** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */

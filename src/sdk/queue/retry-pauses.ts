@@ -1,5 +1,5 @@
 /** Backoff for the redelivery of a failed message, and for the restart of a failed consumer. */
-import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { LockdApiError, LockdConfigError, LockdTransportError } from "../../api/errors.ts";
 import { retryHintMsMax } from "../../host/backoff.ts";
 import type { ClientRandom } from "../../host/client-ports.ts";
 import type { RestartPolicy } from "./queue-types.ts";
@@ -63,6 +63,7 @@ export function restartPauseMs(
 /** True when a retry cannot help, because the request itself is refused. */
 export function isFatal(error: unknown): boolean {
   if (error instanceof LockdConfigError) return true;
+  if (error instanceof LockdTransportError) return error.fatal;
   if (!(error instanceof LockdApiError)) return false;
   // An error page from a proxy (code `http_400`) does not prove that the request is wrong.
   if (error.status === 400) return !error.code.startsWith("http_");

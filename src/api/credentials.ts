@@ -1,0 +1,25 @@
+/** Names a bundle: one PEM with the CA's certificate, a certificate of that CA, and its key. */
+export interface BundleOptions {
+  /** Path of the bundle, read once; a leading `~/`, `$VAR` and `${VAR}` are expanded. */
+  bundlePath?: string | undefined;
+  /** False takes `bundlePath` as it is. Default true. */
+  bundlePathExpand?: boolean | undefined;
+  /** The content of a bundle, instead of `bundlePath`. */
+  bundlePem?: string | Uint8Array | undefined;
+}
+
+/** What a client bundle holds. Plain data, so that it can be handed to a worker thread. */
+export interface Credentials {
+  /** The file's path, or `bundlePem`. */
+  readonly source: string;
+  /** The holder's name in logs and owners, such as `CN=worker-1#2f1c9a`. */
+  readonly identity: string;
+  readonly notBefore: Date;
+  readonly notAfter: Date;
+  /** The URIs among the certificate's alternative names. */
+  readonly uris: readonly string[];
+  /** Rights by namespace; `ALL` stands for those that are not listed. */
+  readonly claims: ReadonlyMap<string, "r" | "w" | "rw">;
+  /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
+  readonly tls: { readonly ca: string[]; readonly cert: string; readonly key: string };
+}

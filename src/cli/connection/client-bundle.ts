@@ -1,0 +1,120 @@
+/** Chooses the bundle that a command presents to a server: the named one, or one it discovers. */
+import { readdirSync } from "node:fs";
+import path from "node:path";
+import type { Credentials } from "../../api/credentials.ts";
+import { LockdError } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { expandPath } from "../../security/bundle-file.ts";
+import { type Role, rolesOf } from "../../security/certificate.ts";
+import { readCredentials } from "../../security/client-credentials.ts";
+import { firstGiven } from "../lease/lease-input.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
+import { clientValue, expandHome, knownConfigDirectory, type LoadedConfig } from "./config-file.ts";
+import type { ConnectInput, Mode } from "./connect.ts";
+import { addedNames } from "./hand-off.ts";
+
+type ClientRole = Exclude<Role, "server">;
+
+/** How the files of each role begin, as `lockd auth new` names them. */
+const prefixes: Readonly<Record<ClientRole, string>> = { sdk: "client", tc: "tc-client" };
+
+export interface FoundBundle {
+  readonly credentials: Credentials | undefined;
+  /** The flag, variable or key that names it, or `discovery`. */
+  readonly source: string;
+  /** Why files that discovery looked at were passed over. */
+  readonly problems: readonly string[];
+}
+
+/**
+ * The bundle that a command would use with this mode; no credentials if none is named or found.
+ * @throws invalid_bundle, no_client_bundle for one of another role, UsageError for several
+ */
+export function findClientBundle(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode,
+): FoundBundle {
+  const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : ["sdk"];
+  const named = namedBundle(input, config, mode);
+  if (named === undefined) return discoverBundle(knownConfigDirectory(input.env), roles);
+  const { file, source } = named;
+  const credentials = readCredentials(file);
+  const held = rolesOf(credentials.uris).map(({ role }) => role);
+  if (held.length === 0 || roles.some((role) => held.includes(role))) {
+    return { credentials, source, problems: [] };
+  }
+  // A server bundle would be accepted, but it holds the storage key and must not be passed around.
+  const kind = held.includes("server") ? "a server bundle" : "a TC client bundle";
+  const next = "this command needs one made by `lockd auth new client`";
+  throw new LockdError("no_client_bundle", `${file} (${source}) is ${kind}; ${next}`);
+}
+
+/** A bundle that is configured together with the server goes before the environment's. */
+function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mode) {
+  const { flags, env, takesTcBundle } = input;
+  const { context } = config;
+  // A shell has expanded the variables already; a `$` that is left belongs to the name.
+  const given = (text: string | undefined, source: string) => {
+    const file = firstGiven(text);
+    return file === undefined ? undefined : { file: path.resolve(expandHome(file, env)), source };
+  };
+  const configured = (key: string) => {
+    const text = firstGiven(clientValue(config, key));
+    if (text === undefined) return undefined;
+    const directory = /^[~$]/.test(text) ? "" : path.dirname(config.path ?? "");
+    const file = expandPath(path.isAbsolute(text) ? text : path.join(directory, text), env);
+    return { file, source: `client.${key}` };
+  };
+  const island = mode.kind === "server" ? mode.island : undefined;
+  const ofIsland = (key: string) =>
+    island === undefined ? undefined : configured(`islands.${island}.${key}`);
+  const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
+  const variable = "LOCKD_CLIENT_BUNDLE";
+  // What an earlier `acquire` or an enclosing `run` exported is not meant for every island.
+  const isOfOtherServer = island !== undefined && addedNames(env).includes(variable);
+  return (
+    given(flags.bundle, "--bundle") ??
+    (mode.source === `${context?.source} ${context?.name}` ? ofContext : undefined) ??
+    (takesTcBundle === true ? ofIsland("tc-bundle") : undefined) ??
+    ofIsland("bundle") ??
+    (context?.typed === true ? ofContext : undefined) ??
+    (isOfOtherServer ? undefined : given(env[variable], variable)) ??
+    ofContext ??
+    configured("bundle")
+  );
+}
+
+/**
+ * The one bundle of the first role that has any in the directory. A user's bundle without any URI,
+ * from another CA's tools, counts only if there is no proper one. @throws UsageError for several
+ */
+export function discoverBundle(
+  directory: string | undefined,
+  roles: readonly ClientRole[],
+): FoundBundle {
+  const names = (directory === undefined ? [] : orUndefined(() => readdirSync(directory))) ?? [];
+  const problems: string[] = [];
+  const read = (name: string): Credentials[] => {
+    try {
+      return [readCredentials(path.join(directory ?? "", name))];
+    } catch (error) {
+      problems.push(reasonOf(error));
+      return [];
+    }
+  };
+  for (const role of roles) {
+    const files = names.filter((name) => name.startsWith(prefixes[role]) && name.endsWith(".pem"));
+    const all = files.sort().flatMap(read);
+    const proper = all.filter(({ uris }) => rolesOf(uris).some((one) => one.role === role));
+    const bare = all.filter(({ uris }) => role === "sdk" && uris.length === 0);
+    const found = proper.length > 0 ? proper : bare;
+    if (found.length > 1) {
+      const list = found.map(({ source }) => source).join(", ");
+      throw new UsageError(`there are several client bundles: ${list}; choose one with --bundle`);
+    }
+    if (found.length === 1) return { credentials: found[0], source: "discovery", problems };
+    problems.push(...all.map(({ source }) => `${source} is for another role`));
+  }
+  return { credentials: undefined, source: "discovery", problems };
+}

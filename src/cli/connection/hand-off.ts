@@ -1,0 +1,20 @@
+/** Variables that let the commands of a shell, or of a child process, connect as this one did. */
+import { firstGiven } from "../lease/lease-input.ts";
+
+type Env = NodeJS.ProcessEnv;
+
+export type Variables = Readonly<Record<string, string>>;
+
+/** Lists the variables that lockd set where the user had none, so that it can take them back. */
+export const addedVariable = "LOCKD_CLIENT_ADDED";
+
+export function addedNames(env: Env): readonly string[] {
+  return env[addedVariable]?.match(/\bLOCKD_\w+/g) ?? [];
+}
+
+/** The variables, and the list of those among them that are new to this environment. */
+export function handedOff(variables: Variables, env: Env): Variables {
+  const added = Object.keys(variables).filter((name) => firstGiven(env[name]) === undefined);
+  if (added.length === 0) return variables;
+  return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
+}

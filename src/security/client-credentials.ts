@@ -1,0 +1,73 @@
+/** What a client takes from its bundle. */
+
+import type { BundleOptions, Credentials } from "../api/credentials.ts";
+import { LockdConfigError } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import { parseClientBundle, tlsOptionsOf } from "./bundle.ts";
+import { expandPath, readBundleFile } from "./bundle-file.ts";
+import { altNamesOf, identityOf } from "./certificate.ts";
+import { readClaims } from "./claims.ts";
+
+/** @throws invalid_bundle */
+export function credentialsIn(content: string | Uint8Array, source: string): Credentials {
+  const bundle = parseClientBundle(content, source);
+  const { leaf } = bundle;
+  const { uris } = altNamesOf(leaf);
+  const { ca, cert, key } = tlsOptionsOf(bundle);
+  return {
+    source,
+    identity: identityOf(leaf),
+    notBefore: new Date(leaf.validFrom),
+    notAfter: new Date(leaf.validTo),
+    uris,
+    // Malformed claims grant nothing; the server says what is wrong with them.
+    claims: new Map(orUndefined(() => readClaims(uris))),
+    tls: { ca, cert, key: String(key) },
+  };
+}
+
+/** The path is taken as it is. @throws invalid_bundle */
+export function readCredentials(file: string): Credentials {
+  return credentialsIn(readBundleFile(file, "client"), file);
+}
+
+/**
+ * Reads a client bundle from a path (with `~` and `$VAR`) or from PEM text or bytes.
+ *
+ * @example const { identity, notAfter } = loadBundle("~/.lockd/client.pem");
+ * @throws LockdConfigError when it cannot be read, or lacks a certificate, its key or the CA
+ */
+export function loadBundle(pathOrPem: string | Uint8Array): Credentials {
+  if (isPath(pathOrPem)) return readCredentials(expandPath(pathOrPem, process.env));
+  return credentialsIn(pathOrPem, "bundlePem");
+}
+
+/** Text of several lines is never taken for a path: an error would print it, key and all. */
+function isPath(given: unknown): given is string {
+  return typeof given === "string" && !/\n|-----/.test(given) && given.length < 1_024;
+}
+
+/** The bundle that the options of the library name, not yet read. @throws LockdConfigError */
+export function namedBundle(options: BundleOptions) {
+  const { bundlePath, bundlePem, bundlePathExpand = true } = options;
+  const invalid = (message: string) => new LockdConfigError("invalid_option", message);
+  if (bundlePath === undefined) {
+    if (bundlePem === undefined) return undefined;
+    if (typeof bundlePem === "string" || ArrayBuffer.isView(bundlePem)) return { pem: bundlePem };
+    throw invalid("bundlePem must be PEM text or its bytes");
+  }
+  if (bundlePem !== undefined) throw invalid("give bundlePath or bundlePem, not both");
+  if (!isPath(bundlePath) || bundlePath.trim() === "") {
+    throw invalid("bundlePath must be the path of a file; the content of one goes in bundlePem");
+  }
+  return { file: bundlePathExpand ? expandPath(bundlePath, process.env) : bundlePath };
+}
+
+/** Undefined when the options name no bundle. @throws LockdConfigError */
+export function namedCredentials(options: BundleOptions): Credentials | undefined {
+  const named = namedBundle(options);
+  if (named === undefined) return undefined;
+  return named.file === undefined
+    ? credentialsIn(named.pem, "bundlePem")
+    : readCredentials(named.file);
+}
