@@ -16,6 +16,7 @@ const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   unavailable: "store_unavailable",
   failed: "store_failed",
   corrupt: "store_corrupt",
+  rekeyed: "store_unavailable",
   closed: "store_unavailable",
 };
 

@@ -4,12 +4,14 @@ import type { LockdCall } from "../api/lockd.ts";
 import type { Engine } from "../engine/engine.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
+import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
   readonly jsonBytesMax?: number | undefined;
   readonly defaultTtlSeconds?: number | undefined;
   readonly maxTtlSeconds?: number | undefined;
+  readonly encryption?: EncryptionOptions | undefined;
 }
 
 /**
@@ -35,7 +37,8 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     import("../indexing/open-index.ts"),
     import("../engine/backup/restore-mark.ts"),
   ]);
-  const opened = await openStore(store, { gear: "shared" });
+  const { encryption } = options;
+  const opened = await openStore(store, { gear: "shared", encryption });
   const clock = await StoreClock.open({ store: opened, machine: new SystemClock() });
   const random = systemRandom();
   const island = await backendHash({ store: opened, storeUrl: store, random });
@@ -62,7 +65,7 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
     async restore(source, call) {
       try {
-        return await restoreInline(store, source, call);
+        return await restoreInline({ storeUrl: store, encryption }, source, call);
       } finally {
         mark = await readRestoreMark(opened);
       }
@@ -79,8 +82,8 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
  * open would miss those writes until its own next write.
  */
 export async function finishForDeadOwner(store: string): Promise<void> {
-  const { openStore } = await import("../storage/open.ts");
-  const opened = await openStore(store, { gear: "shared" });
+  const { openLastingStore } = await import("../storage/open.ts");
+  const opened = await openLastingStore(store, { gear: "shared" });
   await opened.close();
 }
 
@@ -89,7 +92,7 @@ export async function finishForDeadOwner(store: string): Promise<void> {
  * refused. @throws invalid_store, store_owned, store_not_empty, backup_damaged
  */
 async function restoreInline(
-  storeUrl: string,
+  { storeUrl, encryption }: { readonly storeUrl: string } & Pick<InlineOptions, "encryption">,
   source: AsyncIterable<Uint8Array>,
   { signal }: LockdCall,
 ): Promise<RestoreResult> {
@@ -104,7 +107,7 @@ async function restoreInline(
     const detail = "what is in memory ends with this process; restore into that of a server";
     throw failure("invalid_store", detail);
   }
-  const store = await openStore(storeUrl, { gear: "exclusive" });
+  const store = await openStore(storeUrl, { gear: "exclusive", encryption });
   try {
     const clock = await StoreClock.open({ store, machine: new SystemClock() });
     return await restoreBackup({ store, clock, random: systemRandom() }, source, signal);

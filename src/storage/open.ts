@@ -1,33 +1,77 @@
 import { hash } from "node:crypto";
 import { failure } from "../api/errors.ts";
 import type { Random } from "../engine/ports/random.ts";
-import type { Store } from "../engine/ports/store.ts";
+import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
+import type { EncryptionOptions } from "./encryption/encryption-options.ts";
+import type { KeyNote } from "./encryption/key-note.ts";
+import type { LastingStore, OpenLastingOptions } from "./lasting-store.ts";
 import { parseStoreUrl } from "./store-url.ts";
 
-/**
- * How a disk store is used: `shared` by several short-lived processes, or `exclusive` by one server
- * that owns it. A memory store is always exclusive.
- */
-export type Gear = "shared" | "exclusive";
+export type { Gear } from "./lasting-store.ts";
 
-export interface OpenStoreOptions {
-  readonly gear: Gear;
-  /** Called with a stable event name for what an operator should know (copied directory, ...). */
-  readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
+export interface OpenStoreOptions extends Pick<OpenLastingOptions, "gear" | "onNotice"> {
+  readonly encryption?: EncryptionOptions | undefined;
 }
 
+/** Attempts to open a store whose keys other processes change at that moment. */
+const openAttemptsMax = 3;
+
 /**
- * Opens the store of a URL, creating it when it does not exist. Each adapter is loaded when used.
- * @throws invalid_store, store_unusable, store_owned, store_version_unknown
+ * Opens the store of a URL, creating it when it does not exist. Each adapter is loaded when used,
+ * and so is encryption.
+ * @throws invalid_store, store_unusable, store_owned, store_version_unknown, store_encrypted,
+ * encrypt_unfinished, invalid_bundle
  */
 export async function openStore(url: string, options: OpenStoreOptions): Promise<Store> {
-  const parsed = parseStoreUrl(url);
-  if (parsed.kind === "memory") {
+  if (parseStoreUrl(url).kind === "memory") {
     const { MemoryStore } = await import("./memory/memory-store.ts");
     return new MemoryStore();
   }
+  const { encryption = {} } = options;
+  const foundingNote = async (): Promise<string | undefined> => {
+    if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
+    return (await import("./encryption/open-encrypted.ts")).foundingNote(encryption);
+  };
+  for (let attempt = 1; ; attempt += 1) {
+    const bare = await openLastingStore(url, { ...options, foundingNote });
+    try {
+      if (bare.keyNote === undefined) return bare;
+      const { openEncrypted } = await import("./encryption/open-encrypted.ts");
+      return await openEncrypted(bare, bare.keyNote, encryption);
+    } catch (error) {
+      await bare.close();
+      if (!(error instanceof StoreFailure)) throw error;
+      if (error.kind === "rekeyed" && attempt < openAttemptsMax) continue;
+      throw failure("store_unusable", `${url} cannot be used: ${error.message}`, { cause: error });
+    }
+  }
+}
+
+/**
+ * Opens a store below its encryption.
+ * @throws invalid_store, store_unusable, store_owned, store_version_unknown
+ */
+export async function openLastingStore(
+  url: string,
+  options: OpenLastingOptions,
+): Promise<LastingStore> {
+  const parsed = parseStoreUrl(url);
+  if (parsed.kind === "memory") throw failure("invalid_store", `${url} is never encrypted`);
   const { openDiskStore } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
   return openDiskStore({ directory: parsed.directory, ...options });
+}
+
+/**
+ * Which keys a store needs; undefined if it is plaintext or does not exist. Needs no key, changes
+ * nothing, and works beside a server. @throws invalid_store, store_unusable, store_version_unknown
+ */
+export async function storeEncryption(url: string): Promise<KeyNote | undefined> {
+  const parsed = parseStoreUrl(url);
+  if (parsed.kind === "memory") return undefined;
+  const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
+  const note = await readKeyNote(parsed.directory);
+  if (note === undefined) return undefined;
+  return (await import("./encryption/key-note.ts")).decodeKeyNote(note, url);
 }
 
 /** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */
@@ -79,6 +123,7 @@ async function keepHash(store: Store, proposal: string): Promise<string> {
 
 async function storedHash(store: Store): Promise<string | undefined> {
   const stored = await store.get(backendIdName);
+  if (stored !== undefined) refuseUnreadable(stored.bytes);
   return (
     Buffer.from(stored?.bytes ?? [])
       .toString("utf8")

@@ -2,19 +2,23 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { newRootKey } from "../../src/security/storage-keys.ts";
 import { observedStore } from "../../src/storage/decorators/observed-store.ts";
+import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
+import type { EncryptionOptions } from "../../src/storage/encryption/encryption-options.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { type Gear, openStore } from "../../src/storage/open.ts";
+import { TestCa } from "../support/certificates.ts";
 import { describeStore, type OpenedStore } from "./store-suite.ts";
 
-async function onDisk(gear: Gear): Promise<OpenedStore> {
+async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<OpenedStore> {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-store-"));
-  let store = await openStore(`disk://${directory}`, { gear });
+  let store = await openStore(`disk://${directory}`, { gear, encryption });
   return {
     store,
     reopen: async () => {
       await store.close();
-      store = await openStore(`disk://${directory}`, { gear });
+      store = await openStore(`disk://${directory}`, { gear, encryption });
       return store;
     },
     close: async () => {
@@ -38,3 +42,12 @@ describeStore("mem:// behind metrics and traces", async () => {
 });
 describeStore("disk://, shared gear", () => onDisk("shared"));
 describeStore("disk://, exclusive gear", () => onDisk("exclusive"));
+describeStore("disk://, encrypted", async () => {
+  const { pem } = await (await TestCa.make()).server();
+  return onDisk("exclusive", { bundle: pem });
+});
+describeStore("mem://, compressed and encrypted during a rotation", async () => {
+  const keys = { active: newRootKey(), retired: [newRootKey()] };
+  const store = encryptedStore(new MemoryStore(), { keys, rootKeys: keys, compress: true });
+  return { store, close: () => store.close() };
+});

@@ -80,11 +80,11 @@ test("fails a store of a newer lockd", async () => {
   const directory = newDirectory();
   await (await filled(directory, "shared")).close();
   const db = new Database(path.join(directory, "lockd.db"));
-  db.prepare("UPDATE meta SET value = 2 WHERE key = 'format'").run();
+  db.prepare("UPDATE meta SET value = 3 WHERE key = 'format'").run();
   db.close();
   const found = storedData(directory);
   expect(found).toMatchObject({ ok: false });
-  expect(found.error).toContain("has format 2; this lockd knows format 1");
+  expect(found.error).toContain("has format 3; this lockd knows formats 1 and 2");
 });
 
 test("fails a dead owner's damaged journal", async () => {

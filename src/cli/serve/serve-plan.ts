@@ -5,6 +5,7 @@ import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpo
 import { parseLogLevel } from "../../host/telemetry.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSize, parseSwitch } from "../values.ts";
+import { encryptionPlan } from "./encryption-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 export type ListenPlan =
@@ -35,6 +36,7 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
   }
   return {
     storeUrl,
+    encryption: encryptionPlan(settings, env),
     listen: listenPlan(settings),
     defaultNamespace: text("default-namespace"),
     jsonBytesMax: parseSize(text("json-max"), "json-max"),

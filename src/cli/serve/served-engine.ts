@@ -8,6 +8,9 @@ import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { MachineClock } from "../../engine/ports/clock.ts";
 import type { Random } from "../../engine/ports/random.ts";
+import type { Store } from "../../engine/ports/store.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { Observers } from "./observers.ts";
 import type { ServePlan } from "./serve-plan.ts";
 
@@ -27,13 +30,34 @@ async function openPlace({ plan, observers, clock: machine, random }: EnginePart
   const { openStore, backendHash } = await import("../../storage/open.ts");
   const onNotice = (event: string, fields: Readonly<Record<string, string | number>>): void =>
     telemetry.warn("storage.backend.core", event, fields);
-  const bare = await openStore(plan.storeUrl, { gear: "exclusive", onNotice });
+  const { encryption } = plan;
+  const hasKey = await bundleHasKey(encryption);
+  const bare = await openStore(plan.storeUrl, { gear: "exclusive", onNotice, encryption });
+  logEncryption(bare, hasKey, telemetry);
   const store = await observers.store(bare);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await StoreClock.open({ store, machine, onStep });
   const island = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
   return { store, clock, island };
+}
+
+/** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
+async function bundleHasKey(options: EncryptionOptions): Promise<boolean> {
+  if (options.bundle === undefined || options.disabled === true) return false;
+  const { foundingKeys } = await import("../../storage/encryption/find-keys.ts");
+  return (await foundingKeys(options)) !== undefined;
+}
+
+function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry: Telemetry): void {
+  if (encryption !== undefined) {
+    const { active, retired } = encryption.keys;
+    const fields = { key_id: active.id, retired_keys_in_use: retired.length };
+    telemetry.info("storage.backend.core", "storage.encrypted", fields);
+  } else if (hasKey && !label.startsWith("mem:")) {
+    const advice = "the store is not encrypted; stop the server and run `lockd encrypt`";
+    telemetry.warn("storage.backend.core", "storage.plaintext", { store: label, advice });
+  }
 }
 
 async function newEngine(
@@ -56,6 +80,7 @@ async function newEngine(
     ...plan,
     ...ports,
     version,
+    qrfState: observers.qrfState,
     transactions: { ...plan.transactions, backendHash: island },
     index: () => index,
     queryEngineDefault: engineDefault,

@@ -4,7 +4,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
-import { type Step, type Store, StoreFailure } from "../ports/store.ts";
+import { refuseUnreadable, type Step, type Store, StoreFailure } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
@@ -22,7 +22,11 @@ export interface RestoreMark {
 
 /** Undefined for a store that was never restored. @throws store errors */
 export async function readRestoreMark(store: Pick<Store, "get">): Promise<RestoreMark | undefined> {
-  const stored = await callStore(() => store.get(markName));
+  const stored = await callStore(async () => {
+    const found = await store.get(markName);
+    if (found !== undefined) refuseUnreadable(found.bytes);
+    return found;
+  });
   if (stored === undefined) return undefined;
   const { v, ...mark } = JSON.parse(Buffer.from(stored.bytes).toString()) as { v: number };
   if (v === formatVersion) return mark as unknown as RestoreMark;

@@ -17,6 +17,25 @@ export interface StoredObject {
   readonly tag: VersionTag;
 }
 
+/** Begins the bytes that `unreadable` makes; no record begins like this. */
+const unreadableMark = "\0unreadable:";
+
+/**
+ * The bytes that a store hands out for an object that it cannot read. So the damage shows where the
+ * object is decoded, like any other, and does not fail the page that it is in.
+ */
+export function unreadable(damage: StoreFailure): Uint8Array {
+  return Buffer.from(unreadableMark + damage.message);
+}
+
+/** @throws StoreFailure "corrupt", with the store's reason, for bytes made by `unreadable` */
+export function refuseUnreadable(bytes: Uint8Array): void {
+  if (bytes[0] !== 0) return;
+  const text = Buffer.from(bytes).toString();
+  if (!text.startsWith(unreadableMark)) return;
+  throw new StoreFailure("corrupt", text.slice(unreadableMark.length));
+}
+
 /** What must hold for a step to take effect: anything, nothing there, or exactly this version. */
 export type Precondition =
   | { readonly kind: "any" }
@@ -42,7 +61,10 @@ export type Plan = readonly Step[];
 /** Max steps in a plan: enough for the largest transaction that the engine writes at once. */
 export const planStepsMax = 256;
 
-/** Max bytes of all records in a plan; a plan of one step may exceed it. */
+/**
+ * Max bytes of all records in a plan; a plan of one step may exceed it. Adapters take 128 bytes
+ * more for each step, which leaves room for encryption.
+ */
 export const planBytesMax = 4 * 1024 * 1024;
 
 /**
@@ -148,10 +170,49 @@ export interface PageOptions {
   readonly limit: number;
 }
 
+/** Encrypts and authenticates values, each bound to a context. */
+export interface Cipher {
+  encrypt(context: string, plain: Uint8Array): Buffer;
+  /** @throws StoreFailure "corrupt" naming the context */
+  decrypt(context: string, encrypted: Uint8Array): Buffer;
+}
+
+/** One page of {@link StoreEncryption.reencrypt}. */
+export interface ReencryptedPage {
+  readonly looked: number;
+  /** What did not decrypt, and why. */
+  readonly damage: readonly string[];
+  readonly isLast: boolean;
+}
+
+/** `id` is that of the root key. */
+interface StoreKey {
+  readonly id: string;
+  readonly bytes: Uint8Array;
+}
+
+/** What an encrypted store offers beyond a plaintext one. */
+export interface StoreEncryption {
+  /** Derived for this store alone from the root keys it depended on when it was opened. */
+  readonly keys: { readonly active: StoreKey; readonly retired: readonly StoreKey[] };
+  /** How many retired keys it still depends on. */
+  retiredKeysInUse(): number;
+  /**
+   * Moves the next `limit` objects from retired keys to the active one; their tags change, their
+   * contents do not. Ends early once `isOver`. After the last page no retired key is in use.
+   * @throws StoreFailure
+   */
+  reencrypt(limit: number, isOver: () => boolean): Promise<ReencryptedPage>;
+  /** The cipher of backups under this root key; undefined when the key is not at hand. */
+  backupCipher(keyId: string): Cipher | undefined;
+}
+
 export interface Store {
   /** Short text for messages and logs, without secrets: `disk:///var/lib/lockd`. */
   readonly label: string;
   readonly capabilities: StoreCapabilities;
+  /** Undefined for a plaintext store. */
+  readonly encryption?: StoreEncryption | undefined;
 
   /**
    * Reads an object whole; undefined when absent. Read-your-writes.
@@ -263,6 +324,8 @@ export type StoreFailureKind =
   | "failed"
   /** Stored bytes are damaged or of an unknown version; the message names the object. */
   | "corrupt"
+  /** The store was encrypted, or got other keys, after this instance opened it: open it again. */
+  | "rekeyed"
   /** The instance was closed. */
   | "closed";
 

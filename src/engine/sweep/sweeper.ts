@@ -122,7 +122,29 @@ export class Sweeper {
       const limit = Math.min(pageSize, opsMax - run.looked);
       if (await this.#page(phase, run, limit, isOver)) this.#at += 1;
     }
+    // If it fails, perhaps for lack of space, the next run gives the other phases their turn.
     this.#at = 0;
+    const isDone = await this.#reencrypt(run, opsMax, isOver);
+    if (!isDone) this.#at = this.#phases.length;
+    return isDone;
+  }
+
+  /** The last phase: moves what depends on a retired storage key. True when nothing is left. */
+  async #reencrypt(run: SweepRun, opsMax: number, isOver: () => boolean): Promise<boolean> {
+    const { store, telemetry } = this.#ports;
+    const { encryption } = store;
+    while (encryption !== undefined && encryption.retiredKeysInUse() > 0) {
+      if (run.looked >= opsMax || isOver()) return false;
+      const limit = Math.min(pageSize, opsMax - run.looked);
+      const { looked, damage, isLast } = await callStore(() => encryption.reencrypt(limit, isOver));
+      run.looked += looked;
+      for (const error of damage) {
+        telemetry.warn("server.lifecycle.core", "sweeper.damaged", { error });
+      }
+      if (!isLast) continue;
+      const unused = encryption.keys.retired.map(({ id }) => id).join(",");
+      telemetry.info("storage.backend.core", "storage.rotation.done", { unused_key_ids: unused });
+    }
     return true;
   }
 

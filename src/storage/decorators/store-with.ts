@@ -5,6 +5,7 @@ export function storeWith(inner: Store, calls: Partial<Store>): Store {
   return {
     label: inner.label,
     capabilities: inner.capabilities,
+    encryption: inner.encryption,
     get: (...given) => inner.get(...given),
     getMany: (...given) => inner.getMany(...given),
     getStream: (...given) => inner.getStream(...given),

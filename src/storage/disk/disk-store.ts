@@ -7,17 +7,17 @@ import {
   type PageOptions,
   type Plan,
   type Snapshot,
-  type Store,
   type StoreCapabilities,
   type StoredObject,
   StoreFailure,
   type StreamPage,
 } from "../../engine/ports/store.ts";
+import type { LastingStore } from "../lasting-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import type { JournaledRows } from "./journal/journaled-rows.ts";
 
 /** The base of the shared and the exclusive disk store: reads, large bodies and closing. */
-export abstract class DiskStore implements Store {
+export abstract class DiskStore implements LastingStore {
   readonly label: string;
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;
@@ -30,6 +30,8 @@ export abstract class DiskStore implements Store {
 
   abstract apply(plan: Plan): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
+  abstract get keyNote(): string | undefined;
+  abstract replaceKeyNote(note: string): Promise<void>;
 
   /** Runs `look` on a consistent view of all acknowledged writes. */
   protected abstract read<T>(look: (stored: JournaledRows) => T): T | Promise<T>;

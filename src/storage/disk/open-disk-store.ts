@@ -1,9 +1,9 @@
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
-import { type Store, StoreFailure } from "../../engine/ports/store.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import { makeDirectory } from "../make-directory.ts";
-import type { OpenStoreOptions } from "../open.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
@@ -19,23 +19,25 @@ import { SharedRows, SharedStore } from "./shared-store.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 
-type OpenDiskOptions = OpenStoreOptions & { readonly directory: string };
+type OpenDiskOptions = OpenLastingOptions & { readonly directory: string };
 
 /**
  * Opens a disk store, shared or exclusive, after recovering what a dead owner left behind.
  * @throws store_unusable, store_owned, store_version_unknown
  */
-export async function openDiskStore(options: OpenDiskOptions): Promise<Store> {
+export async function openDiskStore(options: OpenDiskOptions): Promise<LastingStore> {
   const { directory } = options;
   try {
+    const isMade = existsSync(path.join(directory, markName));
+    const keyNote = isMade ? undefined : await options.foundingNote?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
     const file = path.join(directory, "lockd.db");
     if (options.gear === "shared" && existsSync(file) && !hasRoom(file, smallRoom)) {
-      return sharedStore(directory, new SharedRows(file, undefined));
+      return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Others may be creating, closing or recovering it at this very moment.
-    const rows = await whenFree(() => SqliteRows.open({ path: file }));
+    const rows = await whenFree(() => SqliteRows.open({ path: file, keyNote }));
     try {
       await markDatabaseMade(directory);
       const copied = await whenFree(() => noteWhereabouts(rows));
@@ -48,9 +50,30 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<Store> {
       throw error;
     }
   } catch (error) {
-    if (!(error instanceof StoreFailure)) throw error;
-    const detail = `${directory} cannot be used: ${error.message}`;
-    throw failure("store_unusable", detail, { cause: error });
+    throw unusable(directory, error);
+  }
+}
+
+function unusable(directory: string, error: unknown): unknown {
+  if (!(error instanceof StoreFailure)) return error;
+  const detail = `${directory} cannot be used: ${error.message}`;
+  return failure("store_unusable", detail, { cause: error });
+}
+
+/** Undefined for a plaintext store, and where there is none. @throws store_unusable */
+export async function readKeyNote(directory: string): Promise<string | undefined> {
+  const file = path.join(directory, "lockd.db");
+  try {
+    if (!sizeOf(file)) return undefined;
+    const alone = !hasRoom(file, smallRoom);
+    const rows = await whenFree(() => SqliteRows.open({ path: file, alone }));
+    try {
+      return await whenFree(() => rows.keyNote());
+    } finally {
+      rows.close();
+    }
+  } catch (error) {
+    throw unusable(directory, error);
   }
 }
 
@@ -62,7 +85,7 @@ function makeStoreDirectory(directory: string): void {
   }
 }
 
-async function openShared({ directory }: OpenDiskOptions, rows: SqliteRows): Promise<Store> {
+async function openShared({ directory }: OpenDiskOptions, rows: SqliteRows): Promise<LastingStore> {
   // A live owner is no reason to refuse: reading works, writing will say who owns the store.
   if (readClaim(rows) !== undefined || segmentsIn(directory).length > 0) {
     await finishForDeadOwner(directory, rows).catch(unlessFull);
@@ -70,10 +93,11 @@ async function openShared({ directory }: OpenDiskOptions, rows: SqliteRows): Pro
   return sharedStore(directory, new SharedRows(rows.path, rows));
 }
 
-function sharedStore(directory: string, rows: SharedRows): Store {
+async function sharedStore(directory: string, rows: SharedRows): Promise<LastingStore> {
   const content = new ContentFiles(directory);
   const takeOver = async (): Promise<boolean> => finishForDeadOwner(directory, rows.open());
-  return new SharedStore({ directory, rows, content, takeOver });
+  const keyNote = await whenFree(() => rows.read((some) => some.keyNote()));
+  return new SharedStore({ directory, rows, content, keyNote, takeOver });
 }
 
 /** Ignores a full disk: a dead owner's journal is then read in place instead of recovered. */
@@ -99,7 +123,7 @@ async function recover(directory: string, rows: SqliteRows): Promise<void> {
   await recoverJournal({ directory, rows });
 }
 
-async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<Store> {
+async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<LastingStore> {
   const { directory } = options;
   const lock = OwnerLock.tryTake(directory);
   if (lock === undefined) throw ownedElsewhere(directory, readClaim(rows));
@@ -110,6 +134,9 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<St
     const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000) };
     await whenFree(() => writeClaim(rows, claim));
     rows.checkpoint();
+    if (options.erasesOldData === true) {
+      await (await import("./erase-old-data.ts")).eraseOldData(directory, rows);
+    }
     const content = new ContentFiles(directory);
     await content.clean(Date.now());
     const { openExclusiveStore } = await import("./journal/exclusive-store.ts");

@@ -8,15 +8,17 @@ import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { changesPrefix } from "../../engine/ports/store.ts";
 
-/** The database format; a database with another one is refused. */
-const formatVersion = 1;
+/**
+ * The table of objects in each database format; a database with another format is refused. An
+ * encrypted store has a format of its own, so that a lockd without encryption does not open it.
+ * Its table has another name, so that one that had it open before can no longer read or write.
+ */
+const tables = { 1: "objects", 2: "encrypted_objects" } as const;
 
-const schema = `
-  CREATE TABLE IF NOT EXISTS objects(
-    name TEXT PRIMARY KEY COLLATE BINARY, seq INTEGER NOT NULL, bytes BLOB NOT NULL
-  );
-  CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
-`;
+export type Format = keyof typeof tables;
+
+/** The row of `meta` that holds the key note of an encrypted store. */
+export const keyNoteKey = "encryption";
 
 /** The condition of the partial index below; a statement must repeat it to use the index. */
 const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || char(1114111)`;
@@ -24,10 +26,17 @@ const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || c
 /** Page cache per connection, in KiB; the operating system caches the pages too. */
 const cacheKib = 8 * 1024;
 
-/** Indexes the latest sequence of each tracked name, at one more index write per update. */
-const changesIndex = `CREATE INDEX IF NOT EXISTS changes ON objects(seq) WHERE ${isTracked}`;
+/** `changes` indexes the latest sequence of each tracked name, at one more write per update. */
+const schema = (objects: string): string => `
+  CREATE TABLE IF NOT EXISTS ${objects}(
+    name TEXT PRIMARY KEY COLLATE BINARY, seq INTEGER NOT NULL, bytes BLOB NOT NULL
+  );
+  CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
+  CREATE INDEX IF NOT EXISTS changes ON ${objects}(seq) WHERE ${isTracked};
+`;
 
-export function prepareForWriting(db: Database.Database, path: string): void {
+/** A database that has no tables yet gets them: those of an encrypted store if there is a note. */
+export function prepareForWriting(db: Database.Database, path: string, keyNote?: string): void {
   db.pragma("journal_mode = WAL");
   // better-sqlite3 opens an existing WAL database with NORMAL, which may lose acknowledged writes;
   // so FULL is set and verified every time.
@@ -35,58 +44,70 @@ export function prepareForWriting(db: Database.Database, path: string): void {
   db.pragma(`cache_size = -${cacheKib}`);
   assert.equal(db.pragma("journal_mode", { simple: true }), "wal", `${path} is not in WAL mode`);
   assert.equal(db.pragma("synchronous", { simple: true }), 2, `${path} is not synchronous`);
-  const known = db.prepare("SELECT 1 FROM sqlite_master WHERE name = 'changes'").get();
-  if (known !== undefined) return;
+  if (has(db, "changes")) return;
   db.exec("BEGIN IMMEDIATE");
-  db.exec(schema);
-  db.exec(changesIndex);
-  db.prepare("INSERT OR IGNORE INTO meta(key, value) VALUES('format', ?)").run(formatVersion);
+  // Of two processes that found a store at once, the first decides what kind it is.
+  const isNew = !has(db, "meta");
+  const format = isNew ? (keyNote === undefined ? 1 : 2) : checkVersion(db, path);
+  db.exec(schema(tables[format]));
+  if (isNew) db.prepare(setMeta).run("format", format);
+  if (isNew && keyNote !== undefined) db.prepare(setMeta).run(keyNoteKey, keyNote);
   db.exec("COMMIT");
 }
 
-export function checkVersion(db: Database.Database, path: string): void {
+function has(db: Database.Database, name: string): boolean {
+  return db.prepare("SELECT 1 FROM sqlite_master WHERE name = ?").get(name) !== undefined;
+}
+
+/** @throws store_version_unknown */
+export function checkVersion(db: Database.Database, path: string): Format {
   const row = db.prepare("SELECT value FROM meta WHERE key = 'format'").get();
   const found = Number((row as { value?: unknown } | undefined)?.value);
-  if (found === formatVersion) return;
+  if (found === 1 || found === 2) return found;
   throw failure(
     "store_version_unknown",
-    `${path} has format ${found}; this lockd knows format ${formatVersion}`,
+    `${path} has format ${found}; this lockd knows formats 1 and 2`,
   );
 }
 
-const texts = {
+/** For use inside a write transaction. Statements have to be prepared again afterwards. */
+export function changeToEncrypted(db: Database.Database): void {
+  db.exec(`ALTER TABLE ${tables[1]} RENAME TO ${tables[2]}`);
+  db.prepare(setMeta).run("format", 2);
+}
+
+const setMeta =
+  "INSERT INTO meta(key, value) VALUES(?, ?) " +
+  "ON CONFLICT(key) DO UPDATE SET value = excluded.value";
+
+const texts = (objects: string) => ({
   begin: "BEGIN IMMEDIATE",
   view: "BEGIN",
   commit: "COMMIT",
   rollback: "ROLLBACK",
-  get: "SELECT bytes, seq FROM objects WHERE name = ?",
-  getMany:
-    "SELECT wanted.key AS at, bytes, seq FROM json_each(?) AS wanted " +
-    "CROSS JOIN objects ON objects.name = wanted.value",
-  seq: "SELECT seq FROM objects WHERE name = ?",
-  put:
-    "INSERT INTO objects(name, seq, bytes) VALUES(?, ?, ?) " +
-    "ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes",
-  delete: "DELETE FROM objects WHERE name = ?",
-  list:
-    "SELECT name FROM objects WHERE name >= @from AND name > @after " +
-    "AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit",
-  scan:
-    "SELECT name, seq, bytes FROM objects WHERE name >= @from AND name > @after " +
-    "AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit",
-  changes: `SELECT name, seq, bytes FROM objects
+  get: `SELECT bytes, seq FROM ${objects} WHERE name = ?`,
+  getMany: `SELECT wanted.key AS at, bytes, seq FROM json_each(?) AS wanted
+    CROSS JOIN ${objects} ON ${objects}.name = wanted.value`,
+  seq: `SELECT seq FROM ${objects} WHERE name = ?`,
+  put: `INSERT INTO ${objects}(name, seq, bytes) VALUES(?, ?, ?)
+    ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes`,
+  delete: `DELETE FROM ${objects} WHERE name = ?`,
+  list: `SELECT name FROM ${objects} WHERE name >= @from AND name > @after
+    AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit`,
+  scan: `SELECT name, seq, bytes FROM ${objects} WHERE name >= @from AND name > @after
+    AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit`,
+  changes: `SELECT name, seq, bytes FROM ${objects}
     WHERE seq > ? AND ${isTracked} ORDER BY seq LIMIT ?`,
   meta: "SELECT value FROM meta WHERE key = ?",
-  setMeta:
-    "INSERT INTO meta(key, value) VALUES(?, ?) " +
-    "ON CONFLICT(key) DO UPDATE SET value = excluded.value",
+  setMeta,
   deleteMeta: "DELETE FROM meta WHERE key = ?",
-};
+});
 
-export type Statements = Readonly<Record<keyof typeof texts, Database.Statement>>;
+export type Statements = Readonly<Record<keyof ReturnType<typeof texts>, Database.Statement>>;
 
-export function prepareStatements(db: Database.Database): Statements {
-  const prepared = Object.entries(texts).map(([name, text]) => [name, db.prepare(text)]);
+export function prepareStatements(db: Database.Database, format: Format): Statements {
+  const all = Object.entries(texts(tables[format]));
+  const prepared = all.map(([name, text]) => [name, db.prepare(text)]);
   const statements = Object.fromEntries(prepared) as Statements;
   statements.seq.pluck();
   return statements;

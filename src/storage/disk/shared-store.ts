@@ -36,6 +36,8 @@ interface SharedStoreParts {
   readonly directory: string;
   readonly rows: SharedRows;
   readonly content: ContentFiles;
+  /** As it was when the store was opened. */
+  readonly keyNote: string | undefined;
   /** Called when an owner's claim is in the way; true if the owner was dead and it is cleared. */
   readonly takeOver: () => Promise<boolean>;
 }
@@ -44,6 +46,7 @@ export class SharedStore extends DiskStore {
   readonly capabilities: StoreCapabilities = { exclusive: false, watch: true };
   readonly #parts: SharedStoreParts;
   readonly #journal: JournalReader;
+  #keyNote: string | undefined;
   #queue: QueuedPlan[] = [];
   #flushing: Promise<void> | undefined;
   #failed: StoreFailure | undefined;
@@ -51,6 +54,7 @@ export class SharedStore extends DiskStore {
   constructor(parts: SharedStoreParts) {
     super(parts);
     this.#parts = parts;
+    this.#keyNote = parts.keyNote;
     this.#journal = new JournalReader(parts.directory);
   }
 
@@ -71,8 +75,44 @@ export class SharedStore extends DiskStore {
       file: rows.path,
       content,
       before: () => this.#whenFree(() => rows.read(refuseWhenOwned)),
-      check: refuseWhenOwned,
+      check: (still) => this.#refuseUnlessOurs(still),
     });
+  }
+
+  override putStream(
+    name: string,
+    source: AsyncIterable<Uint8Array>,
+    signal?: AbortSignal,
+  ): Promise<{ readonly size: number }> {
+    return super.putStream(name, this.#underOurKeys(source), signal);
+  }
+
+  /**
+   * The source is first read when its temporary file exists. So either the check fails, or whoever
+   * changes the keys afterwards finds that file.
+   */
+  async *#underOurKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    await whenFree(() => this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)));
+    yield* source;
+  }
+
+  get keyNote(): string | undefined {
+    return this.#keyNote;
+  }
+
+  async replaceKeyNote(note: string): Promise<void> {
+    this.refuseWhenClosed();
+    await this.#whenFree(() => {
+      const rows = this.#parts.rows.open();
+      rows.setKeyNote(note, () => this.#refuseUnlessOurs(rows));
+      this.#keyNote = note;
+    });
+  }
+
+  /** For use inside a transaction. @throws StoreFailure "rekeyed", "owned" */
+  #refuseUnlessOurs(rows: SqliteRows): void {
+    rows.refuseOtherKeyNote(this.#keyNote);
+    refuseWhenOwned(rows);
   }
 
   watch(changed: () => void): { close(): void } {
@@ -112,6 +152,7 @@ export class SharedStore extends DiskStore {
       const journal = isOwned ? this.#journal.read() : [];
       return rows.read((some) =>
         some.inOneView(() => {
+          some.refuseOtherKeyNote(this.#keyNote);
           const lacking = lackingAfter(some.lastSeq(), journal);
           return look(new JournaledRows(some, lacking, this.label));
         }),
@@ -122,6 +163,7 @@ export class SharedStore extends DiskStore {
   /** Like `takeOver`, but false on a full disk: the journal is then read in place. */
   async #takenOver(): Promise<boolean> {
     try {
+      this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote));
       return await this.#parts.takeOver();
     } catch (error) {
       if (error instanceof StoreFailure && error.kind === "full") return false;
@@ -145,7 +187,7 @@ export class SharedStore extends DiskStore {
       const results = await this.#whenFree(() => {
         const rows = this.#parts.rows.open();
         const plans = batch.map(({ plan }) => plan);
-        return rows.applyPlans(plans, () => refuseWhenOwned(rows));
+        return rows.applyPlans(plans, () => this.#refuseUnlessOurs(rows));
       });
       for (const [at, { resolve, reject }] of batch.entries()) {
         const result = results[at];

@@ -6,16 +6,16 @@
 import { isMainThread } from "node:worker_threads";
 import Database from "better-sqlite3";
 import { byBytes } from "../../bytes/byte-order.ts";
-import type {
-  ApplyResult,
-  NamedObject,
-  NamePage,
-  ObjectPage,
-  Plan,
-  Step,
-  StoredObject,
+import {
+  type ApplyResult,
+  type NamedObject,
+  type NamePage,
+  type ObjectPage,
+  type Plan,
+  type Step,
+  type StoredObject,
   StoreFailure,
-  VersionTag,
+  type VersionTag,
 } from "../../engine/ports/store.ts";
 import { firstFailingStep } from "../check-plan.ts";
 import { scanPage } from "../pages.ts";
@@ -23,7 +23,10 @@ import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
 import type { JournalEntry } from "./journal/segment-format.ts";
 import { openPrivate } from "./private-database.ts";
 import {
+  changeToEncrypted,
   checkVersion,
+  type Format,
+  keyNoteKey,
   prepareForWriting,
   prepareStatements,
   type Statements,
@@ -42,24 +45,28 @@ export class SqliteRows {
   readonly path: string;
   readonly #db: Database.Database;
   readonly #isAlone: boolean;
-  readonly #statements: Statements;
+  #format: Format;
+  #statements: Statements;
 
   private constructor(path: string, db: Database.Database, isAlone = false) {
     this.path = path;
     this.#db = db;
     this.#isAlone = isAlone;
-    this.#statements = prepareStatements(db);
+    this.#format = checkVersion(db, path);
+    this.#statements = prepareStatements(db, this.#format);
   }
 
   /**
    * Opens or creates the database. `alone` opens it for reading under an exclusive lock, which
-   * needs no shared memory and therefore no free space.
+   * needs no shared memory and therefore no free space. With `keyNote`, a database that this call
+   * creates is that of an encrypted store.
    * @throws StoreFailure, store_version_unknown
    */
   static open(options: {
     readonly path: string;
     readonly readonly?: boolean;
     readonly alone?: boolean;
+    readonly keyNote?: string | undefined;
   }): SqliteRows {
     const { path, alone = false } = options;
     let db: Database.Database | undefined;
@@ -72,10 +79,9 @@ export class SqliteRows {
         if (options.readonly === true) db = new Database(path, { readonly: true, timeout: 0 });
         else {
           db = openPrivate(path, { timeout: 0 });
-          prepareForWriting(db, path);
+          prepareForWriting(db, path, options.keyNote);
         }
       }
-      checkVersion(db, path);
       return new SqliteRows(path, db, alone);
     } catch (error) {
       db?.close();
@@ -198,6 +204,53 @@ export class SqliteRows {
   setMeta(key: string, value: string | undefined): void {
     const { deleteMeta, setMeta } = this.#statements;
     this.#write(() => (value === undefined ? deleteMeta.run(key) : setMeta.run(key, value)));
+  }
+
+  /** The key note as it is now; undefined for a plaintext store. @throws StoreFailure */
+  keyNote(): string | undefined {
+    const note = this.getMeta(keyNoteKey);
+    if (note !== undefined || this.#format === 1) return note;
+    throw new StoreFailure("corrupt", `${this.path} is encrypted, but does not name its keys`);
+  }
+
+  /** @throws StoreFailure "rekeyed" unless the key note is still the known one */
+  refuseOtherKeyNote(known: string | undefined): void {
+    const isStale = known !== undefined && this.#format === 1;
+    if (this.keyNote() === known && !isStale) return;
+    const change = this.#format === 1 ? "was encrypted" : "got other storage keys";
+    throw new StoreFailure("rekeyed", `${this.path} ${change} after this process opened it`);
+  }
+
+  /**
+   * Writes the key note durably. The first one changes the database's format.
+   * @param guard throws to refuse it, inside the transaction
+   */
+  setKeyNote(note: string, guard: () => void): void {
+    this.#write(() => {
+      guard();
+      if (this.#format === 1) changeToEncrypted(this.#db);
+      this.#statements.setMeta.run(keyNoteKey, note);
+    });
+    this.#format = 2;
+    this.#statements = this.#call(() => prepareStatements(this.#db, this.#format));
+  }
+
+  /**
+   * Rewrites the database and empties its log, so that neither file holds anything that was deleted
+   * or replaced. Needs room for two more copies of the data.
+   * @throws StoreFailure; "unavailable" while another process reads
+   */
+  eraseOldData(): void {
+    // The first round finds a reader before the work is done, not after.
+    this.#emptyLog();
+    this.#call(() => this.#db.exec("VACUUM"));
+    this.#emptyLog();
+  }
+
+  #emptyLog(): void {
+    const busy = this.#call(() => this.#db.pragma("wal_checkpoint(TRUNCATE)", { simple: true }));
+    if (busy === 0) return;
+    throw new StoreFailure("unavailable", `${this.path}: another process reads it; a backup?`);
   }
 
   /** Starts a read transaction that lasts until `close`; needs a dedicated connection. */

@@ -7,12 +7,13 @@ import type {
   ApplyResult,
   Plan,
   Snapshot,
-  Store,
   StoreCapabilities,
 } from "../../../engine/ports/store.ts";
+import type { LastingStore } from "../../lasting-store.ts";
 import type { ContentFiles } from "../content-files.ts";
 import { takeSnapshot } from "../disk-snapshot.ts";
 import { DiskStore } from "../disk-store.ts";
+import { whenFree } from "../sqlite-failure.ts";
 import { type JournalParts, JournalWriter } from "./journal-writer.ts";
 import { JournaledRows } from "./journaled-rows.ts";
 
@@ -25,7 +26,7 @@ interface ExclusiveStoreParts extends JournalParts {
   readonly onClosed: (clean: boolean) => void;
 }
 
-export async function openExclusiveStore(parts: ExclusiveStoreParts): Promise<Store> {
+export async function openExclusiveStore(parts: ExclusiveStoreParts): Promise<LastingStore> {
   const writer = await JournalWriter.open(parts);
   return new ExclusiveStore(parts, writer);
 }
@@ -53,6 +54,17 @@ class ExclusiveStore extends DiskStore {
     this.refuseWhenClosed();
     const { rows, content } = this.#parts;
     return takeSnapshot({ file: rows.path, content, before: () => this.#writer.moved() });
+  }
+
+  get keyNote(): string | undefined {
+    return this.#parts.rows.keyNote();
+  }
+
+  /** Waits for the mover, so that the database never holds a record whose key it does not name. */
+  async replaceKeyNote(note: string): Promise<void> {
+    this.refuseWhenClosed();
+    await this.#writer.moved();
+    await whenFree(() => this.#parts.rows.setKeyNote(note, () => {}));
   }
 
   protected read<T>(look: (stored: JournaledRows) => T): T {

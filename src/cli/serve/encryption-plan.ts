@@ -1,0 +1,56 @@
+/** Where a server or a command looks for storage keys, by the same settings. */
+import { existsSync } from "node:fs";
+import path from "node:path";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import { knownConfigDirectory, type LoadedConfig, serverValue } from "../connection/config-file.ts";
+import { parseSwitch } from "../values.ts";
+import type { SettingValues } from "./settings.ts";
+
+function defaultBundle(env: NodeJS.ProcessEnv): string | undefined {
+  const directory = knownConfigDirectory(env);
+  return directory && path.join(directory, "server.pem");
+}
+
+/** To a server, a bundle in the default place is as good as a named one. @throws UsageError */
+export function encryptionPlan(settings: SettingValues, env: NodeJS.ProcessEnv): EncryptionOptions {
+  const isOn = (name: keyof SettingValues): boolean => parseSwitch(settings[name].text, name);
+  const usual = defaultBundle(env);
+  const present = usual !== undefined && existsSync(usual) ? usual : undefined;
+  return {
+    bundle: settings.bundle.text.trim() || present,
+    defaultBundle: usual,
+    disabled: isOn("disable-storage-encryption"),
+    compress: isOn("storage-encryption-snappy"),
+  };
+}
+
+/**
+ * For a command that opens a store itself. Reads no file, and not the table of server settings,
+ * which every command would then have to load. @throws UsageError
+ */
+export function commandEncryption(given: {
+  /** What the client's own settings name; it may be a client bundle. */
+  readonly bundle: string | undefined;
+  readonly disabled: boolean | undefined;
+  readonly env: NodeJS.ProcessEnv;
+  readonly config: LoadedConfig;
+}): EncryptionOptions {
+  const { env, config } = given;
+  const fromEnv = (key: string) => env[`LOCKD_${key.toUpperCase().replaceAll("-", "_")}`];
+  const fromFile = (key: string) => serverValue(config, key);
+  const switchIn = (from: typeof fromEnv, key: string): boolean | undefined => {
+    const text = from(key);
+    return text === undefined || text === "" ? undefined : parseSwitch(text, key);
+  };
+  const disabledIn = (from: typeof fromEnv): boolean | undefined => {
+    const isOn = switchIn(from, "storage-encryption");
+    return isOn === undefined ? switchIn(from, "disable-storage-encryption") : !isOn;
+  };
+  const snappy = "storage-encryption-snappy";
+  return {
+    bundle: [given.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
+    defaultBundle: defaultBundle(env),
+    disabled: given.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
+    compress: switchIn(fromEnv, snappy) ?? switchIn(fromFile, snappy),
+  };
+}

@@ -1,0 +1,148 @@
+/**
+ * Encrypts bodies of any length in bounded memory, each bound to a context such as its name: a
+ * header (data-keys.ts) with a data key of the body's own, then chunks of 64 KiB, each followed by
+ * its tag. The last chunk is shorter, and may be empty. A chunk's nonce holds its number and
+ * whether it is the last, so chunks cannot be reordered, repeated or dropped.
+ */
+import type { KeyObject } from "node:crypto";
+import { ExactReads } from "../../bytes/exact-reads.ts";
+import { freeBytes } from "../../bytes/free-bytes.ts";
+import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { Compression } from "./compression.ts";
+import {
+  associatedData,
+  checkHeader,
+  DataKeys,
+  decryptMessage,
+  encryptMessage,
+  headerBytes,
+  isCompressed,
+  markCompressed,
+  notAuthentic,
+  tagBytes,
+} from "./data-keys.ts";
+
+const chunkBytes = 64 * 1024;
+const storedChunkBytes = chunkBytes + tagBytes;
+
+/**
+ * Only shorter bodies are compressed, as a whole and in memory. A store tells a body's size before
+ * its bytes, and that of a longer one has to follow from the stored size.
+ */
+export const compressedBodyBytesMax = 4 * 1024 * 1024;
+
+export class BodyCipher {
+  readonly #dataKeys: DataKeys;
+  readonly #compression: Compression;
+
+  constructor(keys: StorageKeys, options: { readonly compress?: boolean | undefined } = {}) {
+    this.#dataKeys = new DataKeys(keys);
+    this.#compression = new Compression(options);
+  }
+
+  /** Each chunk, of the source and of the result, is valid until the next one is asked for. */
+  async *encrypt(context: string, source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const reads = new ExactReads(source);
+    try {
+      const { key, header } = this.#dataKeys.make("B");
+      const aheadBytes = this.#compression.isOn ? compressedBodyBytesMax : chunkBytes;
+      let ahead = await reads.take(aheadBytes);
+      let isWhole = ahead.length < aheadBytes;
+      const packed = isWhole ? this.#compression.pack(ahead) : undefined;
+      if (packed !== undefined) markCompressed(header);
+      ahead = packed ?? ahead;
+      const message = messages(key, header, context);
+      yield header;
+      for (;;) {
+        if (ahead.length === 0 && !isWhole) {
+          ahead = await reads.take(chunkBytes);
+          isWhole = ahead.length < chunkBytes;
+        }
+        const plain = ahead.subarray(0, chunkBytes);
+        ahead = ahead.subarray(plain.length);
+        const isLast = plain.length < chunkBytes;
+        const { text, tag } = encryptMessage(message(isLast), plain);
+        yield text;
+        freeBytes(text);
+        yield tag;
+        if (isLast) return;
+      }
+    } finally {
+      await reads.close();
+    }
+  }
+
+  /**
+   * Checks the length and the first chunk; the others are checked before they are handed out.
+   * Closes `stored` when it fails. @throws StoreFailure "corrupt" naming the context
+   */
+  async decrypt(context: string, stored: ObjectStream): Promise<ObjectStream> {
+    const { body } = stored;
+    try {
+      const reads = new ExactReads(body.lent?.() ?? body);
+      const header = Buffer.from(await reads.take(headerBytes));
+      checkHeader(context, "B", header);
+      const message = messages(this.#dataKeys.unwrap(context, header), header, context);
+      const fullChunks = Math.floor((stored.size - headerBytes) / storedChunkBytes);
+      const size = stored.size - headerBytes - (fullChunks + 1) * tagBytes;
+      if (size < fullChunks * chunkBytes) throw notAuthentic(context);
+      const next = async (): Promise<Buffer> => {
+        const chunk = await reads.take(storedChunkBytes);
+        return decryptMessage(message(chunk.length < storedChunkBytes), context, chunk);
+      };
+      const plain = plainBody(await next(), next, () => body.close());
+      return isCompressed(header)
+        ? await unpacked(plain, this.#compression)
+        : { size, body: plain };
+    } catch (error) {
+      await body.close();
+      throw error;
+    }
+  }
+}
+
+/** Gives the key, nonce and associated data of one chunk after the other. */
+function messages(key: KeyObject, header: Buffer, context: string) {
+  const message = { key, nonce: Buffer.alloc(12), associated: associatedData(header, context) };
+  let number = 0;
+  return (isLast: boolean) => {
+    message.nonce.writeUIntBE(number, 5, 6);
+    message.nonce[11] = isLast ? 1 : 0;
+    number += 1;
+    return message;
+  };
+}
+
+function plainBody(
+  first: Buffer,
+  next: () => Promise<Buffer>,
+  close: () => Promise<void>,
+): BodyStream {
+  async function* iterate(done: (chunk: Buffer) => void): AsyncGenerator<Uint8Array> {
+    try {
+      let chunk = first;
+      while (chunk.length === chunkBytes) {
+        // Stay one ahead: a reader that has all bytes would not wait for an empty last chunk.
+        const following = await next();
+        yield chunk;
+        done(chunk);
+        chunk = following;
+      }
+      if (chunk.length > 0) yield chunk;
+    } finally {
+      await close();
+    }
+  }
+  return { [Symbol.asyncIterator]: () => iterate(() => {}), lent: () => iterate(freeBytes), close };
+}
+
+async function unpacked(packed: BodyStream, compression: Compression): Promise<ObjectStream> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of packed) chunks.push(chunk);
+  const plain = compression.unpack(Buffer.concat(chunks));
+  async function* iterate(): AsyncGenerator<Uint8Array> {
+    yield plain;
+  }
+  return { size: plain.length, body: { [Symbol.asyncIterator]: iterate, close: async () => {} } };
+}

@@ -1,0 +1,129 @@
+/**
+ * Encrypts record values and bodies above any store, each bound to its name. Names, sizes and times
+ * stay visible. A record that does not decrypt is handed on as `unreadable`, so that it fails where
+ * any damaged record does and leaves the rest of its page alone.
+ */
+import {
+  type ObjectPage,
+  type Step,
+  type Store,
+  type StoredObject,
+  type StoreEncryption,
+  StoreFailure,
+  unreadable,
+} from "../../engine/ports/store.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { storeWith } from "../decorators/store-with.ts";
+import { scanPage } from "../pages.ts";
+import { EncryptedBodies } from "./encrypted-bodies.ts";
+import { keyById } from "./find-keys.ts";
+import { Reencryption } from "./reencryption.ts";
+import { ValueCipher } from "./value-cipher.ts";
+
+export interface EncryptedStoreOptions {
+  /** The store's own keys. */
+  readonly keys: StorageKeys;
+  /** The bundle's keys, for backups: these outlive the store, and may be older than its keys. */
+  readonly rootKeys: StorageKeys;
+  readonly compress?: boolean | undefined;
+  /** Records durably that nothing depends on a retired key any more. */
+  readonly onReencrypted?: () => Promise<void>;
+}
+
+export function encryptedStore(inner: Store, options: EncryptedStoreOptions): Store {
+  const values = new ValueCipher(options.keys, options);
+  const bodies = new EncryptedBodies(options.keys, options);
+  const closing = new AbortController();
+  const { changesSince } = inner;
+
+  const encrypted = (step: Step): Step =>
+    step.kind === "put" ? { ...step, bytes: values.encrypt(step.name, step.bytes) } : step;
+
+  const decrypted = (name: string, stored: StoredObject | undefined): StoredObject | undefined =>
+    stored && { bytes: plainBytes(values, name, stored.bytes), tag: stored.tag };
+
+  function* decryptedObjects({ objects }: Pick<ObjectPage, "objects">) {
+    for (const { name, bytes, tag } of objects) {
+      yield { name, bytes: plainBytes(values, name, bytes), tag };
+    }
+  }
+
+  /** Compressed records grow when they are read, so the page may end earlier. */
+  const decryptedPage = (page: ObjectPage): ObjectPage =>
+    scanPage(decryptedObjects(page), page.objects.length, page.more);
+
+  return storeWith(inner, {
+    encryption: encryptionOf(inner, options, closing.signal),
+    get: async (name, signal) => decrypted(name, await inner.get(name, signal)),
+    async getMany(names, signal) {
+      const found = await inner.getMany(names, signal);
+      return names.map((name, at) => decrypted(name, found[at]));
+    },
+    apply: (plan) => inner.apply(plan.map(encrypted)),
+    scan: async (prefix, page) => decryptedPage(await inner.scan(prefix, page)),
+    ...(changesSince && {
+      async changesSince(cursor, limit) {
+        const page = await changesSince.call(inner, cursor, limit);
+        const { objects } = decryptedPage(page);
+        if (objects.length === page.objects.length) return { ...page, objects };
+        // Only the inner store can tell where a shorter page ends.
+        const shorter = await changesSince.call(inner, cursor, objects.length);
+        return { ...shorter, objects: [...decryptedObjects(shorter)] };
+      },
+    }),
+    getStream: (name, signal) => bodies.read(inner, name, signal),
+    putStream: (name, source, signal) => bodies.write(inner, name, source, signal),
+    deleteStream: (name) => bodies.delete(inner, name),
+    async listStreams(prefix, page) {
+      const { names, next } = await inner.listStreams(prefix, page);
+      return { names: bodies.namesOf(names).filter((name) => name.startsWith(prefix)), next };
+    },
+    async snapshot() {
+      const still = await inner.snapshot();
+      return {
+        scan: async (prefix, page) => decryptedPage(await still.scan(prefix, page)),
+        getStream: (name) => bodies.read(still, name),
+        close: () => still.close(),
+      };
+    },
+    close() {
+      closing.abort(new StoreFailure("closed", `${inner.label} was closed`));
+      return inner.close();
+    },
+  });
+}
+
+function plainBytes(values: ValueCipher, name: string, stored: Uint8Array): Uint8Array {
+  try {
+    return values.decrypt(name, stored);
+  } catch (error) {
+    if (error instanceof StoreFailure && error.kind === "corrupt") return unreadable(error);
+    throw error;
+  }
+}
+
+function encryptionOf(
+  inner: Store,
+  options: EncryptedStoreOptions,
+  signal: AbortSignal,
+): StoreEncryption {
+  const { keys, rootKeys, compress, onReencrypted } = options;
+  let work =
+    keys.retired.length === 0 ? undefined : new Reencryption(inner, { keys, compress, signal });
+  return {
+    keys,
+    retiredKeysInUse: () => (work === undefined ? 0 : keys.retired.length),
+    async reencrypt(limit, isOver) {
+      const page = (await work?.page(limit, isOver)) ?? { looked: 0, damage: [], isLast: true };
+      if (work !== undefined && page.isLast) {
+        await onReencrypted?.();
+        work = undefined;
+      }
+      return page;
+    },
+    backupCipher(keyId) {
+      const active = keyById(rootKeys, keyId);
+      return active && new ValueCipher({ active, retired: [] }, { compress });
+    },
+  };
+}

@@ -1,0 +1,109 @@
+/** Finds storage keys in the bundles that the options name. */
+import assert from "node:assert";
+import { existsSync } from "node:fs";
+import { failure } from "../../api/errors.ts";
+import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
+import { invalidBundle, parsePem } from "../../security/pem.ts";
+import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
+import { derivedKey } from "./data-keys.ts";
+import type { EncryptionOptions } from "./encryption-options.ts";
+import type { KeyNote } from "./key-note.ts";
+
+const serverAuth = "1.3.6.1.5.5.7.3.1";
+
+interface ReadBundle {
+  readonly source: string;
+  readonly content: string | Uint8Array;
+}
+
+function* namedBundles({ bundle = [] }: EncryptionOptions): Generator<ReadBundle> {
+  for (const named of [bundle].flat()) {
+    if (named.includes("-----BEGIN")) yield { source: "(given as PEM)", content: named };
+    else yield fromFile(expandPath(named, process.env));
+  }
+}
+
+function fromFile(source: string): ReadBundle {
+  return { source, content: readBundleFile(source, "server") };
+}
+
+/**
+ * The keys of the first server bundle that is named; undefined if only client bundles are.
+ * @throws invalid_bundle, also for a server bundle without a storage key
+ */
+export async function foundingKeys(options: EncryptionOptions): Promise<StorageKeys | undefined> {
+  const { parseServerBundle } = await import("../../security/bundle.ts");
+  for (const { source, content } of namedBundles(options)) {
+    const { storageKeys, leaf } = parseServerBundle(content, source);
+    if (storageKeys !== undefined) return storageKeys;
+    if (leaf.keyUsage?.includes(serverAuth) !== true) continue;
+    const wayOut = "reissue with 'lockd auth new server', or say --disable-storage-encryption";
+    throw invalidBundle(source, `it has no storage key; ${wayOut}`);
+  }
+  return undefined;
+}
+
+interface Search {
+  /** Of the first bundle that has any. */
+  readonly keys: StorageKeys | undefined;
+  /** What was found where, for a message. */
+  readonly report: string;
+}
+
+/** Looks in the named bundles, then in the default one. @throws invalid_bundle */
+export function searchKeys(options: EncryptionOptions): Search {
+  const { defaultBundle } = options;
+  const findings: string[] = [];
+  function* bundles(): Generator<ReadBundle> {
+    yield* namedBundles(options);
+    if (defaultBundle === undefined) return;
+    if (existsSync(defaultBundle)) yield fromFile(defaultBundle);
+    else findings.push(`bundle ${defaultBundle} not found`);
+  }
+  for (const { source, content } of bundles()) {
+    const keys = storageKeysIn(parsePem(content, source), source);
+    const ids = keys && rootKeys(keys).map(({ id }) => id);
+    findings.push(`bundle ${source} has ${ids ? `only ${keysText(ids)}` : "no storage key"}`);
+    if (keys !== undefined) return { keys, report: findings.join(", ") };
+  }
+  return { keys: undefined, report: findings.join(", ") || "no bundle was named" };
+}
+
+/**
+ * The keys of a bundle that holds all the wanted ones. `what` names the store or backup.
+ * @throws store_encrypted, invalid_bundle
+ */
+export function keysFor(
+  what: string,
+  keyIds: readonly string[],
+  options: EncryptionOptions,
+): StorageKeys {
+  const { keys, report } = searchKeys(options);
+  const missing = keyIds.filter((id) => keys === undefined || keyById(keys, id) === undefined);
+  if (keys !== undefined && missing.length === 0) return keys;
+  const needs = `${what} was written with encryption and needs ${keysText(missing)}`;
+  throw failure("store_encrypted", `${needs}; ${report}`);
+}
+
+/** A store's own keys, derived from the root keys that its note lists; all must be there. */
+export function keysOfStore(roots: StorageKeys, { keyIds, salt }: KeyNote): StorageKeys {
+  const [active, ...retired] = keyIds.map((id): RootKey => {
+    const root = keyById(roots, id);
+    assert(root !== undefined, `the storage key ${id} was found before`);
+    return { id, bytes: derivedKey(root.bytes, "lockd/store/v1", salt) };
+  });
+  assert(active !== undefined, "a key note lists a key");
+  return { active, retired };
+}
+
+function rootKeys({ active, retired }: StorageKeys): readonly RootKey[] {
+  return [active, ...retired];
+}
+
+export function keyById(keys: StorageKeys, keyId: string): RootKey | undefined {
+  return rootKeys(keys).find(({ id }) => id === keyId);
+}
+
+function keysText(ids: readonly string[]): string {
+  return `storage ${ids.length === 1 ? "key" : "keys"} ${ids.join(" and ")}`;
+}

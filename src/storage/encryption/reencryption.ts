@@ -1,0 +1,172 @@
+/**
+ * Encrypts under the active key whatever is not: the plaintext of a store that is being converted,
+ * or what a retired key encrypted. One pass over records, then bodies, a page at a time, beside
+ * other writers that use the active key. Nothing about the pass is stored, since every object says
+ * what it is: after a crash a new one finds what is left.
+ */
+import {
+  type NamedObject,
+  type ObjectStream,
+  planStepsMax,
+  type ReencryptedPage,
+  type Step,
+  type Store,
+  StoreFailure,
+} from "../../engine/ports/store.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { scanPage } from "../pages.ts";
+import { keyIdIn } from "./data-keys.ts";
+import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
+import { ValueCipher } from "./value-cipher.ts";
+
+interface ReencryptionOptions {
+  readonly keys: StorageKeys;
+  readonly compress?: boolean | undefined;
+  /** Only a conversion trusts plaintext: otherwise it would authenticate a forgery. */
+  readonly acceptsPlaintext?: boolean;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export class Reencryption {
+  /** What has been encrypted so far. */
+  readonly done = { records: 0, bodies: 0, bodyBytes: 0 };
+  readonly #store: Store;
+  readonly #options: ReencryptionOptions;
+  readonly #values: ValueCipher;
+  readonly #bodies: EncryptedBodies;
+  #phase: "records" | "bodies" = "records";
+  #after: string | undefined;
+
+  /** `store` is the one below the encryption. */
+  constructor(store: Store, options: ReencryptionOptions) {
+    this.#store = store;
+    this.#options = options;
+    this.#values = new ValueCipher(options.keys, options);
+    this.#bodies = new EncryptedBodies(options.keys, options);
+  }
+
+  /** A page that fails or is cut short is repeated by the next call. @throws StoreFailure */
+  async page(limit: number, isOver: () => boolean = () => false): Promise<ReencryptedPage> {
+    this.#options.signal?.throwIfAborted();
+    const damage: string[] = [];
+    if (this.#phase === "records") {
+      const looked = await this.#recordPage(Math.min(limit, planStepsMax), damage);
+      return { looked, damage, isLast: false };
+    }
+    const { names, next } = await this.#store.listStreams("", { after: this.#after, limit });
+    for (const [looked, name] of names.entries()) {
+      if (isOver()) return { looked, damage, isLast: false };
+      await this.#body(name, damage);
+    }
+    this.#after = next;
+    return { looked: names.length, damage, isLast: next === undefined };
+  }
+
+  async #recordPage(limit: number, damage: string[]): Promise<number> {
+    const { objects, more } = await this.#store.scan("", { after: this.#after, limit });
+    let left = objects.flatMap((object) => this.#record(object, damage) ?? []);
+    while (left.length > 0) {
+      // The records have grown, and a plan has the same limit of bytes as a page.
+      const some = scanPage(left, planStepsMax).objects;
+      await this.#replace(some);
+      left = left.slice(some.length);
+    }
+    this.#after = more ? objects.at(-1)?.name : undefined;
+    if (!more) this.#phase = "bodies";
+    return objects.length;
+  }
+
+  /** The record under the active key; undefined if it stays as it is. */
+  #record({ name, bytes, tag }: NamedObject, damage: string[]): NamedObject | undefined {
+    let plain = bytes;
+    try {
+      plain = this.#values.decrypt(name, bytes);
+      if (keyIdIn(bytes) === this.#options.keys.active.id) return undefined;
+    } catch (error) {
+      if (!isCorrupt(error)) throw error;
+      if (this.#options.acceptsPlaintext !== true) {
+        damage.push(error.message);
+        return undefined;
+      }
+    }
+    return { name, bytes: this.#values.encrypt(name, plain), tag };
+  }
+
+  async #replace(records: readonly NamedObject[]): Promise<void> {
+    const steps = records.map(
+      ({ name, bytes, tag }): Step => ({ kind: "put", name, bytes, when: { kind: "tag", tag } }),
+    );
+    while (steps.length > 0) {
+      const result = await this.#store.apply([...steps]);
+      if (result.kind === "applied") break;
+      if (result.kind === "unknown") {
+        const detail = `${this.#store.label}: the outcome of a write could not be found out`;
+        throw new StoreFailure("unavailable", detail, { cause: result.cause });
+      }
+      // Whoever was faster has deleted that record, or written it under the active key.
+      steps.splice(result.step, 1);
+    }
+    this.done.records += steps.length;
+  }
+
+  /** Writes the new copy before it deletes the old one. */
+  async #body(stored: string, damage: string[]): Promise<void> {
+    const { keys, acceptsPlaintext = false } = this.#options;
+    const { name, keyId } = partsOfStoredName(stored);
+    if (keyId !== undefined && !keys.retired.some(({ id }) => id === keyId)) return;
+    const target = storedBodyName(name, keys.active.id);
+    // Outside a conversion no record refers to a plaintext body: it is left from a refused write.
+    const isWanted = keyId !== undefined || acceptsPlaintext;
+    if (isWanted && !(await this.#has(target))) {
+      await this.#copy(stored, damage);
+      // It was deleted while it was copied, and must not come back.
+      if (!(await this.#has(stored))) await this.#store.deleteStream(target);
+    }
+    await this.#store.deleteStream(stored);
+  }
+
+  async #copy(stored: string, damage: string[]): Promise<void> {
+    const { keys, signal } = this.#options;
+    const { name, keyId } = partsOfStoredName(stored);
+    try {
+      await this.#reading(stored, async (found) => {
+        const plain = keyId === undefined ? found : await this.#bodies.cipher.decrypt(name, found);
+        await this.#bodies.write(this.#store, name, chunksOf(plain), signal);
+        this.done.bodies += 1;
+        this.done.bodyBytes += plain.size;
+      });
+    } catch (error) {
+      if (!isCorrupt(error) || keyId === undefined) throw error;
+      damage.push(error.message);
+      // Moved as it is, so that it is still reported when read, and deleted with its record.
+      const target = storedBodyName(name, keys.active.id);
+      await this.#reading(stored, (found) =>
+        this.#store.putStream(target, chunksOf(found), signal),
+      );
+    }
+  }
+
+  #has(stored: string): Promise<boolean> {
+    return this.#reading(stored, async () => {});
+  }
+
+  /** False when the body is absent. */
+  async #reading(stored: string, use: (found: ObjectStream) => Promise<unknown>): Promise<boolean> {
+    const found = await this.#store.getStream(stored);
+    if (found === undefined) return false;
+    try {
+      await use(found);
+      return true;
+    } finally {
+      await found.body.close();
+    }
+  }
+}
+
+function chunksOf({ body }: ObjectStream): AsyncIterable<Uint8Array> {
+  return body.lent?.() ?? body;
+}
+
+function isCorrupt(error: unknown): error is StoreFailure {
+  return error instanceof StoreFailure && error.kind === "corrupt";
+}

@@ -1,0 +1,37 @@
+/** What an adapter whose data outlives the process adds to the store port, for encryption. */
+import type { Store } from "../engine/ports/store.ts";
+
+/**
+ * How a disk store is used: `shared` by several short-lived processes, or `exclusive` by one server
+ * that owns it. A memory store is always exclusive.
+ */
+export type Gear = "shared" | "exclusive";
+
+export interface OpenLastingOptions {
+  readonly gear: Gear;
+  /** Called with a stable event name for what an operator should know (copied directory, ...). */
+  readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
+  /**
+   * Asked before a store is created: its key note, or undefined for a plaintext store. Of several
+   * processes that create one store at once, one decides.
+   */
+  readonly foundingNote?: () => Promise<string | undefined>;
+  /**
+   * Exclusive gear only: first erases every trace of what was deleted or replaced, and whatever is
+   * derived from the store's contents.
+   */
+  readonly erasesOldData?: boolean;
+}
+
+/**
+ * A store that keeps a key note: a short text, readable without a key, that marks it as encrypted
+ * and names its keys. Once another process has changed the note, every read and write of records
+ * and every `putStream` fails with "rekeyed", so nothing is written in plaintext or under a key
+ * that is being retired.
+ */
+export interface LastingStore extends Store {
+  /** Undefined for a plaintext store. */
+  readonly keyNote: string | undefined;
+  /** Durable when it resolves. @throws StoreFailure */
+  replaceKeyNote(note: string): Promise<void>;
+}
