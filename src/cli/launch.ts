@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
+import type { Interfaces } from "@oclif/core";
 import type { Outline } from "./completion/plan.ts";
 import { homeDirectory, loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
@@ -17,6 +18,7 @@ import {
   readProgram,
 } from "./program.ts";
 import { UsageError } from "./usage-error.ts";
+import { parseSwitch } from "./values.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(words: readonly string[], root: string): Promise<void> {
@@ -64,7 +66,22 @@ async function runCommand(
   { words, longForm = false }: { readonly words: readonly string[]; readonly longForm?: boolean },
 ): Promise<void> {
   const Command = await withHome(() => loadCommand(id));
-  await new Command(words, { id, version: program.version, longForm }).execute();
+  const spelled = plainSwitches(words, { ...Command.baseFlags, ...Command.flags });
+  await new Command(spelled, { id, version: program.version, longForm }).execute();
+}
+
+/** Rewrites a switch with a value, such as `--propagate=false`, which the parser does not know. */
+export function plainSwitches(words: readonly string[], flags: Interfaces.FlagInput): string[] {
+  const own = ownWords(words).length;
+  return words.flatMap((word, at) => {
+    const [, name = "", value] = /^--([\w-]+)=(.*)$/.exec(word) ?? [];
+    const flag = flags[name];
+    if (at >= own || value === undefined || flag?.type !== "boolean") return word;
+    if (parseSwitch(value, `--${name}`)) return `--${name}`;
+    if (flag.allowNo) return `--no-${name}`;
+    // Leaving the word out would let the variable turn the switch on; the parser refuses it.
+    return flag.env !== undefined && process.env[flag.env] ? word : [];
+  });
 }
 
 /** An oclif dependency looks up the home directory on import, and throws when there is none. */

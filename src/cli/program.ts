@@ -90,7 +90,11 @@ export function longestCommand(
   return undefined;
 }
 
-type CommandClass = new (argv: readonly string[], context: CommandContext) => BaseCommand;
+type CommandClass = Pick<typeof BaseCommand, "baseFlags" | "flags"> &
+  (new (
+    argv: readonly string[],
+    context: CommandContext,
+  ) => BaseCommand);
 
 /** Loads one command; the bundler includes every file that the import pattern can match. */
 export async function loadCommand(id: string): Promise<CommandClass> {

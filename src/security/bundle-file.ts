@@ -1,9 +1,13 @@
 /** Reads bundles from files. */
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import path from "node:path";
 import { LockdConfigError } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
 import { invalidBundle } from "./pem.ts";
+
+/** Room for half a million revoked serials; a larger file was named by mistake. */
+const bundleBytesMax = 16 * 1024 ** 2;
 
 /** The absolute path, with a leading `~`, `$VAR` and `${VAR}` expanded. @throws invalid_bundle */
 export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
@@ -20,6 +24,7 @@ export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
 /** The bytes of a bundle of this kind. @throws invalid_bundle */
 export function readBundleFile(file: string, kind: "ca" | "server" | "client"): Buffer {
   try {
+    if (statSync(file).size > bundleBytesMax) throw new Error("it is too large to be one");
     return readFileSync(file);
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
@@ -27,4 +32,12 @@ export function readBundleFile(file: string, kind: "ca" | "server" | "client"): 
       code === "ENOENT" ? `not found (run 'lockd auth new ${kind}')` : `cannot be read: ${message}`;
     throw new LockdConfigError("invalid_bundle", `bundle ${file} ${problem}`, { cause });
   }
+}
+
+/** The files `<prefix>*.pem` of a directory, in order; none if it cannot be listed. */
+export function bundleFilesIn(directory: string, prefix: string): string[] {
+  return (orUndefined(() => readdirSync(directory)) ?? [])
+    .filter((name) => name.startsWith(prefix) && name.endsWith(".pem"))
+    .sort()
+    .map((name) => path.join(directory, name));
 }

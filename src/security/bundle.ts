@@ -45,11 +45,9 @@ export function parseClientBundle(content: string | Uint8Array, source: string):
 export function parseServerBundle(content: string | Uint8Array, source: string): ServerBundle {
   const parts = partsOf(content, source);
   const bundle = leafBundle(parts, "server");
-  const lists = parts.blocks.filter(({ label }) => label === denylistLabel);
-  const lines = lists.flatMap(({ bytes }) => bytes.toString().split("\n"));
   return {
     ...bundle,
-    denylist: lines.flatMap((line) => normalSerial(line) ?? []),
+    denylist: denylistIn(parts.blocks),
     storageKeys: storageKeysOf(parts, bundle.cas),
     hasCaKey: bundle.cas.some((ca) => keyOf(ca, parts) !== undefined),
   };
@@ -77,6 +75,19 @@ export function parseCaBundle(content: string | Uint8Array, source: string): CaB
 export function certificatesIn(blocks: readonly PemBlock[], source: string): X509Certificate[] {
   const own = blocks.filter(({ label }) => label === "CERTIFICATE");
   return own.map((block) => decoded(block, source, () => new X509Certificate(block.bytes)));
+}
+
+/** The revoked serials among the blocks. */
+export function denylistIn(blocks: readonly PemBlock[]): string[] {
+  const lists = blocks.filter(({ label }) => label === denylistLabel);
+  const lines = lists.flatMap(({ bytes }) => bytes.toString().split("\n"));
+  return lines.flatMap((line) => normalSerial(line) ?? []);
+}
+
+/** The block that revokes these serials; none for an empty list. */
+export function denylistBlocks(serials: readonly string[]): PemBlock[] {
+  const bytes = Buffer.from([...new Set(serials)].sort().join("\n"));
+  return serials.length === 0 ? [] : [{ label: denylistLabel, headers: {}, bytes }];
 }
 
 /** The options of `node:tls` that present the bundle's certificate and trust only its CAs. */

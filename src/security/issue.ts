@@ -5,7 +5,6 @@ import {
   generateKeyPairSync,
   type KeyObject,
   randomBytes,
-  webcrypto,
   X509Certificate,
 } from "node:crypto";
 import { isIP } from "node:net";
@@ -48,7 +47,7 @@ export async function issueCa(terms: Terms): Promise<Issued> {
   const extensions = [
     new x509.KeyUsagesExtension(keyCertSign | cRLSign | digitalSignature, true),
     new x509.BasicConstraintsExtension(true, 0, true),
-    await x509.SubjectKeyIdentifierExtension.create(publicKeyOf(key), false, webcrypto as never),
+    await x509.SubjectKeyIdentifierExtension.create(publicKeyOf(key)),
   ];
   return await signed({ terms, key, extensions }, { name: nameOf(terms), key });
 }
@@ -83,20 +82,17 @@ async function signed(
   issuer: { readonly name: x509.Name; readonly key: KeyObject },
 ): Promise<Issued> {
   const der = new Uint8Array(keyBlock(issuer.key).bytes);
-  const certificate = await x509.X509CertificateGenerator.create(
-    {
-      serialNumber: newSerial(),
-      subject: nameOf(terms),
-      issuer: issuer.name,
-      notBefore: new Date(terms.nowMs - backdatingMs),
-      notAfter: new Date(terms.nowMs + terms.validForMs),
-      publicKey: publicKeyOf(key),
-      signingKey: await webcrypto.subtle.importKey("pkcs8", der, ed25519, false, ["sign"]),
-      signingAlgorithm: ed25519,
-      extensions,
-    },
-    webcrypto as never,
-  );
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: newSerial(),
+    subject: nameOf(terms),
+    issuer: issuer.name,
+    notBefore: new Date(terms.nowMs - backdatingMs),
+    notAfter: new Date(terms.nowMs + terms.validForMs),
+    publicKey: publicKeyOf(key),
+    signingKey: await crypto.subtle.importKey("pkcs8", der, ed25519, false, ["sign"]),
+    signingAlgorithm: ed25519,
+    extensions,
+  });
   return { certificate: new X509Certificate(new Uint8Array(certificate.rawData)), key };
 }
 

@@ -38,15 +38,32 @@ export function storageKeysIn(
   blocks: readonly PemBlock[],
   source: string,
 ): StorageKeys | undefined {
-  const keys = (wanted: string): RootKey[] =>
+  const [active, ...retired] = rootKeysIn(blocks, source);
+  const hasActive = blocks.some(({ label }) => label === storageLabels.active);
+  return hasActive && active !== undefined ? { active, retired } : undefined;
+}
+
+/** Every key among the blocks, the active one first. @throws invalid_bundle */
+export function rootKeysIn(blocks: readonly PemBlock[], source: string): RootKey[] {
+  return [storageLabels.active, storageLabels.retired].flatMap((wanted) =>
     blocks
       .filter(({ label }) => label === wanted)
       .map(({ bytes }) => {
         if (bytes.length === rootKeyBytes) return rootKeyOf(bytes);
         throw invalidBundle(source, `its ${wanted} block does not hold ${rootKeyBytes} bytes`);
-      });
-  const [active, ...others] = keys(storageLabels.active);
-  return active && { active, retired: [...others, ...keys(storageLabels.retired)] };
+      }),
+  );
+}
+
+/** Makes `active` the active key, and retires each of the others once. */
+export function activate(active: RootKey, others: readonly RootKey[]): StorageKeys {
+  const byId = new Map(others.map((key) => [key.id, key]));
+  byId.delete(active.id);
+  return { active, retired: [...byId.values()] };
+}
+
+export function isStorageBlock({ label }: PemBlock): boolean {
+  return Object.values<string>(storageLabels).includes(label);
 }
 
 /**

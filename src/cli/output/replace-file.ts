@@ -59,6 +59,8 @@ export async function openReplacement(file: string, given?: number) {
     /** Renames the temporary file into place. */
     async commit(): Promise<void> {
       await writing(file, async () => {
+        // After `sudo lockd …` the owner must still be able to read the file. Only root may.
+        if (isFile && found !== undefined) await handle.chown(found.uid, found.gid).catch(() => {});
         if (isFile) await handle.chmod(mode);
         await handle.close();
         if (isFile) await rename(temporary, place);

@@ -1,0 +1,43 @@
+/** What the four `auth new` commands share. */
+import path from "node:path";
+import type { CaBundle } from "../../security/bundle.ts";
+import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { plainLines, plainText } from "../output/plain-text.ts";
+import { bundleFacts } from "./bundle-facts.ts";
+import { type BundleKind, fileFor, placeOf, targetOf } from "./bundle-places.ts";
+import type { Written } from "./new-bundles.ts";
+import { readCa } from "./read-bundle.ts";
+import { blocksAt, changeBundlesIn } from "./save-bundle.ts";
+
+interface NewFlags extends FormFlags {
+  readonly "ca-in"?: string | undefined;
+  readonly out?: string | undefined;
+  readonly force?: boolean | undefined;
+}
+
+const names: Readonly<Record<BundleKind, string>> = {
+  ca: "ca bundle",
+  server: "server bundle",
+  client: "client certificate",
+  "tc-client": "tc client certificate",
+};
+
+/** Chooses the file, has `write` fill it, and reports it. */
+export async function issueInto(
+  kind: BundleKind,
+  flags: NewFlags,
+  write: (file: string, ca: () => CaBundle) => Promise<Written>,
+): Promise<void> {
+  const target = targetOf(flags, kind, process.env);
+  const caFile = () => placeOf(flags["ca-in"], "ca.pem", process.env);
+  // Fails before a directory is made for nothing.
+  if (kind !== "ca") readCa(caFile());
+  const caution = kind === "ca" ? ", and a new CA means new bundles for everybody" : "";
+  const { file, notes } = await changeBundlesIn(path.dirname(target.file), () =>
+    write(fileFor(target, caution), () => readCa(caFile())),
+  );
+  const from = kind === "server" ? `ca certificate referenced from ${caFile()}\n` : "";
+  const text = plainLines(`${names[kind]} written to ${file}\n${from}`);
+  await writeResult(flags, bundleFacts(file, blocksAt(file)), text);
+  for (const line of notes) note(`note: ${plainText(line)}`);
+}

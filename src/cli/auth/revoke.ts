@@ -1,0 +1,78 @@
+/** `auth revoke`: adds serials to the denylists of server bundles. */
+
+import { createPrivateKey } from "node:crypto";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { denylistBlocks, denylistLabel, type ServerBundle } from "../../security/bundle.ts";
+import { normalSerial } from "../../security/certificate.ts";
+import { formatPem, type PemBlock } from "../../security/pem.ts";
+import { isStorageBlock } from "../../security/storage-keys.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
+import { fileFor, type Target } from "./bundle-places.ts";
+import { bundlesIn, readCa, readServer } from "./read-bundle.ts";
+import { changeBundlesIn, saveBundle } from "./save-bundle.ts";
+
+export interface Revocation {
+  readonly serials: readonly string[];
+  readonly source: string;
+  readonly target: Target;
+  /** Also changes every `server*.pem` beside `source`. */
+  readonly propagates: boolean;
+}
+
+/** Skips a leading `client`. @throws UsageError */
+export function serialsOf(words: readonly string[]): string[] {
+  const given = words.slice(words[0] === "client" ? 1 : 0);
+  const where = "lockd auth inspect client shows serials";
+  if (given.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
+  return given.map((word) => {
+    const serial = normalSerial(word);
+    if (serial === undefined) throw new UsageError(`"${word}" is no serial in hex; ${where}`);
+    return serial;
+  });
+}
+
+/**
+ * All bundles get the same list, which has what any of them had. One that cannot be changed does
+ * not hold up the others: it is returned among the `failures`.
+ */
+export async function revoke({ serials, source, target, propagates }: Revocation) {
+  // Fails before a directory is made for nothing.
+  readServer(source);
+  return await changeBundlesIn(path.dirname(propagates ? source : target.file), async () => {
+    const bundle = readServer(source);
+    const file = fileFor(target);
+    const beside = propagates ? bundlesIn(path.dirname(source), "server") : [];
+    const others = beside.filter((other) => other !== file);
+    const listOf = (other: string) => orUndefined(() => readServer(other).denylist) ?? [];
+    const all = [...serials, ...bundle.denylist, ...[file, ...others].flatMap(listOf)];
+    const denylist = [...new Set(all)].sort();
+    await saveBundle(file, withDenylist(bundle, denylist));
+    const propagated: string[] = [];
+    const failures: string[] = [];
+    for (const other of others) {
+      try {
+        await saveBundle(other, withDenylist(readServer(other), denylist));
+        propagated.push(other);
+      } catch (error) {
+        failures.push(reasonOf(error));
+      }
+    }
+    return { updated: file, propagated, failures, denylist };
+  });
+}
+
+function withDenylist(bundle: ServerBundle, serials: readonly string[]): PemBlock[] {
+  const blocks = bundle.blocks.filter(
+    (block) => block.label !== denylistLabel && !isSpareCaKey(block, bundle),
+  );
+  const storage = blocks.findIndex(isStorageBlock);
+  return blocks.toSpliced(storage === -1 ? blocks.length : storage, 0, ...denylistBlocks(serials));
+}
+
+/** The CA's key in an older bundle is left out, unless that might destroy its last copy. */
+function isSpareCaKey(block: PemBlock, { hasCaKey, source }: ServerBundle): boolean {
+  if (!hasCaKey || !block.label.endsWith("PRIVATE KEY")) return false;
+  const ca = orUndefined(() => readCa(path.join(path.dirname(source), "ca.pem")));
+  return ca?.key.equals(createPrivateKey(formatPem([{ ...block, headers: {} }]))) === true;
+}

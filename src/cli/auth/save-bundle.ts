@@ -1,0 +1,52 @@
+/**
+ * Writes bundles. A storage key is the only way into an encrypted store, so whatever replaces a
+ * file goes through {@link saveBundle}, which refuses to drop one, `--force` or not.
+ */
+import { existsSync, statSync } from "node:fs";
+import path from "node:path";
+import { readBundleFile } from "../../security/bundle-file.ts";
+import { formatPem, type PemBlock, parsePem } from "../../security/pem.ts";
+import { rootKeysIn } from "../../security/storage-keys.ts";
+import { withFileLock } from "../output/file-lock.ts";
+import { replaceFile, writing } from "../output/replace-file.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
+
+/** The start of the labels of storage keys and denylists, which cannot be issued again. */
+const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
+
+/** Makes the directory if need be, and keeps other commands from changing its bundles. */
+export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
+  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  await writing(directory, () => makeDirectory(directory, 0o700));
+  return await withFileLock(path.join(directory, ".bundles.lock"), change);
+}
+
+/**
+ * The blocks of a file that may be missing or hold anything.
+ * @throws UsageError if it is damaged and might hold a storage key or a denylist
+ */
+export function blocksAt(file: string): PemBlock[] {
+  if (!existsSync(file)) return [];
+  if (!statSync(file).isFile()) throw new UsageError(`${file} is not a regular file`);
+  const bytes = readBundleFile(file, "server");
+  try {
+    return parsePem(bytes, file);
+  } catch (error) {
+    // Without its zero bytes, UTF-16 reads as ASCII.
+    if (!irreplaceable.test(bytes.toString("latin1").replaceAll("\0", ""))) return [];
+    const way = "it may hold a storage key or revocations, so mend it or move it away first";
+    throw new UsageError(`${reasonOf(error)}; ${way}`, error);
+  }
+}
+
+/** @throws UsageError rather than lose a storage key; file_unwritable */
+export async function saveBundle(file: string, blocks: readonly PemBlock[]): Promise<void> {
+  const kept = new Set(rootKeysIn(blocks, file).map(({ id }) => id));
+  const lost = rootKeysIn(blocksAt(file), file).find(({ id }) => !kept.has(id));
+  if (lost !== undefined) {
+    throw new UsageError(
+      `${file} holds the storage key ${lost.id}, which would be lost; write to another file`,
+    );
+  }
+  await replaceFile(file, formatPem(blocks), { mode: 0o600, durable: true });
+}

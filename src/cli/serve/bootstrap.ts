@@ -1,0 +1,112 @@
+/**
+ * `--bootstrap DIR`: makes the files that a first server needs. Each is written whole, after those
+ * it depends on, and none is ever replaced; so a run that was killed is finished by the next.
+ */
+import { existsSync } from "node:fs";
+import path from "node:path";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { claimsFrom } from "../../security/claims.ts";
+import { placeOf } from "../auth/bundle-places.ts";
+import { bundleProblems } from "../auth/bundle-problems.ts";
+import { familyOf } from "../auth/examine-bundles.ts";
+import { readCa } from "../auth/read-bundle.ts";
+import { changeBundlesIn } from "../auth/save-bundle.ts";
+import { expandHome, expandStoreUrl } from "../connection/config-file.ts";
+import { replaceFile, writing } from "../output/replace-file.ts";
+import { configText } from "./settings.ts";
+
+export interface BootstrapInput {
+  readonly directory: string;
+  /** Named by flag or environment. */
+  readonly config: string | undefined;
+  readonly store: string | undefined;
+  /** Gets `LOCKD_CONFIG_DIR`, unless it has one. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly nowMs: number;
+  readonly telemetry: Telemetry;
+}
+
+export type BootstrapFiles = ReturnType<typeof filesOf>;
+
+const sys = "cli.bootstrap";
+const yearMs = 8760 * 3_600_000;
+
+function filesOf({ directory: given, config, env }: BootstrapInput) {
+  const directory = placeOf(given, "--bootstrap", env);
+  const at = (name: string): string => path.join(directory, name);
+  // A config file that the server would read anyway is not shadowed by a new one.
+  const usual = env.LOCKD_CONFIG_DIR ? placeOf(undefined, "config.yaml", env) : "";
+  const found = existsSync(usual) ? usual : at("config.yaml");
+  return {
+    ca: at("ca.pem"),
+    server: at("server.pem"),
+    client: at("client.pem"),
+    tcClient: at("tc-client.pem"),
+    denylist: at("server.denylist"),
+    config: config === undefined ? found : path.resolve(expandHome(config, env)),
+  };
+}
+
+/** @throws UsageError, invalid_bundle, invalid_store, file_unwritable */
+export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> {
+  const { env, nowMs, telemetry } = input;
+  const files = filesOf(input);
+  const directory = path.dirname(files.ca);
+  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  // A mistyped store must not end up in the file.
+  if (input.store !== undefined) parseStoreUrl(expandStoreUrl(input.store, env));
+  // With nothing to make, the directory may be read-only.
+  if (missing(files).length > 0) {
+    const makers = await makersOf(files, input);
+    await changeBundlesIn(directory, async () => {
+      for (const name of missing(files)) {
+        await makers[name](files[name]);
+        telemetry.info(sys, "bootstrap.created", { path: files[name] });
+      }
+    });
+  }
+  env.LOCKD_CONFIG_DIR ||= directory;
+  for (const file of [files.ca, files.server, files.client, files.tcClient].filter(existsSync)) {
+    for (const { text, fix } of bundleProblems(file, familyOf(file), { nowMs })) {
+      telemetry.warn(sys, "bootstrap.bundle_problem", { path: file, problem: text, fix });
+    }
+  }
+  return files;
+}
+
+/**
+ * A server bundle without its CA means that the CA is kept elsewhere. Clients of a new CA would be
+ * refused by that server, so none are made.
+ */
+function missing(files: BootstrapFiles): (keyof BootstrapFiles)[] {
+  const canIssue = existsSync(files.ca) || !existsSync(files.server);
+  const bundles = canIssue ? (["ca", "server", "client", "tcClient"] as const) : [];
+  return ([...bundles, "denylist", "config"] as const).filter((name) => !existsSync(files[name]));
+}
+
+async function makersOf(files: BootstrapFiles, { store = "mem://", nowMs }: BootstrapInput) {
+  const { writeCa, writeClient, writeServer } = await import("../auth/new-bundles.ts");
+  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  const terms = (commonName: string, years: number) => ({
+    commonName,
+    nowMs,
+    validForMs: years * yearMs,
+  });
+  const claims = claimsFrom([["default", "rw"]]);
+  const ca = () => readCa(files.ca);
+  const settings = { store, bundle: files.server, "denylist-path": files.denylist };
+  // For the coordinator; this version accepts the key and has no use for it.
+  const tcClient = `\ntc-client-bundle: ${JSON.stringify(files.tcClient)}\n`;
+  return {
+    ca: (file: string) => writeCa(file, terms("lockd-root", 10)),
+    server: (file: string) =>
+      writeServer(file, ca(), { ...terms("lockd-anywhere", 2), hosts: ["*"] }),
+    client: (file: string) => writeClient(file, ca(), { ...terms("lockd-client", 1), claims }),
+    tcClient: (file: string) => writeClient(file, ca(), terms("lockd-tc-client", 1)),
+    denylist: (file: string) => replaceFile(file, "", { durable: true }),
+    async config(file: string) {
+      await writing(file, () => makeDirectory(path.dirname(file), 0o700));
+      await replaceFile(file, configText(settings) + tcClient, { durable: true });
+    },
+  };
+}

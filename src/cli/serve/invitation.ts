@@ -1,0 +1,76 @@
+/** What a bootstrapped server prints once it listens: how to connect the next machine. */
+import { existsSync } from "node:fs";
+import { hostname, networkInterfaces } from "node:os";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { placesIn } from "../auth/bundle-places.ts";
+import { admissionOf, bundleProblems } from "../auth/bundle-problems.ts";
+import { shellWord } from "../output/eval-output.ts";
+import { plainLines } from "../output/plain-text.ts";
+import type { BootstrapFiles } from "./bootstrap.ts";
+import type { SettingValues } from "./settings.ts";
+
+export interface Invitation {
+  /** As the server reports it, such as `https://[::]:9341`. */
+  readonly endpoint: string;
+  readonly machine: { readonly name: string; readonly address: string | undefined };
+  readonly files: Pick<BootstrapFiles, "ca" | "server" | "client" | "config">;
+  readonly store: string;
+  /** What to do first, if the server would not accept the client bundle. */
+  readonly obstacle: string | undefined;
+}
+
+export function invitationText(invitation: Invitation): string {
+  const { files, store } = invitation;
+  const keyFile = existsSync(files.ca) ? files.ca : files.server;
+  const keeping = /^\s*mem(ory)?:/i.test(store)
+    ? [
+        "Nothing is kept: the store is mem://, and is gone when this server stops.",
+        `To keep it, start with --store disk:///var/lib/lockd, or set store in ${files.config}.`,
+      ]
+    : [`Back up ${keyFile}: without its key an encrypted store cannot be read.`];
+  return plainLines(["", ...connecting(invitation), "", ...keeping, "", ""].join("\n"));
+}
+
+function connecting({ endpoint, machine, files, obstacle }: Invitation): string[] {
+  const [, scheme, bound = "", port] = /^(https?):\/\/(.*):(\d+)$/.exec(endpoint) ?? [];
+  const isEverywhere = ["", "[::]", "0.0.0.0"].includes(bound);
+  const url =
+    scheme === undefined ? endpoint : `${scheme}://${isEverywhere ? machine.name : bound}:${port}`;
+  const command = `lockd status hello --server ${shellWord(url)}`;
+  if (scheme !== "https") return ["This server asks for no certificate. Try it:", `  ${command}`];
+  const first = obstacle === undefined ? [] : [obstacle, ""];
+  if (/^(127\.|\[::1\]$|localhost$)/.test(bound)) {
+    return [
+      ...first,
+      `Only this machine can connect; for others, start with --listen :${port}. Try it:`,
+      `  ${command} --bundle ${shellWord(files.client)}`,
+    ];
+  }
+  const { address } = machine;
+  return [
+    ...first,
+    `To connect another machine, copy ${files.client} to it, and run there:`,
+    `  ${command} --bundle client.pem`,
+    ...(isEverywhere && address !== undefined
+      ? [`If the name ${machine.name} is unknown there, use ${address}.`]
+      : []),
+  ];
+}
+
+/** The text for this machine, with the client bundle checked against the running server's. */
+export function invite(files: BootstrapFiles, settings: SettingValues, endpoint: string): string {
+  const places = placesIn(settings, process.env);
+  const admission = orUndefined(() => admissionOf(places.bundle(), places));
+  const problems = bundleProblems(files.client, "client", { nowMs: Date.now(), admission });
+  const failed = problems.find(({ level }) => level === "fail");
+  const outward = Object.values(orUndefined(networkInterfaces) ?? {})
+    .flat()
+    .find((one) => one?.family === "IPv4" && !one.internal);
+  return invitationText({
+    endpoint,
+    machine: { name: hostname(), address: outward?.address },
+    files,
+    store: settings.store.text,
+    obstacle: failed && `${failed.text}\n  fix: ${failed.fix}`,
+  });
+}

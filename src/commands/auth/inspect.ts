@@ -1,0 +1,32 @@
+import { inspectBundles } from "../../cli/auth/examine-bundles.ts";
+import { type Family, families } from "../../cli/auth/read-bundle.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Args, Flags, outputIn } from "../../cli/flags.ts";
+
+export default class AuthInspect extends BaseCommand {
+  static override summary = "Show the names, serials, rights and expiry of bundles";
+  static override description =
+    "Shows the bundles of the config directory, or the files of --in, which may also be bare " +
+    "certificates. Keys are never printed; storage keys are shown by their ids.";
+  static override examples = [
+    "lockd auth inspect",
+    "lockd auth inspect server",
+    "lockd auth inspect client --in worker-1.pem --json | jq -r '.[0].serial'",
+  ];
+  static override args = {
+    kind: Args.string({ description: "default: all", options: [...families], ignoreStdin: true }),
+  };
+  static override flags = {
+    in: Flags.string({
+      description: "file to show; may be repeated",
+      multiple: true,
+      multipleNonGreedy: true,
+    }),
+    output: outputIn("text", "json"),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, args } = await this.parse(AuthInspect);
+    await inspectBundles(args.kind as Family | undefined, flags);
+  }
+}

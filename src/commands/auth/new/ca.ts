@@ -1,0 +1,37 @@
+import { newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import { BaseCommand } from "../../../cli/base-command.ts";
+import { Flags } from "../../../cli/flags.ts";
+import { UsageError } from "../../../cli/usage-error.ts";
+
+export default class AuthNewCa extends BaseCommand {
+  static override summary = "Make the CA that signs all bundles, and the storage key";
+  static override description =
+    "Back this file up, and keep it private: it can issue any right, and without its storage " +
+    "key an encrypted store cannot be read. Exit code 4: the file exists. --force makes a new " +
+    "CA, with which all bundles must be issued anew; the old storage keys stay in the file.";
+  static override examples = [
+    "lockd auth new ca",
+    "lockd auth new ca --cn team-a --out /etc/lockd/ca.pem",
+    "lockd auth new ca --rotate-storage-key && lockd auth new server --force",
+  ];
+  static override flags = {
+    ...newFlags("ca"),
+    "rotate-storage-key": Flags.boolean({
+      description: "keep the CA, and retire its storage key for a new one",
+    }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(AuthNewCa);
+    const terms = termsOf(flags, Date.now());
+    const rotates = flags["rotate-storage-key"];
+    const unused = ["cn", "valid-for"].find((name) => rotates && this.input.typed.has(name));
+    if (unused !== undefined) {
+      throw new UsageError(`--rotate-storage-key keeps the certificate; leave out --${unused}`);
+    }
+    const { issueInto } = await import("../../../cli/auth/new-command.ts");
+    const { rotateStorageKey, writeCa } = await import("../../../cli/auth/new-bundles.ts");
+    if (rotates) await issueInto("ca", { ...flags, force: true }, rotateStorageKey);
+    else await issueInto("ca", flags, (file) => writeCa(file, terms));
+  }
+}

@@ -1,0 +1,36 @@
+import { caInFlag, claimsOf, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import { BaseCommand } from "../../../cli/base-command.ts";
+import { Flags } from "../../../cli/flags.ts";
+
+export default class AuthNewClient extends BaseCommand {
+  static override summary = "Issue a client bundle with rights in some namespaces";
+  static override description =
+    "The one file that a client needs: copy it to <config-dir>/client.pem there, or name it " +
+    "with --bundle. A namespace's own right counts, even if that for all is stronger. " +
+    "Exit code 4: the file of --out exists.";
+  static override examples = [
+    "lockd auth new client",
+    "lockd auth new client --cn worker-1 -n default,orders=w --out worker-1.pem",
+    "lockd auth new client --cn dashboard --read-all --valid-for 720h",
+  ];
+  static override flags = {
+    ...caInFlag,
+    ...newFlags("client"),
+    namespace: Flags.string({
+      char: "n",
+      description: "rights, as NAME[=r|w|rw], several with commas; default default=rw",
+      multiple: true,
+    }),
+    "read-all": Flags.boolean({ description: "may read in every namespace" }),
+    "write-all": Flags.boolean({ description: "may write in every namespace" }),
+    "rw-all": Flags.boolean({ description: "may read and write in every namespace" }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(AuthNewClient);
+    const terms = { ...termsOf(flags, Date.now()), claims: claimsOf(flags) };
+    const { issueInto } = await import("../../../cli/auth/new-command.ts");
+    const { writeClient } = await import("../../../cli/auth/new-bundles.ts");
+    await issueInto("client", flags, (file, ca) => writeClient(file, ca(), terms));
+  }
+}

@@ -1,0 +1,32 @@
+import { caInFlag, hostsOf, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import { BaseCommand } from "../../../cli/base-command.ts";
+import { Flags } from "../../../cli/flags.ts";
+
+export default class AuthNewServer extends BaseCommand {
+  static override summary = "Issue a server bundle, for mTLS and the encryption of its store";
+  static override description =
+    "The bundle has every right and the storage key: keep it on the server. --force renews one, " +
+    "and keeps its node id, denylist and storage keys; restart the server to use it. " +
+    "Exit code 4: the file of --out exists.";
+  static override examples = [
+    "lockd auth new server",
+    "lockd auth new server --hosts locks-1.example.com,10.0.0.5 --out locks-1.pem",
+    "lockd auth new server --force",
+  ];
+  static override flags = {
+    ...caInFlag,
+    ...newFlags("server"),
+    hosts: Flags.string({
+      description: "names and addresses of the server, for clients that check them, such as curl",
+      multiple: true,
+    }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(AuthNewServer);
+    const terms = { ...termsOf(flags, Date.now()), hosts: hostsOf(flags.hosts) };
+    const { issueInto } = await import("../../../cli/auth/new-command.ts");
+    const { writeServer } = await import("../../../cli/auth/new-bundles.ts");
+    await issueInto("server", flags, (file, ca) => writeServer(file, ca(), terms));
+  }
+}

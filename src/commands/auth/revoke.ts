@@ -1,0 +1,51 @@
+import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
+import { revoke, serialsOf } from "../../cli/auth/revoke.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Args, Flags, outputIn } from "../../cli/flags.ts";
+import { note, writeResult } from "../../cli/output/output.ts";
+import { plainLines, plainText } from "../../cli/output/plain-text.ts";
+
+export default class AuthRevoke extends BaseCommand {
+  static override summary = "Shut certificates out, by their serials";
+  static override description =
+    "Adds the serials to the denylist in the server bundle, and in every server*.pem beside it. " +
+    "A running server applies it on SIGHUP, and closes those clients' connections. Servers " +
+    "elsewhere need the same command. Exit code 1 when one of the bundles could not be changed.";
+  static override usage = "auth revoke SERIAL... [FLAGS]";
+  static override examples = [
+    "lockd auth revoke 1d956cf1f7e56e24",
+    "lockd auth revoke 0A:0B 0x2f1c9a --server-in /etc/lockd/server.pem --no-propagate",
+  ];
+  static override strict = false;
+  static override args = {
+    serial: Args.string({ description: "in hex, as lockd auth inspect shows", ignoreStdin: true }),
+  };
+  static override flags = {
+    "server-in": Flags.string({
+      description: "default: the server's bundle setting, else <config-dir>/server.pem",
+    }),
+    out: Flags.string({ description: "file to write; default: that of --server-in" }),
+    force: Flags.boolean({ description: "replace the file of --out if it exists" }),
+    propagate: Flags.boolean({
+      description: "change every server*.pem beside --server-in; on unless --no-propagate",
+      allowNo: true,
+      default: true,
+    }),
+    output: outputIn("text", "json"),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, argv } = await this.parse(AuthRevoke);
+    const serials = serialsOf(argv);
+    const source = (await serverPlaces(flags, process.env)).bundle(flags["server-in"]);
+    const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
+    const target = { file, ifThere: flags.force || file === source ? "replace" : "fail" } as const;
+    const done = await revoke({ serials, source, target, propagates: flags.propagate });
+    const spread = `denylist propagated to ${done.propagated.length} server bundle(s)\n`;
+    const text = `bundle updated: ${done.updated}\n${flags.propagate ? spread : ""}`;
+    await writeResult(flags, done, plainLines(text));
+    for (const reason of done.failures) note(`not changed: ${plainText(reason)}`);
+    note("note: a running server applies this on SIGHUP");
+    if (done.failures.length > 0) process.exitCode = 1;
+  }
+}

@@ -1,0 +1,36 @@
+import { verifyBundles } from "../../cli/auth/examine-bundles.ts";
+import { type Family, families } from "../../cli/auth/read-bundle.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Args, Flags, outputIn } from "../../cli/flags.ts";
+
+export default class AuthVerify extends BaseCommand {
+  static override summary = "Check that bundles work, and that the server would accept a client";
+  static override description =
+    "Checks key, signature, usage and validity of the bundles of the config directory, or of " +
+    "--in. A client must also be of a CA that the server trusts, and not revoked. " +
+    "Exit code 11 when a bundle fails; an expiry within 30 days is only a warning.";
+  static override examples = [
+    "lockd auth verify",
+    "lockd auth verify server",
+    "lockd auth verify client --in worker-1.pem --server-in /etc/lockd/server.pem",
+  ];
+  static override args = {
+    kind: Args.string({ description: "default: all", options: [...families], ignoreStdin: true }),
+  };
+  static override flags = {
+    in: Flags.string({
+      description: "file to check; may be repeated",
+      multiple: true,
+      multipleNonGreedy: true,
+    }),
+    "server-in": Flags.string({
+      description: "default: the server's bundle setting, else <config-dir>/server.pem",
+    }),
+    output: outputIn("text", "json"),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, args } = await this.parse(AuthVerify);
+    process.exitCode = await verifyBundles(args.kind as Family | undefined, flags);
+  }
+}

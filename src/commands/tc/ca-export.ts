@@ -1,0 +1,33 @@
+import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
+import { anchorsIn, entryOf, saveExport } from "../../cli/auth/trust.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Flags, outputIn } from "../../cli/flags.ts";
+import { writeResult } from "../../cli/output/output.ts";
+import { plainLines } from "../../cli/output/plain-text.ts";
+
+export default class TcCaExport extends BaseCommand {
+  static override summary = "Print the certificate of this island's CA, without any key";
+  static override description =
+    "For lockd tc trust add on other islands, or for clients such as curl --cacert. A bundle " +
+    "that is changing over to a new CA has two, and both are exported.";
+  static override examples = ["lockd tc ca-export", "lockd tc ca-export --out eu.crt"];
+  static override flags = {
+    bundle: Flags.string({
+      char: "b",
+      description: "default: the server's bundle setting, else <config-dir>/server.pem",
+    }),
+    out: Flags.string({ description: "file to write instead of printing" }),
+    output: outputIn("text", "json"),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcCaExport);
+    const places = await serverPlaces(flags, process.env);
+    const cas = anchorsIn(places.bundle(flags.bundle), "server");
+    const pem = cas.join("");
+    const file = flags.out === undefined ? undefined : placeOf(flags.out, "a file", process.env);
+    if (file !== undefined) await saveExport(file, pem);
+    const text = file === undefined ? pem : plainLines(`wrote CA cert to ${file}\n`);
+    await writeResult(flags, { wrote: file, cas: cas.map(entryOf), pem }, text);
+  }
+}

@@ -1,0 +1,35 @@
+import { placeOf, serverPlaces } from "../../../cli/auth/bundle-places.ts";
+import { addTrust, anchorsIn, reloadNote, trustFlags } from "../../../cli/auth/trust.ts";
+import { BaseCommand } from "../../../cli/base-command.ts";
+import { Flags } from "../../../cli/flags.ts";
+import { note, writeResult } from "../../../cli/output/output.ts";
+import { plainLines } from "../../../cli/output/plain-text.ts";
+
+export default class TcTrustAdd extends BaseCommand {
+  static override summary = "Trust the CA of another island";
+  static override description =
+    "Its certificates may then coordinate transactions here, and its clients are users here, " +
+    "with whatever rights that CA gave them. Only the certificate is copied, never a key.";
+  static override examples = [
+    "lockd tc trust add --ca eu.crt",
+    "lockd tc trust add --ca eu.crt --trust-dir /etc/lockd/tc-trust.d",
+  ];
+  static override flags = {
+    ca: Flags.string({ description: "file made by lockd tc ca-export there", required: true }),
+    ...trustFlags,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcTrustAdd);
+    const directory = (await serverPlaces(flags, process.env)).trustDirectory(flags["trust-dir"]);
+    const entries = [];
+    for (const ca of anchorsIn(placeOf(flags.ca, "a CA", process.env), "ca")) {
+      entries.push(await addTrust(directory, ca));
+    }
+    const lines = entries.map(({ added, subject, path }) =>
+      added ? `trusted CA ${subject} -> ${path}\n` : `already trusted: ${path} (${subject})\n`,
+    );
+    await writeResult(flags, entries, plainLines(lines.join("")));
+    if (entries.some(({ added }) => added)) note(reloadNote);
+  }
+}

@@ -1,0 +1,40 @@
+import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
+import {
+  reloadNote,
+  removeByFile,
+  removeByFingerprint,
+  trustFlags,
+} from "../../../cli/auth/trust.ts";
+import { BaseCommand } from "../../../cli/base-command.ts";
+import { Flags } from "../../../cli/flags.ts";
+import { note, writeResult } from "../../../cli/output/output.ts";
+import { plainText } from "../../../cli/output/plain-text.ts";
+import { UsageError } from "../../../cli/usage-error.ts";
+
+export default class TcTrustRemove extends BaseCommand {
+  static override summary = "Stop trusting the CA of another island";
+  static override description =
+    "Deletes its file from the trust directory. Exit code 3: there is no such entry.";
+  static override hiddenAliases = ["tc:trust:rm"];
+  static override examples = [
+    "lockd tc trust remove --fingerprint 3f9c0a1b2d4e5f60",
+    "lockd tc trust remove --file ca-3f9c0a1b2d4e5f60.pem",
+  ];
+  static override flags = {
+    fingerprint: Flags.string({ description: "as lockd tc trust list shows", exclusive: ["file"] }),
+    file: Flags.string({ description: "name of a file in the trust directory" }),
+    ...trustFlags,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcTrustRemove);
+    const given = flags.fingerprint ?? flags.file;
+    if (given === undefined) throw new UsageError("--fingerprint or --file is required");
+    const directory = (await serverPlaces(flags, process.env)).trustDirectory(flags["trust-dir"]);
+    const remove = flags.file === undefined ? removeByFingerprint : removeByFile;
+    const removed = await remove(directory, given);
+    const lines = removed.map((file) => `removed ${plainText(file)}\n`);
+    await writeResult(flags, { removed }, lines.join(""));
+    note(reloadNote);
+  }
+}
