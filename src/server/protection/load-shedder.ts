@@ -115,6 +115,7 @@ export class LoadShedder {
     this.#arrivals += 1;
     const { state } = this.#status;
     const paced = state === "disengaged" ? undefined : this.#paceEngaged(load, request, call);
+    if (paced === undefined) this.#line.overtake();
     this.#parts.measures?.count("lockd.qrf.decision", 1, {
       lockd_qrf_kind: load === "lock" || load === "query" ? load : `queue_${load}`,
       lockd_qrf_state: state,
@@ -211,13 +212,16 @@ function isBackedUp({ lagMs, queued }: LoadSample): boolean {
   return lagMs >= backedUpLagMs && queued > callsPerTurn;
 }
 
-const snakeCase = (name: string): string => name.replace(/[A-Z]/g, "_$&").toLowerCase();
+/** The name of a measure in the log: `cpu_percent`, `lock_inflight`. */
+function fieldOf(measure: string): string {
+  const name = measure.replace(/[A-Z]/g, "_$&").toLowerCase();
+  return name.includes("_") ? name : `${name}_inflight`;
+}
 
 function sampleFields({ machine, reading, lagMs, queued }: LoadSample): LogFields {
-  const numbers = Object.entries({ ...reading, lagMs, queued }).map(([name, value]) => [
-    snakeCase(name),
-    Math.round(value * 10) / 10,
-  ]);
+  const numbers = Object.entries({ ...reading, lagMs, queuedCalls: queued }).map(
+    ([name, value]) => [fieldOf(name), Math.round(value * 10) / 10],
+  );
   return { ...Object.fromEntries(numbers), includes_reclaimable: machine.includesReclaimable };
 }
 
@@ -228,7 +232,7 @@ function limitFields({ limits, chosenLimits, delaysMs, waitMsMax }: SheddingPlan
       const when = chosenLimits[measure][level] > 0 ? "" : " when backed up";
       return limits[measure][level] > 0 ? [`${level} ${limits[measure][level]}${when}`] : [];
     });
-    return [snakeCase(measure), texts.join(", ") || undefined];
+    return [fieldOf(measure), texts.join(", ") || undefined];
   });
   return {
     ...Object.fromEntries(fields),

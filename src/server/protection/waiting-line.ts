@@ -1,6 +1,9 @@
 /** Calls let through in one turn of the event loop; a few milliseconds of work. */
 export const callsPerTurn = 64;
 
+/** For so many calls that overtake the line one is let through, so that the line never starves. */
+const overtakersPerCall = 4;
+
 /**
  * Lets those who join through in order, a few in each turn of the event loop. The server never
  * idles while somebody waits here, and between the turns it reads its sockets, so that calls which
@@ -8,6 +11,7 @@ export const callsPerTurn = 64;
  */
 export class WaitingLine {
   readonly #waiting: (() => void)[] = [];
+  #overtakers = 0;
 
   join(): Promise<void> {
     return new Promise((resolve) => {
@@ -15,8 +19,15 @@ export class WaitingLine {
     });
   }
 
+  /** Notes a call that went on without joining. */
+  overtake(): void {
+    if (this.#waiting.length > 0) this.#overtakers += 1;
+  }
+
   readonly #turn = (): void => {
-    for (const goOn of this.#waiting.splice(0, callsPerTurn)) goOn();
+    const count = Math.max(callsPerTurn, Math.ceil(this.#overtakers / overtakersPerCall));
+    this.#overtakers = 0;
+    for (const goOn of this.#waiting.splice(0, count)) goOn();
     if (this.#waiting.length > 0) setImmediate(this.#turn);
   };
 }

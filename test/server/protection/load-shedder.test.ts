@@ -183,6 +183,21 @@ describe("default limits", () => {
     expect(done.filter((one) => one !== "renewal")).toEqual(numbers);
   });
 
+  test("keep a fifth of each turn for new work, however busy the holders are", async () => {
+    const { lockd, sampleBehind, take } = shedding({}, overloaded);
+    const lease = await take("held");
+    await sampleBehind(65, 100);
+    let done = 0;
+    const reads = Array.from({ length: 300 }, async () => {
+      await lockd.get({ key: "x", public: true });
+      done += 1;
+    });
+    const renewals = Array.from({ length: 800 }, () => lockd.keepAlive(lease));
+    await new Promise(setImmediate);
+    expect(done).toBe(200);
+    await Promise.all([...reads, ...renewals]);
+  });
+
   test("do not start new work whose caller has gone meanwhile", async () => {
     const { lockd, sampleBehind } = shedding({}, overloaded);
     await sampleBehind(65, 100);
@@ -220,8 +235,14 @@ test("the log has the limits once, each change of state, and a sample now and th
   const sample = { level: "trace", sys: "control.lsf.observer", event: "lockd.lsf.sample" };
   expect(lines).toMatchObject([
     {
-      ...{ level: "info", sys, event: "lockd.qrf.limits", lock: undefined, max_wait: "5000ms" },
-      query: "soft 9, hard 9",
+      ...{
+        level: "info",
+        sys,
+        event: "lockd.qrf.limits",
+        lock_inflight: undefined,
+        max_wait: "5000ms",
+      },
+      query_inflight: "soft 9, hard 9",
       cpu_percent: "soft 50, hard 85 when backed up",
     },
     { ...sample, cpu_percent: 60, includes_reclaimable: true },
