@@ -35,7 +35,7 @@ export async function openObservers(input: ObserversInput) {
   let requests: RequestObserver | undefined;
   const aroundStore: AroundStoreCall[] = [];
   let { telemetry } = input;
-  let encryption: MetricsOptions["encryption"];
+  let encryption: Store["encryption"];
   let listening: RunningMetrics | undefined;
   if (tracing !== undefined) {
     const { tracedRequests } = await import("../../server/observe/traced-requests.ts");
@@ -61,6 +61,7 @@ export async function openObservers(input: ObserversInput) {
     qrfState: () => load?.shedder?.state ?? "disengaged",
     /** Instruments a store; returns it unchanged when metrics and tracing are off. */
     async store(inner: Store): Promise<Store> {
+      ({ encryption } = inner);
       if (aroundStore.length === 0) return inner;
       const { observedStore } = await import("../../storage/decorators/observed-store.ts");
       return aroundStore.reduce((store, around) => observedStore(store, around), inner);
@@ -87,10 +88,8 @@ export async function openObservers(input: ObserversInput) {
 
 /** What metrics and load shedding share: one count of the calls, and one view of the machine. */
 async function openLoad(input: ObserversInput, measures: LockdMetrics | undefined) {
-  const {
-    plan: { shedding: plan },
-    telemetry,
-  } = input;
+  const { telemetry } = input;
+  const { shedding: plan } = input.plan;
   if (plan === undefined && measures === undefined) return undefined;
   const [{ CallsInFlight }, { watchedLockd }, { LoadShedder }, { MachineLoadSampler }] =
     await Promise.all([

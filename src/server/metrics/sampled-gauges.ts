@@ -3,6 +3,7 @@ import type { ServedLockd } from "../../api/lockd.ts";
 import type { OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
 import type { MachineSample, MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
+import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { CallsInFlight } from "../protection/calls-in-flight.ts";
 import type { LoadShedder } from "../protection/load-shedder.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
@@ -29,7 +30,7 @@ export interface GaugeSources {
   /** Absent without mutual TLS. */
   readonly certificates?: (() => CertificateFacts) | undefined;
   /** Absent for a store in plaintext. */
-  readonly encryption?: { retiredKeysInUse(): number } | undefined;
+  readonly encryption?: Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
 }
 
 interface CertificateFacts {
