@@ -7,23 +7,35 @@ import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
 
-const filePattern = /^([1-9][0-9]{0,8})\.db$/;
+/** A SQLite file, or the snapshot of an encrypted store's index. */
+type FileKind = "db" | "sealed";
 
-function indexDirectory(directory: string): string {
+export function indexDirectory(directory: string): string {
   return path.join(directory, "index");
 }
 
-export function indexFile(directory: string, number: number): string {
-  return path.join(indexDirectory(directory), `${number}.db`);
+export function indexFile(directory: string, number: number, kind: FileKind = "db"): string {
+  return path.join(indexDirectory(directory), `${number}.${kind}`);
 }
 
 /** Numbers of the existing files, newest first. */
-export function indexNumbers(directory: string): number[] {
-  if (!existsSync(indexDirectory(directory))) return [];
-  return readdirSync(indexDirectory(directory))
-    .flatMap((name) => filePattern.exec(name)?.[1] ?? [])
+export function indexNumbers(directory: string, kind: FileKind = "db"): number[] {
+  return namesIn(directory)
+    .filter((name) => name.endsWith(`.${kind}`))
+    .flatMap((name) => /^([1-9][0-9]{0,8})\.[a-z]+$/.exec(name)?.[1] ?? [])
     .map(Number)
     .sort((one, other) => other - one);
+}
+
+/** Deletes every SQLite file with its journals, as a store that was encrypted later has them. */
+export function deletePlaintext(directory: string): void {
+  for (const name of namesIn(directory).filter((one) => /^[0-9]+\.db(-|$)/.test(one))) {
+    rmSync(path.join(indexDirectory(directory), name), { force: true });
+  }
+}
+
+function namesIn(directory: string): string[] {
+  return existsSync(indexDirectory(directory)) ? readdirSync(indexDirectory(directory)) : [];
 }
 
 export function makeIndexDirectory(directory: string): void {
@@ -31,9 +43,9 @@ export function makeIndexDirectory(directory: string): void {
 }
 
 /** Deletes the files with lower numbers. A later writer deletes any that remain. */
-export function deleteOlder(directory: string, than: number): void {
-  for (const number of indexNumbers(directory).filter((one) => one < than)) {
-    const file = indexFile(directory, number);
+export function deleteOlder(directory: string, than: number, kind: FileKind = "db"): void {
+  for (const number of indexNumbers(directory, kind).filter((one) => one < than)) {
+    const file = indexFile(directory, number, kind);
     for (const name of [file, `${file}-wal`, `${file}-shm`]) rmSync(name, { force: true });
   }
 }

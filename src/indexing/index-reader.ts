@@ -83,7 +83,7 @@ export class IndexReader {
     return undefined;
   }
 
-  async find(lookup: KeyLookup): Promise<FoundKeys> {
+  async find(lookup: KeyLookup): Promise<Extract<FoundKeys, { kind: "keys" }>> {
     const { namespace, after = "", limit, signal } = lookup;
     const { row, found } = this.#inOneView(() => {
       const row = this.#namespace(namespace);

@@ -1,32 +1,36 @@
 /** Serves calls to an index writer, in a worker thread or, failing that, in the main thread. */
 import path from "node:path";
 import type { MessagePort } from "node:worker_threads";
-import { freeBytes } from "../bytes/free-bytes.ts";
 import { answerRequests } from "../storage/asked-thread.ts";
 import { ContentFiles } from "../storage/disk/content-files.ts";
 import { refuseWithoutRoom } from "../storage/disk/file-systems.ts";
 import { storeFailureOf, whenFree } from "../storage/disk/sqlite-failure.ts";
+import { freeBatch, type IndexData, type RequestTo } from "./index-thread.ts";
 import { IndexWriter } from "./index-writer.ts";
 
 /** Free bytes that a batch may need for the WAL and the index file. */
 const indexRoom = 32 * 1024 * 1024;
 
-export type IndexRequest = {
-  [M in keyof IndexWriter]: {
-    readonly method: M;
-    readonly given: Parameters<IndexWriter[M]>;
-  };
-}[keyof IndexWriter];
-
 /**
  * Serves the index of a store directory until the port closes. The thread may block for `busyMs`
  * while another writer is publishing; calls that find the index busy are retried regardless.
  */
-export function serveIndex(port: MessagePort, directory: string, busyMs: number): void {
+export async function serveIndex(
+  port: MessagePort,
+  data: IndexData,
+  busyMs: number,
+): Promise<void> {
+  const { directory, sealing } = data;
+  if (sealing === undefined) return serveFile(port, directory, busyMs);
+  const { serveSealed } = await import("./sealed-service.ts");
+  serveSealed(port, directory, sealing);
+}
+
+function serveFile(port: MessagePort, directory: string, busyMs: number): void {
   const content = new ContentFiles(directory);
   const writer = new IndexWriter(directory, (name) => content.read(name), busyMs);
   // Requests run one at a time: a batch keeps its transaction open while it reads large states.
-  answerRequests(port, directory, async (request: IndexRequest) => {
+  answerRequests(port, directory, async (request: RequestTo<IndexWriter>) => {
     const { method, given } = request;
     const call = writer[method] as (...given: readonly unknown[]) => unknown;
     try {
@@ -40,9 +44,7 @@ export function serveIndex(port: MessagePort, directory: string, busyMs: number)
         }
       });
     } finally {
-      // All records of a batch share one buffer.
-      const first = method === "apply" ? given[0].records[0] : undefined;
-      if (first !== undefined) freeBytes(new Uint8Array(first.bytes.buffer));
+      if (method === "apply") freeBatch(given[0]);
     }
   });
 }

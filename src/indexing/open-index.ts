@@ -1,13 +1,19 @@
 import { namespaceOfRecord } from "../engine/record/key-record.ts";
 import { parseStoreUrl } from "../storage/store-url.ts";
 import type { FoundKeys, Publication } from "./index-reader.ts";
+import { unpublished } from "./index-thread.ts";
 import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
-import { SqliteTermStore, type TermStore, unpublished } from "./sqlite-term-store.ts";
+import { OnDemandIndex } from "./on-demand-index.ts";
+import type { IndexLimits } from "./sealed-index.ts";
+import { SealedTermStore } from "./sealed-term-store.ts";
+import { SqliteTermStore, type TermStore } from "./sqlite-term-store.ts";
 import { StoreIndex, type StoreIndexParts } from "./store-index.ts";
 
 interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
   /** The index of a disk store lives in its directory. */
   readonly storeUrl: string;
+  /** For the index of an encrypted store; the defaults suit the machine. */
+  readonly limits?: Partial<IndexLimits> | undefined;
 }
 
 export function openIndex(options: OpenIndexOptions): StoreIndex {
@@ -16,9 +22,18 @@ export function openIndex(options: OpenIndexOptions): StoreIndex {
   if (url.kind === "memory") {
     return new StoreIndex({ ...options, publishes: false, terms: new EveryKey() });
   }
-  const terms = new SqliteTermStore(url.directory, () => index.noteDamage());
-  const index = new StoreIndex({ ...options, terms });
+  const index = indexOnDisk(options, url.directory, () => index.noteDamage());
   return index;
+}
+
+function indexOnDisk(options: OpenIndexOptions, directory: string, lost: () => void): StoreIndex {
+  const { store, limits, publishes } = options;
+  if (store.encryption === undefined) {
+    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, lost) });
+  }
+  const { keys } = store.encryption;
+  const terms = new SealedTermStore({ ...options, directory, lost, sealing: { keys, limits } });
+  return new (publishes ? StoreIndex : OnDemandIndex)({ ...options, terms });
 }
 
 /** The query engine of namespaces that have not configured one. */

@@ -3,18 +3,11 @@
  * from the records and can be rebuilt at any time, so losing it loses no data.
  */
 import { existsSync } from "node:fs";
-import { StoreFailure } from "../engine/ports/store.ts";
-import { AskedThread, findProgram, openThread, type ThreadPort } from "../storage/asked-thread.ts";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
 import { isDamage } from "./index-files.ts";
 import type { FoundKeys, IndexReader, KeyLookup, Publication } from "./index-reader.ts";
-import type { IndexRequest } from "./index-service.ts";
+import { IndexThread, packBatch, unpublished } from "./index-thread.ts";
 import type { BatchOutcome, IndexWriter, RecordBatch } from "./index-writer.ts";
-
-/** Heap of the worker in MiB: enough to index the largest batch, with headroom. */
-const heapMegabytes = 256;
-
-export const unpublished: Publication = { seq: 0, updatedAtMs: undefined };
 
 /** Holds the terms of an index and its position in the store's change feed. */
 export type TermStore = Pick<SqliteTermStore, keyof SqliteTermStore>;
@@ -22,26 +15,19 @@ export type TermStore = Pick<SqliteTermStore, keyof SqliteTermStore>;
 export class SqliteTermStore {
   readonly #directory: string;
   readonly #damaged: () => void;
-  readonly #thread: AskedThread<IndexRequest>;
+  readonly #thread: IndexThread<IndexWriter>;
   #open: ReturnType<typeof IndexReader.newest>;
 
   /** @param damaged called when the index file turns out to be damaged or deleted */
   constructor(directory: string, damaged: () => void) {
     this.#directory = directory;
     this.#damaged = damaged;
-    this.#thread = new AskedThread(
-      (died) => {
-        const file = findProgram("index-worker", import.meta.url);
-        if (file === undefined) return openHere(directory, died);
-        return openThread(file, { data: { directory }, heapMegabytes }, died);
-      },
-      (reason) => new StoreFailure("unavailable", `the index's worker failed: ${reason}`),
-    );
+    this.#thread = new IndexThread({ directory });
   }
 
   /** Position in the change feed; undefined when nothing has been indexed yet. */
   cursor(): Promise<string | undefined> {
-    return this.#ask("cursor", []);
+    return this.#thread.ask("cursor", []);
   }
 
   /**
@@ -49,16 +35,8 @@ export class SqliteTermStore {
    * document becomes a candidate for every query.
    */
   apply(batch: RecordBatch): Promise<BatchOutcome> {
-    // Pack the records into one buffer, which is transferred to the worker without another copy.
-    const all = new Uint8Array(batch.records.reduce((sum, { bytes }) => sum + bytes.length, 0));
-    let end = 0;
-    const records = batch.records.map(({ name, tag, bytes }) => {
-      const start = end;
-      end += bytes.length;
-      all.set(bytes, start);
-      return { name, tag, bytes: all.subarray(start, end) };
-    });
-    return this.#ask("apply", [{ ...batch, records }], [all.buffer]);
+    const { packed, buffer } = packBatch(batch);
+    return this.#thread.ask("apply", [packed], [buffer]);
   }
 
   /** Candidate keys after `after`, in byte order: a superset of the keys that match. */
@@ -73,32 +51,23 @@ export class SqliteTermStore {
 
   /** Discards the index; used when it was built from another store. */
   async renew(): Promise<void> {
-    await this.#ask("renew", []);
+    await this.#thread.ask("renew", []);
     this.#closeReader();
   }
 
   /** Claims the rebuild of a namespace until `untilMs`; false if it is already claimed. */
   claimRebuild(namespace: string, nowMs: number, untilMs: number): Promise<boolean> {
-    return this.#ask("claimRebuild", [namespace, nowMs, untilMs]);
+    return this.#thread.ask("claimRebuild", [namespace, nowMs, untilMs]);
   }
 
   endRebuild(namespace: string): Promise<void> {
-    return this.#ask("endRebuild", [namespace]);
+    return this.#thread.ask("endRebuild", [namespace]);
   }
 
   async close(): Promise<void> {
     // Close the reader first: the last connection to close checkpoints the file.
     this.#closeReader();
-    await this.#thread.stop({ method: "close", given: [] });
-  }
-
-  async #ask<M extends keyof IndexWriter>(
-    method: M,
-    given: Parameters<IndexWriter[M]>,
-    transfer?: ArrayBuffer[],
-  ): Promise<Awaited<ReturnType<IndexWriter[M]>>> {
-    const answer = await this.#thread.ask({ method, given } as IndexRequest, transfer);
-    return answer as Awaited<ReturnType<IndexWriter[M]>>;
+    await this.#thread.stop();
   }
 
   /** Undefined when there is no complete index file. */
@@ -131,18 +100,4 @@ export class SqliteTermStore {
     this.#open?.reader.close();
     this.#open = undefined;
   }
-}
-
-/** Fallback for programs bundled into one file, which have no worker script to start. */
-function openHere(directory: string, died: (reason: string) => void): ThreadPort {
-  const { port1: here, port2: service } = new MessageChannel();
-  import("./index-service.ts").then(
-    ({ serveIndex }) => {
-      // Never block this thread: it renews leases, and may itself hold the lock for another index.
-      serveIndex(service, directory, 0);
-      service.unref();
-    },
-    (error: unknown) => died(String(error)),
-  );
-  return Object.assign(here, { terminate: () => here.close() });
 }

@@ -81,7 +81,7 @@ export class StoreIndex implements NamespaceIndex {
 
   async candidates(query: CandidateQuery): Promise<CandidatePage> {
     const { namespace, selector, after, limit, signal } = query;
-    const { store, terms, clock } = this.#parts;
+    const { terms, clock } = this.#parts;
     const plan = indexPlanOf(selector, clock.wallMs());
     // Read first: a commit published during the lookup may be found, yet still counts as pending.
     const pending = this.#pendingOf(namespace);
@@ -89,9 +89,14 @@ export class StoreIndex implements NamespaceIndex {
     signal?.throwIfAborted();
     const stand = { ...found.publication, pending };
     if (found.kind === "keys") return { keys: found.keys, more: found.more, stand };
-    // Without a complete index every key is a candidate.
+    return this.everyKey(query, stand);
+  }
+
+  /** Without a complete index every key is a candidate. */
+  protected async everyKey(query: CandidateQuery, stand: IndexStand): Promise<CandidatePage> {
+    const { namespace, after = "", limit } = query;
     const prefix = recordName(namespace, "");
-    const { names, more } = await store.list(prefix, { after: prefix + (after ?? ""), limit });
+    const { names, more } = await this.#parts.store.list(prefix, { after: prefix + after, limit });
     return { keys: names.map((name) => name.slice(prefix.length)), more, stand };
   }
 
@@ -125,6 +130,7 @@ export class StoreIndex implements NamespaceIndex {
 
   /** Schedules an immediate run to rebuild an index that is damaged or deleted. */
   noteDamage(): void {
+    this.#isComplete = false;
     if (this.#parts.publishes && !this.#closed) this.#publishSoon(0);
   }
 

@@ -44,7 +44,7 @@ async function startWriter(gear: Gear, name: string, reports: number) {
 }
 
 async function reopened(gear: Gear): Promise<IndexedStore> {
-  return IndexedStore.onDisk(gear, directory);
+  return IndexedStore.onDisk(gear, { directory });
 }
 
 /** Closes without deleting the directory. */

@@ -4,11 +4,16 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { compileSelector } from "../../src/lql/match/compile-selector.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { documents, selectors } from "../lql/arbitrary-selectors.ts";
-import { IndexedStore } from "./indexed-store.ts";
+import { IndexedStore, serverBundle } from "./indexed-store.ts";
 
 const kinds = {
   "disk://, exclusive gear": () => IndexedStore.onDisk("exclusive"),
   "disk://, shared gear": () => IndexedStore.onDisk("shared"),
+  "disk://, encrypted": async () =>
+    IndexedStore.onDisk("exclusive", {
+      bundle: await serverBundle(),
+      limits: { partBytes: 200_000 },
+    }),
 };
 
 /** Matches as a query does, resolving macros with the given clock. */
@@ -114,6 +119,9 @@ for (const [name, open] of Object.entries(kinds)) {
     });
 
     test("a document changed after the flush is still found by its old values", async () => {
+      // Outside a server, the index of an encrypted store catches up for every lookup.
+      await indexed.index.close();
+      indexed.index = indexed.openIndex(true);
       await indexed.put("late:one", '{"a":"old"}');
       await indexed.index.flush("late");
       await indexed.put("late:one", '{"a":"new"}');

@@ -1,15 +1,15 @@
 /**
  * A process that commits and publishes documents until it is killed. Arguments: directory, gear,
- * name, rounds. Reports its progress after each publication.
+ * name, path of a bundle. Reports its progress after each publication.
  */
 
 import type { Gear } from "../../src/storage/open.ts";
 import { IndexedStore } from "./indexed-store.ts";
 
-const [directory = "", gear = "shared", name = "p", rounds = "1000000"] = process.argv.slice(2);
-const indexed = await IndexedStore.onDisk(gear as Gear, directory);
+const [directory = "", gear = "shared", name = "p", bundle] = process.argv.slice(2);
+const indexed = await IndexedStore.onDisk(gear as Gear, { directory, bundle });
 const keys = 40;
-for (let round = 1; round <= Number(rounds); round += 1) {
+for (let round = 1; round <= 1_000_000; round += 1) {
   const writes = Array.from({ length: 7 }, (_, at) => {
     const key = `${name}-${(round * 5 + at) % keys}`;
     const document = { round, at, owner: name, text: `text of round ${round} at ${at}` };
@@ -17,6 +17,8 @@ for (let round = 1; round <= Number(rounds); round += 1) {
   });
   await Promise.all(writes);
   if (round % 2 === 0) await indexed.index.flush("default");
+  // Lets the index of an encrypted store write its snapshot.
+  if (bundle !== undefined) await indexed.clock.advance(60_000);
   process.send?.(round);
 }
 await indexed.index.close();

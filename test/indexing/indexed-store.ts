@@ -4,10 +4,11 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Store } from "../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { type LogFields, telemetryOf } from "../../src/engine/ports/telemetry.ts";
 import { absentRecord, recordName } from "../../src/engine/record/key-record.ts";
 import { encodeRecord } from "../../src/engine/record/record-codec.ts";
 import { openIndex } from "../../src/indexing/open-index.ts";
+import type { IndexLimits } from "../../src/indexing/sealed-index.ts";
 import type { StoreIndex } from "../../src/indexing/store-index.ts";
 import type { CheckedSelector } from "../../src/lql/selector/selector.ts";
 import { type Gear, openStore } from "../../src/storage/open.ts";
@@ -19,34 +20,63 @@ export interface PutOptions {
   readonly apart?: boolean;
 }
 
+export interface StoreOptions {
+  /** Default: a new temporary directory. */
+  readonly directory?: string | undefined;
+  /** PEM text or path of a server bundle, which makes a new store an encrypted one. */
+  readonly bundle?: string | undefined;
+  readonly limits?: Partial<IndexLimits>;
+}
+
+let bundle: Promise<string> | undefined;
+
+/** A server bundle with a storage key; the same one for all tests of a file. */
+export function serverBundle(): Promise<string> {
+  bundle ??= import("../support/certificates.ts")
+    .then(({ TestCa }) => TestCa.make())
+    .then(async (ca) => (await ca.server()).pem);
+  return bundle;
+}
+
+/** Both kinds of index. The encrypted one has parts so small that every batch begins a new one. */
+export const indexKinds = {
+  plaintext: () => IndexedStore.onDisk("shared"),
+  encrypted: async () =>
+    IndexedStore.onDisk("exclusive", { bundle: await serverBundle(), limits: { partBytes: 1 } }),
+};
+
 export class IndexedStore {
   readonly store: Store;
   readonly directory: string;
   readonly clock = new ManualClock();
+  /** What its indexes have logged. */
+  readonly log: (LogFields & { readonly event: string })[] = [];
+  readonly #limits: StoreOptions["limits"];
   index: StoreIndex;
   #version = 0;
 
-  private constructor(store: Store, directory: string) {
+  private constructor(store: Store, directory: string, limits: StoreOptions["limits"]) {
     this.store = store;
     this.directory = directory;
+    this.#limits = limits;
     this.index = this.openIndex();
   }
 
-  static async onDisk(gear: Gear, directory?: string): Promise<IndexedStore> {
-    const place = directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
-    return new IndexedStore(await openStore(`disk://${place}`, { gear }), place);
+  static async onDisk(gear: Gear, options: StoreOptions = {}): Promise<IndexedStore> {
+    const place = options.directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
+    const encryption = { bundle: options.bundle };
+    const store = await openStore(`disk://${place}`, { gear, encryption });
+    return new IndexedStore(store, place, options.limits);
   }
 
   /** Another index over the same store, as another process has it. */
-  openIndex(publishes = false): StoreIndex {
+  openIndex(publishes = false, limits = this.#limits): StoreIndex {
     const { store, directory, clock } = this;
-    return openIndex({
-      store,
-      storeUrl: `disk://${directory}`,
-      clock,
-      telemetry: silentTelemetry,
-      publishes,
+    const telemetry = telemetryOf(() => (_sys, event, fields) => {
+      this.log.push({ ...fields, event });
     });
+    const storeUrl = `disk://${directory}`;
+    return openIndex({ store, storeUrl, clock, telemetry, publishes, limits });
   }
 
   /** Commits a document; undefined removes it. */

@@ -12,7 +12,7 @@ import { pathsPerClauseMax } from "../../src/indexing/stored-paths.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 import { until } from "../support/until.ts";
-import { IndexedStore } from "./indexed-store.ts";
+import { IndexedStore, indexKinds } from "./indexed-store.ts";
 
 const selector = (text: string) => checkSelector(parseSelector(text));
 const nested = (depth: number): string => `${'{"d":'.repeat(depth)}1${"}".repeat(depth)}`;
@@ -34,12 +34,12 @@ const within: Readonly<Record<string, string>> = {
   "a quote before a colon": '{"a":"\\":","b":"x\\\\","c:":1}',
 };
 
-describe("an index on disk", () => {
+describe.each(Object.entries(indexKinds))("an index on disk, %s", (_kind, open) => {
   let indexed: IndexedStore;
   afterEach(() => indexed.close());
 
   test.each(Object.entries(beyond))("%s: always a candidate", async (_name, document) => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     await indexed.put("default:large", document, { apart: true });
     await indexed.put("default:small", '{"status":"open"}');
     await indexed.index.flush("default");
@@ -52,14 +52,14 @@ describe("an index on disk", () => {
   });
 
   test.each(Object.entries(within))("%s: indexed normally", async (_name, document) => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     await indexed.put("default:large", document);
     await indexed.index.flush("default");
     expect(await indexed.candidates("default", selector("/status=held"))).toEqual([]);
   });
 
   test("a document with too much text is a candidate for every substring search", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     const pad = "x".repeat(partsUnitsMax + 1);
     await indexed.put("default:large", JSON.stringify({ pad, a: 1 }), { apart: true });
     await indexed.index.flush("default");
@@ -68,7 +68,7 @@ describe("an index on disk", () => {
   });
 
   test("an unreadable state or record does not keep others out of the index", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     await indexed.put("default:fine", '{"a":1}');
     await indexed.put("default:lost", '{"a":2}', { apart: true });
     const stored = await indexed.store.get(recordName("default", "lost"));
@@ -82,7 +82,7 @@ describe("an index on disk", () => {
   });
 
   test("wildcards that stand for too many paths narrow nothing", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     const count = pathsPerClauseMax + 5;
     for (let n = 0; n < count; n += 1) {
       await indexed.put(`default:k${n}`, JSON.stringify({ [`m${n}`]: { v: n } }));
@@ -93,7 +93,7 @@ describe("an index on disk", () => {
   });
 
   test("pages are bounded and go on where the last one ended", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     for (let n = 0; n < 57; n += 1) {
       await indexed.put(`default:k${n}`, JSON.stringify({ n, all: "yes" }));
     }
@@ -105,7 +105,7 @@ describe("an index on disk", () => {
   });
 
   test("an equality lookup works above and below the fast path's key limit", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     const keys = Array.from({ length: 131 }, (_, n) => `k${n}`);
     for (const [n, key] of keys.entries()) {
       await indexed.put(`default:${key}`, JSON.stringify({ all: n % 2 ? 5 : "5", few: n < 9 }));
@@ -122,7 +122,7 @@ describe("an index on disk", () => {
   });
 
   test("a namespace sees its own documents only", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     await indexed.put("one:k", '{"a":"shared text"}');
     await indexed.put("two:k2", '{"a":"shared text"}');
     await indexed.index.flush("one");
@@ -133,7 +133,7 @@ describe("an index on disk", () => {
   });
 
   test("queries give the same results before, during and after a rebuild", async () => {
-    indexed = await IndexedStore.onDisk("shared");
+    indexed = await open();
     for (let n = 0; n < 30; n += 1) {
       await indexed.put(`default:k${n}`, JSON.stringify({ n, even: n % 2 === 0 }));
     }

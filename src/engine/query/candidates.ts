@@ -30,6 +30,9 @@ export interface CandidateQuery {
 
 /** Finds candidate keys. False positives are fine; missing an indexed match is not. */
 export interface NamespaceIndex {
+  /** True when `candidates` covers every commit, so that a query need not flush first. */
+  readonly isAlwaysCurrent?: boolean;
+
   /**
    * Keys in byte order strictly after `after` that may match; at most `limit`. Each candidate is
    * checked against the committed document by the executor. A page without keys is the last.
