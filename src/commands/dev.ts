@@ -37,11 +37,12 @@ export default class Dev extends BaseCommand {
     const looks = terminalLooks(process.env, flags["screen-reader"]);
     const { version } = this.context;
     process.exitCode = await runServer({
-      plan: servePlan(settings, process.env),
+      plan: servePlan(settings, process.env, { isPlain: true }),
       version,
       logMode: process.env.LOCKD_LOG_MODE === "json" ? "json" : "console",
       configPath: undefined,
       unknownKeys: [],
+      endsAtHangUp: true,
       beside: !flags.tui
         ? undefined
         : async ({ lockd, endpoints }) => {

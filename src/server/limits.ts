@@ -6,6 +6,15 @@ export const collectedBodyBytesMax = 64 * 1024;
 /** Limit of a request's header block; clients rely on at least 64 KiB. */
 export const headerBytesMax = 1024 * 1024;
 
+/** Limit of header lines: enough for 64 KiB of the shortest useful headers. */
+export const headerLinesMax = 16 * 1024;
+
+/** How long an idle connection is kept; clients rely on at least 5 minutes. */
+export const idleConnectionMs = 6 * 60_000;
+
+/** Time that a client gets to read our last bytes before the connection is cut. */
+export const lingerMs = 1_000;
+
 /** Milliseconds for a header block to be complete once its first byte arrived. */
 export const headersTimeoutMs = 10_000;
 

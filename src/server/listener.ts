@@ -1,10 +1,15 @@
-/** Opens one listening socket. */
+/** One listening socket, and the connections that it has accepted. */
 import { chmodSync, lstatSync, unlinkSync } from "node:fs";
-import type { Server } from "node:http";
-import { type AddressInfo, connect } from "node:net";
+import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../api/errors.ts";
 
 const backlogMax = 1024;
+
+/** Milliseconds of TCP keep-alive, so that vanished peers are noticed. */
+const tcpKeepAliveMs = 15_000;
+
+/** While closing, the interval at which connections that became idle are closed. */
+const closePollMs = 20;
 
 export type ListenerAddress =
   | {
@@ -15,8 +20,59 @@ export type ListenerAddress =
     }
   | { readonly proto: "unix"; readonly path: string };
 
+/** Serves the connections of one listener. */
+export interface Connections {
+  accept(socket: Socket): void;
+  /** Closes those without an open request; called again and again during a shutdown. */
+  closeIdle(): void;
+}
+
+export class Listener {
+  readonly #connections: Connections;
+  readonly #sockets = new Set<Socket>();
+  readonly server: Server;
+
+  constructor(connections: Connections) {
+    this.#connections = connections;
+    const options = {
+      allowHalfOpen: true,
+      noDelay: true,
+      keepAlive: true,
+      keepAliveInitialDelay: tcpKeepAliveMs,
+    };
+    this.server = createServer(options, (socket) => {
+      this.#sockets.add(socket);
+      socket.once("close", () => this.#sockets.delete(socket));
+      connections.accept(socket);
+    });
+  }
+
+  /** Stops accepting, closes idle connections, waits for the others; removes a socket file. */
+  close(): Promise<void> {
+    return new Promise((resolve) => {
+      // A connection whose last answer goes out after this would idle on for minutes.
+      const looking = setInterval(() => this.#connections.closeIdle(), closePollMs);
+      this.server.close(() => {
+        clearInterval(looking);
+        resolve();
+      });
+      this.#connections.closeIdle();
+    });
+  }
+
+  closeNow(): Promise<void> {
+    const closed = this.close();
+    for (const socket of this.#sockets) socket.destroy();
+    return closed;
+  }
+}
+
 /** Starts listening and returns the endpoint URL. */
-export async function listen(server: Server, address: ListenerAddress): Promise<string> {
+export async function listen(
+  server: Server,
+  address: ListenerAddress,
+  scheme: "http" | "https" = "http",
+): Promise<string> {
   if (address.proto === "unix") await removeStaleSocket(address.path);
   await new Promise<void>((resolve, reject) => {
     server.once("error", (error) => reject(bindError(address, error)));
@@ -33,13 +89,18 @@ export async function listen(server: Server, address: ListenerAddress): Promise<
     return `unix://${address.path}`;
   }
   const { address: host, port, family } = server.address() as AddressInfo;
-  return `http://${family === "IPv6" ? `[${host}]` : host}:${port}`;
+  return `${scheme}://${family === "IPv6" ? `[${host}]` : host}:${port}`;
+}
+
+export function isLoopbackAddress(address: string): boolean {
+  return /^(::1$|(::ffff:)?127\.)/.test(address);
 }
 
 function listenOptions(address: ListenerAddress) {
   if (address.proto === "unix") return { path: address.path, backlog: backlogMax };
   const { host, port, proto } = address;
-  const any = proto === "tcp4" ? "0.0.0.0" : "::";
+  // Without a host Node takes both IP versions, or IPv4 on a machine that has no IPv6.
+  const any = { tcp: undefined, tcp4: "0.0.0.0", tcp6: "::" }[proto];
   return {
     port,
     host: host === "" ? any : host,

@@ -7,12 +7,9 @@ import { type IncomingMessage, type Server, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { failure, type LockdError } from "../api/errors.ts";
 import { errorAnswer } from "./error-answer.ts";
-import { headerBytesMax, headersTimeoutMs } from "./limits.ts";
+import { headerBytesMax, headersTimeoutMs, lingerMs } from "./limits.ts";
 import type { Pipelines } from "./pipelines.ts";
 import type { Router } from "./router.ts";
-
-/** Time that a refused client gets to read the error before the connection is cut. */
-const refusalLingerMs = 1_000;
 
 export function answerRefusals(server: Server, router: Router, pipelines: Pipelines): void {
   // After an error the parser reports every further chunk too; answer only once.
@@ -36,18 +33,24 @@ export function answerRefusals(server: Server, router: Router, pipelines: Pipeli
     });
   });
   server.on("connect", ({ headers }: IncomingMessage, stream) => {
-    const error = failure("method_not_allowed", "CONNECT is not allowed: this is not a proxy");
     const allow = ["Allow", "GET, POST, PUT, DELETE"];
     const socket = stream as Socket;
     // Node has removed its own listeners; a connection reset must not crash the process.
     socket.on("error", () => socket.destroy());
-    refuse(socket, router, { error, headers: allow, request: headers });
+    refuse(socket, router, { error: connectRefusal(), headers: allow, request: headers });
   });
   server.on("checkExpectation", (request, response) => {
-    const expected = (request.headers.expect ?? "").slice(0, 40);
-    const error = failure("expectation_failed", `unknown expectation "${expected}"`);
+    const error = expectationRefusal(request.headers.expect ?? "");
     pipelines.inTurn(response, () => router.refuse(request, response, error));
   });
+}
+
+export function connectRefusal(): LockdError {
+  return failure("method_not_allowed", "CONNECT is not allowed: this is not a proxy");
+}
+
+export function expectationRefusal(expected: string): LockdError {
+  return failure("expectation_failed", `unknown expectation "${expected.slice(0, 40)}"`);
 }
 
 function refusalOf(error: NodeJS.ErrnoException & { readonly reason?: string }): LockdError {
@@ -86,10 +89,16 @@ function refuse(
   headers.push("Date", new Date().toUTCString(), "Connection", "close");
   let head = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}\r\n`;
   for (let at = 0; at < headers.length; at += 2) head += `${headers[at]}: ${headers[at + 1]}\r\n`;
-  // After a full close, data that the client is still sending would reset the connection and
-  // discard the response. So close only our half, and keep reading for a moment.
-  const cut = setTimeout(() => socket.destroy(), refusalLingerMs);
+  endLingering(socket, Buffer.concat([Buffer.from(`${head}\r\n`), json]));
+}
+
+/**
+ * After a full close, data that the client is still sending would reset the connection and discard
+ * the response. So this closes only our half, and keeps reading for a moment.
+ */
+export function endLingering(socket: Socket, last: Uint8Array | string): void {
+  const cut = setTimeout(() => socket.destroy(), lingerMs);
   socket.once("close", () => clearTimeout(cut));
-  socket.end(Buffer.concat([Buffer.from(`${head}\r\n`), json]));
+  socket.end(last);
   socket.resume();
 }

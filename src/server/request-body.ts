@@ -1,22 +1,24 @@
-import type { IncomingMessage } from "node:http";
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { Exchange } from "./exchange.ts";
+import { type HttpRequest, isHttp2 } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
-/** The announced length; undefined for chunked bodies. */
-function announcedLength(request: IncomingMessage): number | undefined {
+/** The announced length; undefined for a body that ends when the client says so. */
+function announcedLength(request: HttpRequest): number | undefined {
   const header = request.headers["content-length"];
   return header === undefined ? undefined : Number(header);
 }
 
-function hasNoBody(request: IncomingMessage): boolean {
+function hasNoBody(request: HttpRequest): boolean {
   const length = request.headers["content-length"];
-  return length === "0" || (length === undefined && !("transfer-encoding" in request.headers));
+  if (length !== undefined) return length === "0";
+  // HTTP/2 needs no header to announce a body.
+  return !isHttp2(request) && !("transfer-encoding" in request.headers);
 }
 
 /**

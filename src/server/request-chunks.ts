@@ -1,6 +1,6 @@
-import type { IncomingMessage } from "node:http";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { ClientGone } from "./exchange.ts";
+import type { HttpRequest } from "./http-messages.ts";
 
 /** Read-ahead limit of a streamed body; the request is paused beyond it. */
 const bodyAheadBytesMax = 128 * 1024;
@@ -16,7 +16,7 @@ const bodyAheadBytesMax = 128 * 1024;
  * the old ones to the garbage collector.
  */
 export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
-  readonly #request: IncomingMessage;
+  readonly #request: HttpRequest;
   #ahead: Buffer[] = [];
   #aheadBytes = 0;
   /** The chunk the reader has. */
@@ -25,7 +25,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
   #failure: Error | undefined;
   #wake: (() => void) | undefined;
 
-  constructor(request: IncomingMessage) {
+  constructor(request: HttpRequest) {
     this.#request = request;
   }
 
@@ -114,7 +114,7 @@ export class RequestChunks implements AsyncIterableIterator<Uint8Array> {
  * Drains the rest of an unwanted body, so that the connection's next request can be read. An
  * earlier reader that has not stopped receives these chunks too.
  */
-export function discardBody(request: IncomingMessage): void {
+export function discardBody(request: HttpRequest): void {
   if (!request.complete) {
     request.on("data", (chunk: Buffer) => {
       if (request.listenerCount("data") === 1) freeBytes(chunk);

@@ -3,11 +3,13 @@
  * browser can send requests to a loopback server; it cannot read the responses, but the requests
  * would take effect. And links, previews and preflights use methods that must change nothing.
  */
-import type { IncomingMessage } from "node:http";
+
 import { isIP } from "node:net";
 import { failure } from "../api/errors.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import type { Exchange } from "./exchange.ts";
+import type { HttpRequest } from "./http-messages.ts";
+import { isLoopbackAddress } from "./listener.ts";
 import { methodNotAllowed } from "./route.ts";
 
 /** Paths that change a queue. They accept URL parameters, so a mere link could take a message. */
@@ -28,13 +30,13 @@ export function mayPass(exchange: Exchange, path: string): boolean {
 }
 
 /** Browsers send the first two headers with all that can change something; reads may lack them. */
-function isFromBrowser({ headers }: IncomingMessage): boolean {
+function isFromBrowser({ headers }: HttpRequest): boolean {
   const { origin, "sec-fetch-site": site, "user-agent": agent } = headers;
   return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
 }
 
 /** Why the request counts as cross-origin; undefined if it does not. */
-function foreignness({ headers, httpVersion, socket }: IncomingMessage): string | undefined {
+function foreignness({ headers, httpVersion, socket }: HttpRequest): string | undefined {
   const { origin, host = "", "sec-fetch-site": site } = headers;
   if (site !== undefined && site !== "same-origin" && site !== "none") {
     return `the browser sent this for a page of another origin (Sec-Fetch-Site: ${shown(site)})`;
@@ -45,8 +47,7 @@ function foreignness({ headers, httpVersion, socket }: IncomingMessage): string 
     return `the page's origin "${shown(origin)}" is not this server, "${shown(host)}"`;
   }
   // DNS rebinding: a page whose name resolves to the loopback address counts as same-origin.
-  const isLoopback = /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
-  if (isLoopback && isDomain(host)) {
+  if (isLoopbackAddress(socket.localAddress ?? "") && isDomain(host)) {
     return `"${shown(host)}" is not a name of this machine's loopback address`;
   }
   return undefined;

@@ -26,6 +26,9 @@ export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpo
 function endpointOf(routes: readonly Route[]): Endpoint {
   const [{ operation, run } = noRoute()] = routes;
   const { name } = operation;
+  if (routes.some((route) => route.operation.access === undefined)) {
+    throw new RangeError(`${operation.path} has no access rule`);
+  }
   if (operation.methods === undefined) return { name, run };
   const byMethod = new Map(
     routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),

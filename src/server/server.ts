@@ -1,14 +1,16 @@
-import { createServer, type Server, type ServerResponse } from "node:http";
+import assert from "node:assert";
+import type { Socket } from "node:net";
 import { failure } from "../api/errors.ts";
+import type { Caller } from "../api/operations/operation.ts";
 import { type Clock, pause } from "../engine/ports/clock.ts";
-import { headerBytesMax, headersTimeoutMs } from "./limits.ts";
-import { type ListenerAddress, listen } from "./listener.ts";
-import { Pipelines } from "./pipelines.ts";
-import { answerRefusals } from "./refusals.ts";
+import { guarded, probed } from "./guarded-connections.ts";
+import type { HttpRequest, HttpResponse } from "./http-messages.ts";
+import { http1Server } from "./http1-server.ts";
+import { type Connections, Listener, type ListenerAddress, listen } from "./listener.ts";
+import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterParts } from "./router.ts";
-
-/** While closing, the interval at which connections that became idle are closed. */
-const closePollMs = 20;
+import type { TlsMaterial } from "./tls/client-trust.ts";
+import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
 
 /** Minimum time for closing connections gracefully. */
 const closeMsMin = 10;
@@ -19,18 +21,15 @@ const drainShare = 0.8;
 /** Milliseconds between two counts of running leases while draining. */
 const drainPollMs = 250;
 
-/** Milliseconds of TCP keep-alive, so that vanished peers are noticed. */
-const tcpKeepAliveMs = 15_000;
-
-/** How long an idle connection is kept; clients rely on at least 5 minutes. */
-const keepAliveTimeoutMs = 6 * 60_000;
-
-/** Limit of header lines: enough for 64 KiB of the shortest useful headers. */
-const headerLinesMax = 16 * 1024;
-
-export interface ServerOptions extends RouterParts {
+export interface ServerOptions extends Omit<RouterParts, "callerOf"> {
   readonly clock: Clock;
   readonly listeners: readonly ListenerAddress[];
+  /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
+  readonly tls?: TlsOptions | undefined;
+  /** In front of the TCP listeners. */
+  readonly guard?: ConnectionGuard | undefined;
+  /** On a plain listener, the guard leaves this machine's own programs alone. */
+  readonly sparesLoopback?: boolean;
   /** Milliseconds running leases may drain; 0 skips the drain. */
   readonly drainGraceMs: number;
   /** Milliseconds of the whole shutdown; 0: no own cap. */
@@ -53,32 +52,43 @@ export interface RunningServer {
   idleMs(): number;
   /** Open requests that may have caused an uncaught error: method, path and correlation id. */
   suspects(): readonly string[];
+  /** Goes by this material from now on, and closes the connections that it does not accept. */
+  useTls(material: TlsMaterial): void;
   /** Drains, then closes the listeners and cuts what is left; idempotent. Leases stay. */
   stop(): Promise<void>;
 }
 
 /**
- * Serves a `Lockd` over HTTP/1.1 on all given listeners.
+ * Serves a `Lockd` on all given listeners: over HTTP/1.1, and with TLS also over HTTP/2.
  * @throws listen_failed when an address cannot be listened on; nothing is left open then
  */
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
-  const router = new Router(options);
-  const servers: Server[] = [];
+  const secure: TlsConnections[] = [];
+  const router = new Router({
+    ...options,
+    get lockd() {
+      return options.lockd;
+    },
+    callerOf: ({ socket }) => callerOn(socket, secure),
+  });
+  const listeners: Listener[] = [];
   const endpoints: string[] = [];
   try {
     for (const address of options.listeners) {
-      const server = newHttpServer(router, options);
-      servers.push(server);
-      const endpoint = await listen(server, address);
+      const { connections, tls } = await connectionsFor(address, router, options);
+      const listener = new Listener(connections);
+      listeners.push(listener);
+      if (tls !== undefined) secure.push(tls);
+      const endpoint = await listen(listener.server, address, tls === undefined ? "http" : "https");
       endpoints.push(endpoint);
       options.telemetry.info("server.lifecycle.core", "listening", {
         network: address.proto,
         address: endpoint,
-        mtls: false,
+        mtls: tls !== undefined,
       });
     }
   } catch (error) {
-    await Promise.all(servers.map(closeNow));
+    await Promise.all(listeners.map((one) => one.closeNow()));
     throw error;
   }
   let stopping: Promise<void> | undefined;
@@ -86,50 +96,53 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     endpoints,
     idleMs: () => performance.now() - router.lastActivityAt,
     suspects: () => router.suspects(),
+    useTls(material) {
+      for (const tls of secure) tls.use(material);
+    },
     stop: () => {
-      stopping ??= stopServer(options, router, servers);
+      stopping ??= stopServer(options, router, listeners);
       return stopping;
     },
   };
 }
 
-function newHttpServer(router: Router, options: ServerOptions): Server {
-  const pipelines = new Pipelines();
-  const server = createServer(
-    {
-      maxHeaderSize: headerBytesMax,
-      headersTimeout: headersTimeoutMs,
-      // No limit on a request's total time: acquires wait, and uploads can take long.
-      requestTimeout: 0,
-      keepAliveTimeout: keepAliveTimeoutMs,
-      keepAlive: true,
-      keepAliveInitialDelay: tcpKeepAliveMs,
-      noDelay: true,
-      // Host is optional, and any value is accepted: unix socket clients send arbitrary ones.
-      requireHostHeader: false,
-      connectionsCheckingInterval: 1_000,
-    },
-    (request, response) => {
-      pipelines.inTurn(response, () => {
-        limitStalls(router, response, options.bodyIdleTimeoutMs);
-        void router.handle(request, response);
-      });
-    },
-  );
-  // `Upgrade: h2c` is answered as ordinary HTTP/1.1; without a listener Node does just that.
-  server.timeout = 0;
-  server.maxRequestsPerSocket = 0;
-  server.maxHeadersCount = headerLinesMax;
-  // Clients may half-close and wait for their response (`nc -N`). Without this untyped Node option,
-  // the pending response would be discarded.
-  Object.assign(server, { httpAllowHalfOpen: true });
-  answerRefusals(server, router, pipelines);
-  return server;
+/** Undefined only without TLS, where everything is allowed. */
+function callerOn(socket: Socket, secure: readonly TlsConnections[]): Caller | undefined {
+  if (!("encrypted" in socket)) return undefined;
+  for (const tls of secure) {
+    const caller = tls.callerOn(socket);
+    if (caller !== undefined) return caller;
+  }
+  return assert.fail("a request came over TLS without an accepted certificate");
 }
 
-function limitStalls(router: Router, response: ServerResponse, idleMs: number): void {
+async function connectionsFor(
+  address: ListenerAddress,
+  router: Router,
+  options: ServerOptions,
+): Promise<{ readonly connections: Connections; readonly tls?: TlsConnections }> {
+  const { clock, telemetry, guard } = options;
+  const handle = (request: HttpRequest, response: HttpResponse): void => {
+    limitStalls(router, request, response, options.bodyIdleTimeoutMs);
+    void router.handle(request, response);
+  };
+  const http1 = http1Server(router, handle);
+  if (address.proto === "unix") return { connections: http1 };
+  if (options.tls === undefined) {
+    return { connections: guard ? guarded(probed(http1, guard, options), guard) : http1 };
+  }
+  const { TlsConnections } = await import("./tls/tls-connections.ts");
+  const tls = new TlsConnections(options.tls, { clock, telemetry, guard, router, handle, http1 });
+  return { connections: guard ? guarded(tls, guard) : tls, tls };
+}
+
+function limitStalls(
+  router: Router,
+  request: HttpRequest,
+  response: HttpResponse,
+  idleMs: number,
+): void {
   if (idleMs <= 0) return;
-  const request = response.req;
   request.setTimeout(idleMs, () => {
     if (request.complete) return;
     const detail = `the request's body stood still for ${idleMs} ms`;
@@ -139,14 +152,14 @@ function limitStalls(router: Router, response: ServerResponse, idleMs: number): 
     router.refuse(request, response, failure("request_timeout", detail));
   });
   // The timeout covers only the body: waits and streams that follow may idle indefinitely.
-  request.once("end", () => request.socket.setTimeout(0));
+  request.once("end", () => request.setTimeout(0));
 }
 
 /** Rejects new acquires, lets active leases drain, then closes the connections. */
 async function stopServer(
   options: ServerOptions,
   router: Router,
-  servers: readonly Server[],
+  listeners: readonly Listener[],
 ): Promise<void> {
   const { lockd, clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
@@ -180,31 +193,12 @@ async function stopServer(
     });
   }
   const leftMs = Math.max(closeMsMin, budgetMs - (clock.monotonicMs() - startedAt));
-  const closed = Promise.all(servers.map(closeGracefully)).then(() => true);
+  const closed = Promise.all(listeners.map((one) => one.close())).then(() => true);
   const inTime = await Promise.race([
     closed,
     pause(clock, Math.min(leftMs, 60_000)).then(() => false),
   ]);
   if (inTime) return;
   telemetry.warn(sys, "shutdown.http.timeout_force_close", {});
-  await Promise.all(servers.map(closeNow));
-}
-
-/** Stops accepting, closes idle connections, waits for the others; the socket file goes with it. */
-function closeGracefully(server: Server): Promise<void> {
-  return new Promise((resolve) => {
-    // A connection whose last answer went out after the listener closed would idle on for minutes.
-    const looking = setInterval(() => server.closeIdleConnections(), closePollMs);
-    server.close(() => {
-      clearInterval(looking);
-      resolve();
-    });
-    server.closeIdleConnections();
-  });
-}
-
-function closeNow(server: Server): Promise<void> {
-  const closed = closeGracefully(server);
-  server.closeAllConnections();
-  return closed;
+  await Promise.all(listeners.map((one) => one.closeNow()));
 }

@@ -1,6 +1,8 @@
 /** Requests as bytes, answers as they came. */
 import { connect, type Socket } from "node:net";
+import { connect as connectTls } from "node:tls";
 import { request } from "undici";
+import { clientFor, dispatcherFor } from "./tls-clients.ts";
 
 export interface Answer {
   readonly status: number;
@@ -20,7 +22,7 @@ export async function call(url: string, options: Call = {}): Promise<Answer> {
   const answer = await request(url, {
     method: options.method ?? (options.body === undefined ? "GET" : "POST"),
     headers: { ...options.headers },
-    reset: true,
+    ...(dispatcherFor(url) ?? { reset: true }),
     body: options.body === undefined ? null : Buffer.from(options.body),
   });
   const text = await answer.body.text();
@@ -41,9 +43,10 @@ export class RawConnection {
   readonly socket: Socket;
   heard = "";
 
-  constructor(url: string) {
-    const { hostname, port } = new URL(url);
-    this.socket = connect(Number(port), hostname);
+  constructor(url: string, tls = clientFor(url)) {
+    const { hostname: host, port } = new URL(url);
+    const to = { host, port: Number(port) };
+    this.socket = tls === undefined ? connect(to) : connectTls({ ...to, ...tls });
     this.socket.on("data", (chunk) => {
       this.heard += chunk.toString("latin1");
     });

@@ -1,11 +1,15 @@
+import type { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { Engine } from "../../src/engine/engine.ts";
 import type { Store } from "../../src/engine/ports/store.ts";
-import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
+import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
 import type { NamespaceIndex } from "../../src/engine/query/candidates.ts";
 import { SystemClock } from "../../src/host/clock.ts";
 import { systemRandom } from "../../src/host/random.ts";
-import { type RunningServer, startServer } from "../../src/server/server.ts";
+import { parseServerBundle } from "../../src/security/bundle.ts";
+import type { AccessRules } from "../../src/server/access.ts";
+import { type RunningServer, type ServerOptions, startServer } from "../../src/server/server.ts";
+import type { TlsOptions } from "../../src/server/tls/tls-connections.ts";
 import { backendHash, openStore } from "../../src/storage/open.ts";
 
 export interface RealServer {
@@ -13,6 +17,27 @@ export interface RealServer {
   readonly server: RunningServer;
   /** Drains for at most `drainGraceMs`, then stops server and engine. */
   stop(): Promise<void>;
+}
+
+export interface TestTls {
+  readonly server: { readonly pem: string };
+  /** The content of the trust directory. */
+  readonly trusted?: readonly X509Certificate[];
+  /** Revoked serials, beside those in the bundle. */
+  readonly denied?: readonly string[];
+  readonly rules?: Partial<AccessRules>;
+  readonly streamsMax?: number;
+}
+
+export function tlsOptionsFor(tls: TestTls): TlsOptions {
+  const { trusted = [], denied = [], streamsMax = 1024 } = tls;
+  const bundle = parseServerBundle(tls.server.pem, "server.pem");
+  const switches = { tcAllowDefaultCa: false, tcRequireSpiffe: false, tcDisableAuth: false };
+  return {
+    material: { bundle, trusted, denied: new Set([...bundle.denylist, ...denied]) },
+    rules: { defaultNamespace: "default", ...switches, ...tls.rules },
+    streamsMax,
+  };
 }
 
 /**
@@ -27,6 +52,11 @@ export async function startRealServer(options: {
   readonly index?: (store: Store) => NamespaceIndex;
   /** Wraps the store that the engine gets. */
   readonly around?: (store: Store) => Store;
+  /** With it, the port speaks mutual TLS. */
+  readonly tls?: TestTls;
+  readonly telemetry?: Telemetry;
+  /** Overrides options of the server, but not of its engine. */
+  readonly serverOptions?: Partial<ServerOptions>;
 }): Promise<RealServer> {
   const { directory, drainGraceMs = 0, bodyIdleTimeoutMs = 0 } = options;
   const { jsonBytesMax = 100 * 1024 * 1024 } = options;
@@ -57,7 +87,8 @@ export async function startRealServer(options: {
     lockd: engine,
     clock,
     random,
-    telemetry: silentTelemetry,
+    telemetry: options.telemetry ?? silentTelemetry,
+    tls: options.tls && tlsOptionsFor(options.tls),
     listeners: [{ proto: "tcp", host: "127.0.0.1", port: 0 }, ...socket],
     drainGraceMs,
     // Only a part of this is for the drain.
@@ -66,6 +97,7 @@ export async function startRealServer(options: {
     onBug: (error) => {
       throw error;
     },
+    ...options.serverOptions,
   });
   return {
     url: server.endpoints[0] ?? "",

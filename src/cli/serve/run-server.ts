@@ -1,5 +1,6 @@
 /** Life cycle of `lockd serve`: open, listen, wait for a signal, drain, close. */
 import { AssertionError } from "node:assert";
+import { isatty } from "node:tty";
 import type { Lockd } from "../../api/lockd.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
@@ -8,10 +9,12 @@ import { SystemClock } from "../../host/clock.ts";
 import { systemRandom } from "../../host/random.ts";
 import { openTelemetry } from "../../host/telemetry.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
+import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, RunningServer } from "../../server/server.ts";
 import { SignalWatch } from "../run/signals.ts";
 import { openObservers } from "./observers.ts";
 import type { ListenPlan, ServePlan } from "./serve-plan.ts";
+import type { ServerCertificates } from "./server-certificates.ts";
 
 /** Name of the socket inside the store directory which inline commands look for. */
 const ownerSocketName = "lockd.sock";
@@ -26,6 +29,8 @@ export interface RunServerOptions {
   readonly verboseFields?: boolean;
   readonly configPath: string | undefined;
   readonly unknownKeys: readonly string[];
+  /** Leaves SIGHUP alone, instead of reloading certificates. */
+  readonly endsAtHangUp?: boolean;
   /** Runs alongside the server; when it resolves, the server stops with that exit code. */
   readonly beside?: ((served: Served) => Promise<number>) | undefined;
 }
@@ -41,29 +46,38 @@ export async function runServer(options: RunServerOptions): Promise<number> {
   const ended = endSignal();
   const plain = openTelemetry({ level: plan.logLevel, mode, verboseFields });
   welcome(options, plain);
+  const certificates = await openCertificates(plan, plain);
+  if (options.endsAtHangUp !== true) onHangUp(() => reload(certificates, plain));
   const [{ openServedEngine }, { startServer }, names] = await Promise.all([
     import("./served-engine.ts"),
     import("../../server/server.ts"),
     import("../../api/names.ts"),
   ]);
   const defaultNamespace = names.normalizeNamespace(plan.defaultNamespace, "default");
-  const observers = await openObservers({ plan, version, defaultNamespace, telemetry: plain });
+  const [clock, random] = [new SystemClock(), systemRandom()];
+  const shared = { plan, version, defaultNamespace, clock };
+  const observers = await openObservers({ ...shared, telemetry: plain });
   const { telemetry, measures } = observers;
-  const clock = new SystemClock();
-  const random = systemRandom();
-  const parts = { plan, version, defaultNamespace, observers, clock, random };
-  const served = await openServedEngine(parts);
+  const served = await openServedEngine({ ...shared, observers, random });
   const { engine, indexBacklog } = served;
   const bug = Promise.withResolvers<number>();
   const ending = new AbortController();
   let ready = false;
   try {
-    await observers.listen({ lockd: engine, indexBacklog, ready: () => ready });
+    const summary = certificates && (() => certificates.summary());
+    await observers.listen({
+      lockd: engine,
+      indexBacklog,
+      ready: () => ready,
+      certificates: summary,
+    });
     const server = await startServer({
       ...plan,
       get lockd() {
         return served.lockd();
       },
+      tls: certificates?.tlsOptions(defaultNamespace),
+      guard: await openGuard(plan, { clock, telemetry, measures }),
       observer: observers.requests,
       onDrained: (drain) => noteDrain(measures, drain),
       clock,
@@ -73,6 +87,7 @@ export async function runServer(options: RunServerOptions): Promise<number> {
       onBug: () => bug.resolve(1),
     });
     logUnhandledRejections(server, telemetry, () => bug.resolve(1));
+    certificates?.serve(server, clock, ending.signal);
     ready = true;
     const idleMs = () => (served.isRestoring() ? 0 : server.idleMs());
     void idleSweep({ plan, clock, telemetry, engine, idleMs }, ending.signal);
@@ -104,6 +119,24 @@ function welcome(options: RunServerOptions, telemetry: Telemetry): void {
   for (const key of options.unknownKeys) telemetry.warn("cli.root", "config.unknown_key", { key });
 }
 
+/** Read before the store is opened, so that a bad file fails the start at once. */
+async function openCertificates({ tls }: ServePlan, telemetry: Telemetry) {
+  if (tls === undefined) return undefined;
+  const { ServerCertificates } = await import("./server-certificates.ts");
+  return new ServerCertificates(tls, telemetry);
+}
+
+function reload(certificates: ServerCertificates | undefined, telemetry: Telemetry): void {
+  if (certificates !== undefined) certificates.reload();
+  else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
+}
+
+async function openGuard({ guard: limits }: ServePlan, parts: Omit<GuardParts, "limits">) {
+  if (limits === undefined) return undefined;
+  const { ConnectionGuard } = await import("../../server/protection/connection-guard.ts");
+  return new ConnectionGuard({ ...parts, limits });
+}
+
 /** The configured address and, for a disk store, the socket in the store directory. */
 async function listeners(plan: ServePlan, telemetry: Telemetry): Promise<ListenPlan[]> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
@@ -129,6 +162,16 @@ function endSignal(): Promise<void> {
     };
     new SignalWatch(["SIGINT", "SIGTERM"], onSignal);
   });
+}
+
+/** Calls `onReload` at SIGHUP, unless that came because the server's terminal is gone. */
+function onHangUp(onReload: () => void): void {
+  const hadTerminal = isatty(2);
+  const onSignal = (): void => {
+    if (hadTerminal && !isatty(2)) process.off("SIGHUP", onSignal).kill(process.pid, "SIGHUP");
+    else onReload();
+  };
+  process.on("SIGHUP", onSignal);
 }
 
 /**

@@ -4,9 +4,11 @@ import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseSize, parseSwitch } from "../values.ts";
+import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
+import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
+import { tlsPlan } from "./tls-plan.ts";
 
 export type ListenPlan =
   | { readonly proto: "unix"; readonly path: string }
@@ -14,8 +16,12 @@ export type ListenPlan =
 
 export type ServePlan = ReturnType<typeof servePlan>;
 
-/** @throws UsageError naming the setting */
-export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
+/** With `isPlain`, bundles are not even looked for. @throws UsageError naming the setting */
+export function servePlan(
+  settings: SettingValues,
+  env: NodeJS.ProcessEnv,
+  { isPlain = false } = {},
+) {
   const { text, ms, whole, isOn } = readers(settings);
   const wholeSeconds = (name: SettingName): number => Math.max(1, Math.ceil(ms(name) / 1000));
   const storeUrl = givenStore(settings, env);
@@ -25,19 +31,24 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
     throw new UsageError(`max-ttl ${text("max-ttl")} is below default-ttl ${text("default-ttl")}`);
   }
   checkUnused(settings);
-  const logLevel = parseLogLevel(text("log-level"));
-  if (logLevel === undefined) {
-    const known = "trace, debug, info, warn, error, fatal or none";
-    throw new UsageError(`log-level "${text("log-level")}" must be ${known}`);
-  }
   const profilingMetrics = isOn("enable-profiling-metrics");
   if (profilingMetrics && text("metrics-listen") === "") {
     throw new UsageError("enable-profiling-metrics needs metrics-listen");
   }
+  const tls = isPlain ? undefined : tlsPlan(settings, env);
+  const listen = listenPlan(settings, tls !== undefined);
+  const queues = queuesPlan(settings, storeUrl);
+  const protection = (isPlainLoopback: boolean) =>
+    protectionPlan(settings, { isPlainLoopback, consumersMax: queues.consumersMax });
   return {
     storeUrl,
     encryption: encryptionPlan(settings, env),
-    listen: listenPlan(settings),
+    listen,
+    /** Undefined: plain HTTP. */
+    tls,
+    ...protection(tls === undefined && listen.proto !== "unix" && isLoopback(listen.host)),
+    /** Local programs fare the same whether or not a plain listener also takes remote ones. */
+    sparesLoopback: protection(true).guard === undefined,
     defaultNamespace: text("default-namespace"),
     jsonBytesMax: parseSize(text("json-max"), "json-max"),
     defaultTtlSeconds,
@@ -58,25 +69,37 @@ export function servePlan(settings: SettingValues, env: NodeJS.ProcessEnv) {
           ? Math.min(ms("txn-replay-interval"), ms("sweeper-interval"))
           : ms("txn-replay-interval"),
     },
-    logLevel,
+    logLevel: logLevelPlan(text("log-level")),
     /** Undefined: metrics are off. */
     metricsListen: metricsListenPlan(text("metrics-listen")),
     profilingMetrics,
     /** Undefined: tracing is off. */
     otlpEndpoint: otlpPlan(text("otlp-endpoint")),
-    queues: {
-      // The default is 64 per CPU, within these bounds.
-      consumersMax:
-        whole("queue-max-consumers", 0) ||
-        Math.min(4_096, Math.max(128, 64 * availableParallelism())),
-      pollMs: Math.max(1, ms("queue-poll-interval")),
-      pollJitterMs: ms("queue-poll-jitter"),
-      safetyPollMs: Math.max(1, ms("queue-resilient-poll-interval")),
-      pageSize: whole("queue-list-page-size", 1),
-      usesWatch: storeUrl.startsWith("mem:")
-        ? !isOn("disable-mem-queue-watch")
-        : isOn("disk-queue-watch"),
-    },
+    queues,
+  };
+}
+
+function logLevelPlan(text: string) {
+  const level = parseLogLevel(text);
+  if (level !== undefined) return level;
+  const known = "trace, debug, info, warn, error, fatal or none";
+  throw new UsageError(`log-level "${text}" must be ${known}`);
+}
+
+function queuesPlan(settings: SettingValues, storeUrl: string) {
+  const { ms, whole, isOn } = readers(settings);
+  return {
+    // The default is 64 per CPU, within these bounds.
+    consumersMax:
+      whole("queue-max-consumers", 0) ||
+      Math.min(4_096, Math.max(128, 64 * availableParallelism())),
+    pollMs: Math.max(1, ms("queue-poll-interval")),
+    pollJitterMs: ms("queue-poll-jitter"),
+    safetyPollMs: Math.max(1, ms("queue-resilient-poll-interval")),
+    pageSize: whole("queue-list-page-size", 1),
+    usesWatch: storeUrl.startsWith("mem:")
+      ? !isOn("disable-mem-queue-watch")
+      : isOn("disk-queue-watch"),
   };
 }
 
@@ -102,24 +125,23 @@ function oneOf<const Word extends string>(
   throw new UsageError(`${name} "${text}" must be one of ${words.join(", ")}`);
 }
 
-function listenPlan(settings: SettingValues): ListenPlan {
-  const listen = settings.listen.text.trim() || "127.0.0.1:9341";
+function listenPlan(settings: SettingValues, hasTls: boolean): ListenPlan {
+  const { text, isOn } = readers(settings);
+  const listen = text("listen") || (hasTls ? ":9341" : "127.0.0.1:9341");
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
   const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);
   if (proto === "unix") {
-    if (settings.listen.source === "default") {
+    if (text("listen") === "") {
       throw new UsageError("listen-proto unix needs --listen PATH");
     }
     return { proto, path: listen };
   }
   const { host, port } = hostAndPort(listen, "listen", "127.0.0.1:9341");
-  const plainAllowed =
-    parseSwitch(settings["disable-mtls"].text, "disable-mtls") &&
-    settings.listen.source !== "default";
-  if (!plainAllowed && !isLoopback(host)) {
+  if (!hasTls && !isOn("disable-mtls") && !isLoopback(host)) {
     throw new UsageError(
-      `listen ${listen} is reachable from other machines, and this version has no certificates ` +
-        "yet: listen on 127.0.0.1 or a unix socket, or say --disable-mtls to use plain HTTP there",
+      `listen ${listen} is reachable from other machines, and there is no server bundle: make ` +
+        "one with 'lockd serve --bootstrap DIR', name one with --bundle, or say " +
+        "--disable-mtls to use plain HTTP there",
     );
   }
   return { proto, host, port };

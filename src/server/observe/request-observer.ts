@@ -7,6 +7,8 @@ export interface ObservedRequest {
   readonly path: string;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly correlationId: string;
+  /** True over mutual TLS, where every request has one and its rights are checked. */
+  readonly hasIdentity: boolean;
   /** The response status so far. */
   status(): number;
 }

@@ -4,9 +4,6 @@ import type { RunningSpan, Tracing } from "../../engine/ports/tracing.ts";
 import { ClientGone } from "../exchange.ts";
 import type { RequestObserver } from "./request-observer.ts";
 
-/** Span attributes about the caller's identity; constant, as there is no authentication yet. */
-const identity = { "lockd.enforce_identity": false, "lockd.has_client_identity": false };
-
 export function tracedRequests(tracing: Tracing): RequestObserver {
   return {
     request(request, run) {
@@ -20,9 +17,10 @@ export function tracedRequests(tracing: Tracing): RequestObserver {
         if (status >= 500) span.fail();
       });
     },
-    operation({ operation, path, correlationId }, run) {
+    operation({ operation, path, correlationId, hasIdentity }, run) {
       const attributes = {
-        ...identity,
+        "lockd.enforce_identity": hasIdentity,
+        "lockd.has_client_identity": hasIdentity,
         "lockd.sys": `api.http.router.${operation}`,
         "lockd.operation": operation,
         "lockd.route": path,

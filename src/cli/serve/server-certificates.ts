@@ -1,0 +1,161 @@
+/** The files behind a TLS listener: server bundle, denylist and trust directory. */
+
+import { createSecureContext } from "node:tls";
+import { type Clock, pause } from "../../engine/ports/clock.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
+import { readBundleFile } from "../../security/bundle-file.ts";
+import { expiryWarningMs, identityOf, mayBeUsedFor } from "../../security/certificate.ts";
+import { readDenylist } from "../../security/denylist.ts";
+import { invalidBundle } from "../../security/pem.ts";
+import { readTrustDirectory, type TrustFile } from "../../security/trust-directory.ts";
+import type { RunningServer } from "../../server/server.ts";
+import type { TlsMaterial } from "../../server/tls/client-trust.ts";
+import type { TlsOptions } from "../../server/tls/tls-connections.ts";
+import { reasonOf } from "../usage-error.ts";
+import type { TlsPlan } from "./tls-plan.ts";
+
+const dayMs = 24 * 3_600_000;
+
+const sys = "server.lifecycle.core";
+
+export class ServerCertificates {
+  readonly #plan: TlsPlan;
+  readonly #telemetry: Telemetry;
+  #bundle: ServerBundle;
+  #listed: readonly string[];
+  #trustFiles: readonly TrustFile[] = [];
+  #server: Pick<RunningServer, "useTls"> | undefined;
+
+  /** @throws invalid_bundle */
+  constructor(plan: TlsPlan, telemetry: Telemetry) {
+    this.#plan = plan;
+    this.#telemetry = telemetry;
+    this.#bundle = this.#readBundle();
+    this.#listed = this.#readDenylist();
+    this.#trustFiles = this.#readTrust();
+  }
+
+  tlsOptions(defaultNamespace: string): TlsOptions {
+    const { streamsMax, rules } = this.#plan;
+    return { material: this.#material, streamsMax, rules: { ...rules, defaultNamespace } };
+  }
+
+  /** From now on, reloads reach this server and expiring certificates are logged. */
+  serve(server: Pick<RunningServer, "useTls">, clock: Clock, ended: AbortSignal): void {
+    this.#server = server;
+    // There may have been a reload while the server was starting.
+    server.useTls(this.#material);
+    void this.#warnOfExpiry(clock, ended);
+  }
+
+  get #material(): TlsMaterial {
+    return {
+      bundle: this.#bundle,
+      trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
+      denied: new Set([...this.#bundle.denylist, ...this.#listed]),
+    };
+  }
+
+  /** For the gauges. */
+  summary() {
+    const { leaf, cas } = this.#bundle;
+    const ca = cas.find((one) => leaf.checkIssued(one)) ?? cas[0];
+    return {
+      serverEndsAtMs: leaf.validToDate.getTime(),
+      caEndsAtMs: ca.validToDate.getTime(),
+      deniedSerials: this.#material.denied.size,
+    };
+  }
+
+  /** A broken file keeps what it said before, and does not hold up a revocation in another. */
+  reload(): void {
+    const orKept = <Content>(read: () => Content, kept: Content): Content => {
+      try {
+        return read();
+      } catch (error) {
+        this.#logKept(reasonOf(error));
+        return kept;
+      }
+    };
+    this.#bundle = orKept(() => this.#readBundle(), this.#bundle);
+    this.#listed = orKept(() => this.#readDenylist(), this.#listed);
+    this.#trustFiles = orKept(() => this.#readTrust(), this.#trustFiles);
+    const material = this.#material;
+    this.#server?.useTls(material);
+    const { bundle, trusted, denied } = material;
+    this.#telemetry.info(sys, "mtls.reloaded", {
+      certificate: identityOf(bundle.leaf),
+      revoked: denied.size,
+      trusted: trusted.length,
+    });
+  }
+
+  /** Warns now, and then every day, of each certificate that ends soon or has ended. */
+  async #warnOfExpiry(clock: Clock, ended: AbortSignal): Promise<void> {
+    for (; !ended.aborted; await pause(clock, dayMs, ended)) {
+      const { source: file, leaf, cas } = this.#bundle;
+      for (const one of [{ file, certificates: [leaf, ...cas] }, ...this.#trustFiles]) {
+        for (const certificate of one.certificates) {
+          const leftMs = certificate.validToDate.getTime() - clock.wallMs();
+          if (leftMs > expiryWarningMs) continue;
+          this.#telemetry[leftMs > 0 ? "warn" : "error"](sys, "certificate.expiring", {
+            certificate: identityOf(certificate),
+            path: one.file,
+            not_after: certificate.validToDate.toISOString(),
+            days_left: Math.floor(leftMs / dayMs),
+          });
+        }
+      }
+    }
+  }
+
+  #readBundle(): ServerBundle {
+    const path = this.#plan.bundlePath;
+    const bundle = parseServerBundle(readBundleFile(path, "server"), path);
+    if (!mayBeUsedFor(bundle.leaf, "serverAuth")) {
+      throw invalidBundle(path, "it is not a server's bundle (run 'lockd auth new server')");
+    }
+    try {
+      createSecureContext(tlsOptionsOf(bundle));
+    } catch (error) {
+      throw invalidBundle(path, `TLS cannot use it: ${reasonOf(error)}`, error);
+    }
+    if (bundle.hasCaKey) {
+      const advice = "a server has no need of the CA's key; reissue with 'lockd auth new server'";
+      this.#telemetry.warn(sys, "bundle.ca_key_ignored", { path, advice });
+    }
+    return bundle;
+  }
+
+  #readDenylist(): readonly string[] {
+    const path = this.#plan.denylistPath;
+    if (path === undefined) return [];
+    const { serials, ignoredLines } = readDenylist(path);
+    if (ignoredLines.length > 0) {
+      const [line, count] = [ignoredLines[0], ignoredLines.length];
+      this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
+    }
+    return serials;
+  }
+
+  #readTrust(): readonly TrustFile[] {
+    const directory = this.#plan.trustDirectory;
+    return (directory === undefined ? [] : readTrustDirectory(directory)).map((found) => {
+      const { file: path, certificates, problem } = found;
+      if (certificates.length > 0) return found;
+      const kept = this.#trustFiles.find(({ file }) => file === path);
+      if (problem !== undefined && kept !== undefined && kept.certificates.length > 0) {
+        this.#logKept(problem);
+        return kept;
+      }
+      this.#telemetry.warn("server.tctrust", "tc trust: no certs found", { path, error: problem });
+      return found;
+    });
+  }
+
+  #logKept(error: string): void {
+    const effect = "what the file said before still applies";
+    this.#telemetry.error(sys, "mtls.reload.failed", { error, effect });
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * What the endpoints use of a request and a response. `node:http` has all of it, and its behaviour
+ * is the contract; the classes in `http2/` give an HTTP/2 stream the same.
+ */
+import type { IncomingHttpHeaders } from "node:http";
+import type { Socket } from "node:net";
+import type { Readable } from "node:stream";
+
+/** Ends only after a complete body; a body that breaks off destroys it with an error. */
+export interface HttpRequest extends Readable {
+  readonly method?: string | undefined;
+  readonly url?: string | undefined;
+  readonly httpVersion: string;
+  headers: IncomingHttpHeaders;
+  rawHeaders: string[];
+  /** True once the whole body has arrived, read or not. */
+  readonly complete: boolean;
+  /** The connection, which other requests may be using at the same time. */
+  readonly socket: Socket;
+  /** Calls `onIdle` when nothing has moved for `idleMs`; 0 turns that off. */
+  setTimeout(idleMs: number, onIdle?: () => void): unknown;
+}
+
+/** Emits "finish" when all of it is sent, and "close" when it is over in any way. */
+export interface HttpResponse {
+  readonly statusCode: number;
+  readonly headersSent: boolean;
+  /** True once nothing more can be sent. */
+  readonly destroyed: boolean;
+  readonly writableFinished: boolean;
+  readonly writableNeedDrain: boolean;
+  /** False closes the connection afterwards, unless other requests share it. */
+  shouldKeepAlive: boolean;
+  /** `headers` is a flat list of names and values. */
+  writeHead(status: number, headers: string[]): unknown;
+  flushHeaders(): void;
+  write(chunk: Uint8Array, sent?: (error?: Error | null) => void): unknown;
+  write(text: string, encoding: BufferEncoding): unknown;
+  /** Only after a `Trailer` header. */
+  addTrailers(fields: readonly [name: string, value: string][]): void;
+  end(chunk: Uint8Array, sent: () => void): unknown;
+  end(body: Uint8Array | string, encoding: BufferEncoding): unknown;
+  end(): unknown;
+  /** Breaks the response off, so that the client cannot take it for complete. */
+  destroy(): unknown;
+  once(event: "finish" | "close", listener: () => void): unknown;
+  off(event: "finish" | "close", listener: () => void): unknown;
+}
+
+/** Over HTTP/1.1 a client can stop sending and go on reading; HTTP/2 resets the stream instead. */
+export function isHttp2(request: HttpRequest): boolean {
+  return request.httpVersion === "2.0";
+}

@@ -1,0 +1,95 @@
+/** Which client certificates are accepted. OpenSSL validates the chain; this judges the rest. */
+import type { X509Certificate } from "node:crypto";
+import type { ClientBundle } from "../../security/bundle.ts";
+import { mayBeUsedFor, serialOf } from "../../security/certificate.ts";
+import type { Trust } from "../access.ts";
+
+/** All that a TLS listener needs from files. */
+export interface TlsMaterial {
+  /** The server's certificate and key, and its own CAs. */
+  readonly bundle: ClientBundle;
+  /** The certificates of the trust directory. */
+  readonly trusted: readonly X509Certificate[];
+  /** Revoked serials. */
+  readonly denied: ReadonlySet<string>;
+}
+
+/** What a client presented. */
+export interface Peer {
+  readonly leaf: X509Certificate;
+  /** Further certificates, in any order, related or not. */
+  readonly issuers: readonly X509Certificate[];
+  /** The code of OpenSSL's objection to the chain, if it has one. */
+  readonly chainError: string | undefined;
+}
+
+export type Verdict =
+  /** It holds until `untilMs`, when a certificate of the chain expires. */
+  | { readonly kind: "accepted"; readonly trust: Trust; readonly untilMs: number }
+  | { readonly kind: "revoked" }
+  | { readonly kind: "refused"; readonly reason: string };
+
+const expired = "the certificate has expired";
+const notYetValid = "the certificate is not valid yet; check the clocks";
+const notForClients = "the certificate is not for clients (no usage clientAuth)";
+const untrusted = "the certificate is from a CA that this server does not trust";
+
+/** OpenSSL's objection in plain words. */
+export function chainRefusal(code: string): string {
+  if (code === "CERT_HAS_EXPIRED") return expired;
+  if (code === "CERT_NOT_YET_VALID") return notYetValid;
+  if (code === "INVALID_PURPOSE") return notForClients;
+  if (/ISSUER|SELF_SIGNED|SIGNATURE/.test(code)) return untrusted;
+  return `the certificate's chain is invalid (${code})`;
+}
+
+export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict {
+  const { leaf, chainError } = peer;
+  const refused = (reason: string): Verdict => ({ kind: "refused", reason });
+  // OpenSSL objects to a leaf that is trusted by itself, because it knows no issuer.
+  const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
+  if (chainError !== undefined && !isListed) return refused(chainRefusal(chainError));
+  if (material.denied.has(serialOf(leaf))) return { kind: "revoked" };
+  if (!mayBeUsedFor(leaf, "clientAuth")) return refused(notForClients);
+  if (nowMs < leaf.validFromDate.getTime()) return refused(notYetValid);
+  const path = chainError === undefined ? pathOf(peer) : [];
+  const ownUntilMs = trustedUntilMs(path, material.bundle.cas);
+  const tcUntilMs = isListed ? endOf(leaf) : trustedUntilMs(path, material.trusted);
+  const running = [ownUntilMs, tcUntilMs].filter((untilMs) => untilMs > nowMs);
+  if (running.length === 0) {
+    return refused(Math.max(ownUntilMs, tcUntilMs) === -Infinity ? untrusted : expired);
+  }
+  const trust = { isOwnCa: ownUntilMs > nowMs, isTcTrusted: tcUntilMs > nowMs };
+  return { kind: "accepted", trust, untilMs: Math.min(...running) };
+}
+
+/** The leaf, its issuer, that one's issuer and so on, as far as the client presented them. */
+function pathOf({ leaf, issuers }: Peer): X509Certificate[] {
+  const path = [leaf];
+  for (const last of path) {
+    const next = issuers.find((issuer) => !path.includes(issuer) && hasSigned(issuer, last));
+    if (next !== undefined) path.push(next);
+  }
+  return path;
+}
+
+/** Until when one of `cas` vouches for the path; -Infinity if none of them signed any of it. */
+function trustedUntilMs(path: readonly X509Certificate[], cas: readonly X509Certificate[]): number {
+  let [pathUntilMs, untilMs] = [Infinity, -Infinity];
+  for (const certificate of path) {
+    pathUntilMs = Math.min(pathUntilMs, endOf(certificate));
+    for (const ca of cas.filter((one) => hasSigned(one, certificate))) {
+      untilMs = Math.max(untilMs, Math.min(pathUntilMs, endOf(ca)));
+    }
+  }
+  return untilMs;
+}
+
+/** By signature: all CAs that lockd makes have the same name by default. */
+export function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {
+  return issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
+}
+
+export function endOf({ validToDate }: X509Certificate): number {
+  return validToDate.getTime();
+}

@@ -1,0 +1,192 @@
+/** Takes TCP connections through the TLS handshake, and tells the guard of those that fail. */
+import type { X509Certificate } from "node:crypto";
+import type { Socket } from "node:net";
+import { createServer, type Server, type TLSSocket } from "node:tls";
+import type { Clock } from "../../engine/ports/clock.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { tlsOptionsOf } from "../../security/bundle.ts";
+import { identityOf } from "../../security/certificate.ts";
+import { formatPem } from "../../security/pem.ts";
+import type { ConnectionGuard } from "../protection/connection-guard.ts";
+import { endLingering } from "../refusals.ts";
+import { chainRefusal, type Peer, type TlsMaterial } from "./client-trust.ts";
+
+export const sys = "api.http.server";
+
+const handshakeMsMax = 10_000;
+
+/** Certificates looked at behind a leaf; real chains have one or two. */
+const issuersMax = 8;
+
+/** Clients recognise this sentence; Go servers send the same. */
+const notTlsAnswer =
+  "HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\n" +
+  "Client sent an HTTP request to an HTTPS server.\n";
+
+const noCertificate = "the client presented no certificate";
+
+/** What follows a certificate to say "trusted for clientAuth" in OpenSSL's own format. */
+const clientAuthTrust = Buffer.from("300c300a06082b06010505070302", "hex");
+
+export interface HandshakeParts {
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly guard?: ConnectionGuard | undefined;
+  /** Takes over a secured connection; false if it is refused. */
+  readonly admit: (socket: TLSSocket, peer: Peer) => boolean;
+}
+
+interface Presented {
+  readonly remote: string | undefined;
+  /** The leaf first. */
+  certificates: readonly X509Certificate[];
+}
+
+export class Handshakes {
+  readonly #parts: HandshakeParts;
+  /** By their addresses, which are all that a TLS socket shows of its TCP socket. */
+  readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
+  readonly #presented = new WeakMap<TLSSocket, Presented>();
+  #server: Server;
+
+  constructor(material: TlsMaterial, parts: HandshakeParts) {
+    this.#parts = parts;
+    this.#server = this.#serverOf(material);
+  }
+
+  /** For the handshakes that begin from now on. */
+  use(material: TlsMaterial): void {
+    this.#server = this.#serverOf(material);
+  }
+
+  accept(socket: Socket): void {
+    const { clock, guard } = this.#parts;
+    const [key, remote = ""] = [addressesOf(socket), socket.remoteAddress];
+    const deadline = clock.schedule(handshakeMsMax, () => {
+      settle();
+      socket.destroy();
+      guard?.timedOut(remote);
+    });
+    const failed = (): void => {
+      settle();
+      guard?.suspect(remote, "tls_handshake");
+    };
+    const settle = (): void => {
+      deadline.cancel();
+      socket.off("close", failed);
+      this.#pending.delete(key);
+    };
+    this.#pending.set(key, { socket, settle });
+    socket.once("close", failed);
+    socket.on("error", () => socket.destroy());
+    socket.once("readable", () => this.#begin(socket));
+  }
+
+  /** Drops the handshakes in progress, and holds that against nobody. */
+  close(): void {
+    for (const { socket, settle } of this.#pending.values()) {
+      settle();
+      socket.destroy();
+    }
+  }
+
+  #begin(socket: Socket): void {
+    const first = socket.read() as Buffer | null;
+    if (first === null) socket.destroy();
+    // An HTTP request begins with its method, a TLS record with a control character.
+    else if (/[A-Z]/.test(first.toString("latin1", 0, 1))) {
+      this.#logRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
+      endLingering(socket, notTlsAnswer);
+    } else {
+      socket.unshift(first);
+      // A client that leaves in mid-handshake is not waited for.
+      socket.allowHalfOpen = false;
+      this.#server.emit("connection", socket);
+    }
+  }
+
+  #serverOf({ bundle, trusted }: TlsMaterial): Server {
+    // Not imported: the build defers `node:crypto`, which works only for its functions.
+    const { constants } = process.getBuiltinModule("node:crypto");
+    const server = createServer({
+      ...tlsOptionsOf(bundle),
+      ca: [...bundle.cas, ...trusted.filter(({ ca }) => ca)].map(asAnchor),
+      requestCert: true,
+      // Only with this does a client without a certificate get an alert. But it would also refuse
+      // a leaf that is trusted by itself.
+      rejectUnauthorized: trusted.every(({ ca }) => ca),
+      // No resumption: a session does not keep the chain, so it could not be judged again.
+      secureOptions: constants.SSL_OP_NO_TICKET,
+      ALPNProtocols: ["h2", "http/1.1", "http/1.0"],
+    });
+    // The only event that shows a socket before its handshake is over; the secret is not used.
+    server.on("keylog", (_secret, socket) => this.#watch(socket));
+    server.on("secureConnection", (socket) => this.#secured(socket));
+    server.on("tlsClientError", (error, socket) => {
+      const { remote = socket.remoteAddress, certificates } = this.#presented.get(socket) ?? {};
+      const reason = reasonOf(error, socket);
+      if (reason !== undefined) this.#logRefusal(reason, remote, certificates?.[0]);
+      socket.destroy();
+    });
+    return server;
+  }
+
+  /** Notes what a client presents before Node's own check, after which the chain is gone. */
+  #watch(socket: TLSSocket): void {
+    if (this.#presented.has(socket)) return;
+    const presented: Presented = { remote: socket.remoteAddress, certificates: [] };
+    this.#presented.set(socket, presented);
+    socket.prependOnceListener("secure", () => {
+      presented.certificates = certificatesOf(socket);
+    });
+  }
+
+  #secured(socket: TLSSocket): void {
+    socket.on("error", () => socket.destroy());
+    // The certificate must stay the one that is judged now.
+    socket.disableRenegotiation();
+    socket.allowHalfOpen = true;
+    const pending = this.#pending.get(addressesOf(socket));
+    const [leaf, ...issuers] = this.#presented.get(socket)?.certificates ?? [];
+    const chainError = socket.authorized ? undefined : String(socket.authorizationError);
+    if (leaf === undefined) this.#logRefusal(noCertificate, socket.remoteAddress);
+    else if (pending !== undefined && this.#parts.admit(socket, { leaf, issuers, chainError })) {
+      pending.settle();
+      return;
+    }
+    socket.destroy();
+  }
+
+  #logRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
+    const fields = { remote, client_identity: leaf && identityOf(leaf), reason };
+    this.#parts.telemetry.warn(sys, "mtls.refused", fields);
+  }
+}
+
+/** Why a handshake failed; undefined if the client just left. */
+function reasonOf(error: Error & { code?: string; reason?: string }, socket: TLSSocket) {
+  if (socket.authorizationError) return chainRefusal(String(socket.authorizationError));
+  if (error.code === "ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE") return noCertificate;
+  if (error.code?.includes("_ALERT_")) return `the client refused the handshake: ${error.reason}`;
+  return error.reason && `the handshake failed: ${error.reason}`;
+}
+
+function certificatesOf(socket: TLSSocket): X509Certificate[] {
+  const certificates: X509Certificate[] = [];
+  // Despite its name, `issuerCertificate` is just the next one that the client sent.
+  let next = socket.getPeerX509Certificate();
+  for (; next !== undefined && certificates.length <= issuersMax; next = next.issuerCertificate) {
+    certificates.push(next);
+  }
+  return certificates;
+}
+
+/** A chain may end in this CA, even if it is an intermediate one whose root is not trusted. */
+function asAnchor({ raw }: X509Certificate): string {
+  const bytes = Buffer.concat([raw, clientAuthTrust]);
+  return formatPem([{ label: "TRUSTED CERTIFICATE", headers: {}, bytes }]);
+}
+
+function addressesOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}

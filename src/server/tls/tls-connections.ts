@@ -1,0 +1,116 @@
+/** The connections of a TLS listener: who is behind each, and for how long it is welcome. */
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import type { Caller } from "../../api/operations/operation.ts";
+import type { ScheduledCall } from "../../engine/ports/clock.ts";
+import { identityOf, serialOf } from "../../security/certificate.ts";
+import { type AccessRules, callerOf } from "../access.ts";
+import { type Http2Parts, http2Server } from "../http2/http2-server.ts";
+import type { Connections } from "../listener.ts";
+import { judge, type Peer, type TlsMaterial } from "./client-trust.ts";
+import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
+
+/** How long a connection may outlive its certificate. */
+const expiryCheckMs = 60_000;
+
+export interface TlsOptions {
+  readonly material: TlsMaterial;
+  readonly rules: AccessRules;
+  /** Requests at once on one HTTP/2 connection; 0 for no limit. */
+  readonly streamsMax: number;
+}
+
+type Parts = Omit<HandshakeParts, "admit"> &
+  Omit<Http2Parts, "streamsMax"> & { readonly http1: Connections };
+
+interface Admission {
+  readonly peer: Peer;
+  readonly caller: Caller;
+  readonly untilMs: number;
+}
+
+export class TlsConnections implements Connections {
+  readonly #parts: Parts;
+  readonly #rules: AccessRules;
+  readonly #handshakes: Handshakes;
+  readonly #http2: Connections;
+  readonly #open = new Set<Socket>();
+  /** Outlasts the socket's close: a request may still be on its way to the router. */
+  readonly #admissions = new WeakMap<Socket, Admission>();
+  #material: TlsMaterial;
+  #expiryCheck: ScheduledCall;
+
+  constructor({ material, rules, streamsMax }: TlsOptions, parts: Parts) {
+    this.#parts = parts;
+    this.#rules = rules;
+    this.#material = material;
+    this.#http2 = http2Server({ ...parts, streamsMax });
+    const admit = (socket: TLSSocket, peer: Peer): boolean => this.#admit(socket, peer);
+    this.#handshakes = new Handshakes(material, { ...parts, admit });
+    this.#expiryCheck = this.#checkExpiryLater();
+  }
+
+  accept(socket: Socket): void {
+    this.#handshakes.accept(socket);
+  }
+
+  closeIdle(): void {
+    this.#expiryCheck.cancel();
+    this.#handshakes.close();
+    this.#parts.http1.closeIdle();
+    this.#http2.closeIdle();
+  }
+
+  callerOn(socket: Socket): Caller | undefined {
+    return this.#admissions.get(socket)?.caller;
+  }
+
+  /** Goes by this material from now on, and closes the connections that it does not accept. */
+  use(material: TlsMaterial): void {
+    this.#handshakes.use(material);
+    this.#material = material;
+    this.#review(Infinity);
+  }
+
+  #admit(socket: TLSSocket, peer: Peer): boolean {
+    if (!this.#judge(socket, peer)) return false;
+    this.#open.add(socket);
+    socket.once("close", () => this.#open.delete(socket));
+    (socket.alpnProtocol === "h2" ? this.#http2 : this.#parts.http1).accept(socket);
+    return true;
+  }
+
+  /** Records who is behind the connection, or logs why it is refused. */
+  #judge(socket: Socket, peer: Peer): boolean {
+    const { clock, telemetry } = this.#parts;
+    const { leaf } = peer;
+    const verdict = judge(peer, this.#material, clock.wallMs());
+    if (verdict.kind === "accepted") {
+      const caller = callerOf(leaf, verdict.trust, this.#rules);
+      this.#admissions.set(socket, { peer, caller, untilMs: verdict.untilMs });
+      return true;
+    }
+    const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };
+    if (verdict.kind === "revoked") {
+      telemetry.warn(sys, `mtls: certificate ${serialOf(leaf)} revoked`, fields);
+    } else telemetry.warn(sys, "mtls.refused", { ...fields, reason: verdict.reason });
+    return false;
+  }
+
+  /** Judges again the connections whose verdict ends by this time. */
+  #review(byMs: number): void {
+    for (const socket of this.#open) {
+      const admission = this.#admissions.get(socket);
+      if (admission === undefined || admission.untilMs > byMs) continue;
+      if (!this.#judge(socket, admission.peer)) socket.destroy();
+    }
+  }
+
+  #checkExpiryLater(): ScheduledCall {
+    const { clock } = this.#parts;
+    return clock.schedule(expiryCheckMs, () => {
+      this.#review(clock.wallMs());
+      this.#expiryCheck = this.#checkExpiryLater();
+    });
+  }
+}

@@ -1,0 +1,262 @@
+/** Who gets through the handshake, and for how long. */
+import { generateKeyPairSync, webcrypto, X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { connect } from "node:net";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import type { ConnectionOptions, TLSSocket } from "node:tls";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { identityOf } from "../../../src/security/certificate.ts";
+import { type Issued, issueLeaf, keyBlock } from "../../../src/security/issue.ts";
+import { TestCa } from "../../support/certificates.ts";
+import { until } from "../../support/until.ts";
+import { call } from "../raw-http.ts";
+import { presenting } from "../tls-clients.ts";
+import { ca, health, serverBundle, tlsStory, user } from "./tls-story.ts";
+
+const dayMs = 24 * 3_600_000;
+
+// It has the same name as ours.
+const foreignCa = await TestCa.make();
+const foreigner = await foreignCa.client();
+const nobody: ConnectionOptions = { rejectUnauthorized: false };
+
+function as({ certificate, key }: Issued, ...chain: Issued[]): ConnectionOptions {
+  const cert = [certificate, ...chain.map((one) => one.certificate)].join("");
+  return { ...nobody, cert, key: key.export({ type: "pkcs8", format: "pem" }) };
+}
+
+function leafOf(issuer: Issued): Promise<Issued> {
+  const terms = { commonName: "below", nowMs: Date.now(), validForMs: dayMs, hosts: [], uris: [] };
+  return issueLeaf(issuer, { ...terms, usages: ["clientAuth"] });
+}
+
+/** A CA that may have CAs below it, as companies have them; lockd makes none. */
+async function authority(name: string, issuer?: Issued): Promise<Issued> {
+  const x509 = await import("@peculiar/x509");
+  const { privateKey: key, publicKey } = generateKeyPairSync("ed25519");
+  const der = new Uint8Array(keyBlock(issuer?.key ?? key).bytes);
+  const made = await x509.X509CertificateGenerator.create(
+    {
+      subject: `CN=${name}`,
+      issuer: issuer?.certificate.subject ?? `CN=${name}`,
+      notBefore: new Date(Date.now() - dayMs),
+      publicKey: new Uint8Array(publicKey.export({ type: "spki", format: "der" })),
+      signingKey: await webcrypto.subtle.importKey("pkcs8", der, "Ed25519", false, ["sign"]),
+      extensions: [new x509.BasicConstraintsExtension(true, undefined, true)],
+    },
+    webcrypto as never,
+  );
+  return { certificate: new X509Certificate(new Uint8Array(made.rawData)), key };
+}
+
+describe("the handshake", () => {
+  test.each(["TLSv1.2", "TLSv1.3"] as const)("%s needs a certificate", async (maxVersion) => {
+    const story = await tlsStory();
+    expect(await story.visit({ ...presenting(user), maxVersion })).toBe("served");
+    const raw = story.http1({ ...nobody, maxVersion });
+    raw.say(health);
+    const [error] = await once(raw.socket, "error");
+    expect([raw.heard, error.message]).toEqual(["", expect.stringMatching(/ alert /)]);
+    await story.logged({ remote: "127.0.0.1", reason: "the client presented no certificate" });
+  });
+
+  test("TLS 1.1 is refused", async () => {
+    const story = await tlsStory();
+    const old = {
+      minVersion: "TLSv1.1",
+      maxVersion: "TLSv1.1",
+      ciphers: "ALL:@SECLEVEL=0",
+    } as const;
+    const [error] = await once(story.http1({ ...nobody, ...old }).socket, "error");
+    expect(error.code).toBe("ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION");
+  });
+
+  test.each([
+    [["http/1.1", "h2"], "h2"],
+    [["http/1.1"], "http/1.1"],
+  ])("of %j, %s is chosen, over TLS 1.3", async (ALPNProtocols, chosen) => {
+    const story = await tlsStory();
+    const socket = story.http1({ ...presenting(user), ALPNProtocols }).socket as TLSSocket;
+    await once(socket, "secureConnect");
+    expect([socket.alpnProtocol, socket.getProtocol()]).toEqual([chosen, "TLSv1.3"]);
+  });
+
+  test("plain HTTP is told that the port speaks TLS", async () => {
+    const story = await tlsStory();
+    const { status, text } = await call(`${story.url.replace("https", "http")}/healthz`);
+    expect([status, text]).toEqual([400, "Client sent an HTTP request to an HTTPS server.\n"]);
+  });
+
+  test("the socket in the store's directory stays plain", async () => {
+    const directory = await mkdtemp(path.join(tmpdir(), "lockd-tls-"));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    await tlsStory({ directory });
+    const socket = connect(path.join(directory, "lockd.sock"));
+    socket.end("GET /v1/x/overview HTTP/1.1\r\n\r\n");
+    expect((await socket.toArray()).join("")).toMatch(/^HTTP\/1.1 200 /);
+  });
+});
+
+// A single trusted leaf changes how the handshake is checked, so everything is tried both ways.
+describe.each([
+  ["no", []],
+  ["a", [(await foreignCa.client()).certificate]],
+])("with %s leaf in the trust directory", (_, trusted) => {
+  const nowMs = Date.now();
+  test.each([
+    ["of another CA", () => foreigner, "from a CA that this server does not trust"],
+    ["for servers only", () => ca.leaf({ usages: ["serverAuth"] }), "not for clients"],
+    ["that has expired", () => ca.leaf({ nowMs: nowMs - 400 * dayMs }), "has expired"],
+    ["that is not valid yet", () => ca.leaf({ nowMs: nowMs + dayMs }), "not valid yet"],
+  ])("a certificate %s gets no byte, and the log says why", async (_, make, reason) => {
+    const story = await tlsStory({ trusted });
+    const bundle = await make();
+    expect(await story.visit(as(bundle))).toBe("");
+    await story.logged({
+      event: "mtls.refused",
+      remote: "127.0.0.1",
+      client_identity: identityOf(bundle.certificate),
+      reason: expect.stringContaining(reason),
+    });
+  });
+
+  test("no certificate, or one that a user has signed, gets no byte", async () => {
+    const story = await tlsStory({ trusted });
+    expect(await story.visit(nobody)).toBe("");
+    expect(await story.visit(as(await leafOf(user), user))).toBe("");
+    expect(await story.visit(as(user))).toBe("served");
+  });
+
+  test("a revoked certificate gets no byte and no ticket, whoever issued it", async () => {
+    const story = await tlsStory({
+      server: await ca.server({ denylist: [user.serial] }),
+      trusted: [...trusted, foreignCa.issued.certificate],
+      denied: [foreigner.serial],
+    });
+    for (const bundle of [user, foreigner]) {
+      const raw = story.http1(as(bundle));
+      raw.socket.on("session", () => Object.assign(raw, { heard: "a ticket" }));
+      raw.say(health);
+      await raw.closed();
+      expect(raw.heard).toBe("");
+      await story.logged({ level: "warn", event: `mtls: certificate ${bundle.serial} revoked` });
+    }
+  });
+});
+
+describe("the trust directory", () => {
+  test("a leaf is trusted alone: not its siblings, not what it signs, not for ever", async () => {
+    const old = await foreignCa.client({}, { nowMs: Date.now() - 400 * dayMs });
+    const story = await tlsStory({ trusted: [foreigner.certificate, old.certificate] });
+    expect(await story.visit(as(foreigner))).toBe("served");
+    expect(await story.visit(as(await foreignCa.client()))).toBe("");
+    expect(await story.visit(as(await leafOf(foreigner), foreigner))).toBe("");
+    expect(await story.visit(as(old))).toBe("");
+  });
+
+  test("a chain may lead through intermediate CAs, or end in one", async () => {
+    const root = await authority("root");
+    const middle = await authority("middle", root);
+    const low = await authority("low", middle);
+    const leaf = await leafOf(low);
+    const story = await tlsStory({ trusted: [root.certificate] });
+    expect(await story.visit(as(leaf, middle, low))).toBe("served");
+    story.reload({ trusted: [middle.certificate] });
+    expect(await story.visit(as(leaf, low))).toBe("served");
+    expect(await story.visit(as(await leafOf(root), middle))).toBe("");
+  });
+
+  test("who may coordinate goes by signature, and changes on a kept connection", async () => {
+    const story = await tlsStory({ trusted: [foreignCa.issued.certificate] });
+    // Our client presents the other CA's certificate along with its own.
+    const ours = story.http2(as(await ca.tcClient(), foreignCa.issued));
+    const theirs = story.http2(as(await foreignCa.tcClient()));
+    const mayCoordinate = async (client: typeof ours): Promise<boolean> => {
+      const decision = { txn_id: "c0000000000000000000", state: "rollback", tc_term: 1 };
+      return (await client.ask("/v1/txn/rollback", decision)).json.error !== "tc_forbidden";
+    };
+    expect([await mayCoordinate(ours), await mayCoordinate(theirs)]).toEqual([false, true]);
+    story.reload({ trusted: [ca.issued.certificate] });
+    expect(await mayCoordinate(ours)).toBe(true);
+    await theirs.closed();
+  });
+});
+
+describe("as time goes by", () => {
+  test("a reload serves a newly trusted CA, and presents a renewed certificate", async () => {
+    const story = await tlsStory();
+    expect(await story.visit(as(foreigner))).toBe("");
+    const renewed = await ca.server();
+    story.reload({ server: renewed, trusted: [foreignCa.issued.certificate] });
+    const raw = story.http1(as(foreigner));
+    raw.say(health);
+    await raw.until(/^HTTP\/1.1 200 /);
+    const presented = (raw.socket as TLSSocket).getPeerCertificate().raw;
+    expect([renewed, serverBundle].map((one) => one.certificate.raw.equals(presented))).toEqual([
+      true,
+      false,
+    ]);
+  });
+
+  test("a revocation ends the connections and waits of that certificate only", async () => {
+    const story = await tlsStory();
+    const doomed = presenting(await ca.client({ ALL: "rw" }, { commonName: "doomed" }));
+    const [kept, waiting, idle] = [story.http2(), story.http2(doomed), story.http1(doomed)];
+    await kept.ask("/v1/acquire", { key: "k", owner: "holder" });
+    const wait = waiting.send("/v1/acquire", { key: "k", owner: "w", block_seconds: 600 });
+    idle.say(health);
+    await idle.until(/ 200 /);
+    const waiters = async () => (await kept.ask("/v1/x/status?key=k")).json.waiters;
+    await until(async () => (await waiters()) === 1);
+    const { serialNumber } = new X509Certificate(String(doomed.cert));
+    story.reload({ denied: [serialNumber.toLowerCase()] });
+    await Promise.all([wait.closed, idle.closed()]);
+    await until(async () => (await waiters()) === 0);
+    expect(wait.text).toBe("");
+  });
+
+  test.each(["TLSv1.2", "TLSv1.3"] as const)(
+    "a saved %s session is no way past a revocation",
+    async (maxVersion) => {
+      const story = await tlsStory();
+      const first = story.http1({ ...presenting(user), maxVersion });
+      let session: Buffer | undefined;
+      first.socket.on("session", (saved) => {
+        session = saved;
+      });
+      first.say(health);
+      await first.until(/ 200 /);
+      session ??= (first.socket as TLSSocket).getSession();
+      expect(await story.visit({ ...presenting(user), maxVersion, session })).toBe("served");
+      expect(await story.visit({ ...nobody, maxVersion, session })).toBe("");
+      story.reload({ denied: [user.serial] });
+      expect(await story.visit({ ...presenting(user), maxVersion, session })).toBe("");
+    },
+  );
+
+  test("a connection ends within a minute of its certificate", async () => {
+    const story = await tlsStory();
+    const brief = await ca.client({}, { validForMs: 150_000 });
+    const [ending, staying] = [story.http2(presenting(brief)), story.http2()];
+    await Promise.all([ending.ask("/healthz"), staying.ask("/healthz")]);
+    await story.clock.advance(120_000);
+    expect((await ending.ask("/healthz")).status).toBe(200);
+    await story.clock.advance(90_000);
+    await ending.closed();
+    expect((await staying.ask("/healthz")).status).toBe(200);
+    await story.logged({
+      client_identity: `CN=client#${brief.serial}`,
+      reason: "the certificate has expired",
+    });
+  });
+});
+
+test("requests are logged with their caller, over both versions of HTTP", async () => {
+  const story = await tlsStory();
+  await story.http2().ask("/v1/nothing");
+  await story.visit(presenting(user));
+  const own = story.lines.filter((line) => line.client_identity === `CN=client#${user.serial}`);
+  expect(own.map(({ event }) => event)).toEqual(["http.request.failure", "http.request.complete"]);
+});
