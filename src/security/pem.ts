@@ -28,6 +28,9 @@ export function parsePem(content: string | Uint8Array, source: string): PemBlock
     if (open === undefined) {
       const label = /^-----BEGIN ([ -~]*?)-----$/.exec(text)?.[1];
       if (label !== undefined) open = { label, headers: {}, text: "" };
+      else if (text.startsWith("-----END ")) {
+        throw invalidBundle(source, "one of its blocks lacks its BEGIN line");
+      }
     } else if (text === `-----END ${open.label}-----`) {
       const { label, headers } = open;
       if (!base64.test(open.text)) throw invalidBundle(source, `its ${label} block is damaged`);

@@ -42,6 +42,7 @@ test.each([
   ["cut off", text.slice(0, -25), "f: its OTHER block is cut off"],
   ["missing a character", text.replace("eA==", "e=="), "f: its OTHER block is damaged"],
   ["missing the end of a block", text.replace("-----END ONE THING-----\n", ""), "ONE THING"],
+  ["missing the start of a block", text.replace("-----BEGIN OTHER", "BEGIN"), "BEGIN line"],
   ["half of UTF-16", Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, 41), "UTF-16"],
 ])("a file that is %s is refused, not read in part", (_how, content, message) => {
   expect(() => parsePem(content, "f")).toThrow(message);
