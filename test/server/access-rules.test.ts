@@ -10,6 +10,7 @@ import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { Exchange } from "../../src/server/exchange.ts";
 import { everyRoute, Router } from "../../src/server/router.ts";
+import { rules } from "./access-table.ts";
 import { type Call, call } from "./raw-http.ts";
 
 const asked: string[] = [];
@@ -50,75 +51,6 @@ function said(permission: Permission): string {
   if (namespace === somewhere) return `${access} somewhere`;
   return `${access} in ${namespace === everywhere ? "all" : namespace}`;
 }
-
-const lease = { "x-lease-id": "l", "x-fencing-token": "1" };
-const participants = JSON.stringify({ participants: [{ namespace: "a" }, { namespace: "b" }] });
-const form = {
-  headers: { "content-type": "multipart/related; boundary=b" },
-  body:
-    '--b\r\nContent-Disposition: form-data; name="meta"\r\n\r\n{}\r\n' +
-    '--b\r\nContent-Disposition: form-data; name="payload"\r\n\r\nx\r\n--b--\r\n',
-};
-
-/** The permissions that each call needs, for each request variant that matters. */
-const rules: readonly [route: string, needs: string, asking?: Call & { search?: string }][] = [
-  ["POST /v1/acquire", "any in n"],
-  ["POST /v1/keepalive", "any in n", { headers: lease }],
-  ["POST /v1/release", "any in n", { headers: lease }],
-  ["GET /v1/get", "any in n"],
-  ["GET /v1/get", "read in n", { search: "&public=1" }],
-  ["GET /v1/get", "any in n", { search: "&public=1", headers: lease }],
-  ["POST /v1/update", "write in n"],
-  ["POST /v1/mutate", "write in n"],
-  ["POST /v1/remove", "write in n"],
-  ["POST /v1/metadata", "write in n"],
-  ["GET /v1/describe", "read in n"],
-  ["GET /v1/x/status", "read in n"],
-  ["GET /v1/attachments", "any in n", { headers: lease }],
-  ["GET /v1/attachments", "read in n", { search: "&public=1" }],
-  ["POST /v1/attachments", "write in n"],
-  ["DELETE /v1/attachments", "write in n"],
-  ["GET /v1/attachment", "read in n", { search: "&public=1" }],
-  ["DELETE /v1/attachment", "write in n"],
-  ["POST /v1/queue/enqueue", "write in n", form],
-  ["POST /v1/queue/dequeue", "read in n"],
-  ["POST /v1/queue/dequeueWithState", "read in n"],
-  ["POST /v1/queue/subscribe", "read in n"],
-  ["POST /v1/queue/subscribeWithState", "read in n"],
-  ["POST /v1/queue/watch", "read in n"],
-  ["POST /v1/queue/ack", "read in n"],
-  ["POST /v1/queue/nack", "read in n"],
-  ["POST /v1/queue/extend", "read in n"],
-  ["POST /v1/queue/stats", "read in n"],
-  ["POST /v1/x/queue/list", "read in n"],
-  ["POST /v1/x/queue/dlq/list", "read in n"],
-  ["POST /v1/x/queue/dlq/show", "read in n"],
-  ["POST /v1/x/queue/dlq/redrive", "write in n"],
-  ["POST /v1/x/queue/dlq/purge", "read and write in n"],
-  ["POST /v1/query", "read in n"],
-  ["POST /v1/index/flush", "read and write in n"],
-  ["GET /v1/namespace", "read and write in n"],
-  ["POST /v1/namespace", "read and write in n"],
-  ["GET /v1/x/overview", "read in all"],
-  ["GET /v1/x/overview", "read in a, read in b", { search: "&namespaces=a,b" }],
-  ["GET /v1/x/names", "read in n", { search: "&kind=key" }],
-  ["GET /v1/x/names", "read in all", { search: "&kind=namespace" }],
-  ["GET /v1/x/names", "read in all", { search: "&kind=txn" }],
-  ["GET /v1/x/events", "read in n"],
-  ["POST /v1/txn/decide", "read and write somewhere"],
-  ["POST /v1/txn/decide", "coordinator, read and write somewhere", { body: '{"tc_term":3}' }],
-  ["POST /v1/txn/decide", "read and write in a, read and write in b", { body: participants }],
-  ["POST /v1/txn/commit", "coordinator, read and write in all"],
-  ["POST /v1/txn/rollback", "coordinator, read and write in all"],
-  ["POST /v1/txn/replay", "read and write somewhere"],
-  ["GET /v1/x/txn/list", "read in all"],
-  ["GET /v1/x/txn/explain", "read in all"],
-  ["GET /v1/x/backup", "read in all"],
-  ["GET /v1/x/backup", "read in a, read in b", { search: "&namespaces=a,b" }],
-  ["POST /v1/x/restore", "write in all"],
-  ["GET /healthz", "nothing"],
-  ["GET /readyz", "nothing"],
-];
 
 test.each(rules)("%s needs %s", async (route, needs, { search = "", ...asking } = {}) => {
   const [method, path] = route.split(" ") as [NonNullable<Call["method"]>, string];
