@@ -14,7 +14,7 @@ export interface BackupCounts {
   /** Number of states, payloads and attachments that are stored outside their records. */
   readonly bodies: number;
   readonly bodyBytes: number;
-  /** Names of records that were unreadable at backup time and are missing from the backup. */
+  /** Names of records and bodies that were unreadable, and are missing from the backup. */
   readonly damaged: readonly string[];
 }
 
@@ -26,14 +26,14 @@ export interface RestoreResult extends BackupCounts {
 export interface Backups {
   /**
    * Streams a consistent snapshot of the store as a backup file. The store stays in use meanwhile.
-   * The backup is valid only if the stream is read to its end.
+   * The backup is valid only if the stream is read to its end. It is encrypted if the store is.
    * @throws not_found for an empty namespace
    */
   save(request: BackupRequest, call?: LockdCall): Promise<BodyOutStream>;
   /**
    * Restores a backup file into an empty store. The store is unusable during the restore and, if
    * that fails, until a later one succeeds.
-   * @throws store_not_empty, backup_damaged, backup_version_unknown
+   * @throws store_not_empty, backup_damaged, backup_version_unknown, store_encrypted
    */
   restore(request: Record<never, never>, body: BodyIn, call?: LockdCall): Promise<RestoreResult>;
 }

@@ -9,7 +9,8 @@ export default class Backup extends BaseCommand {
   static override description =
     "The copy shows one moment: no half of a transaction, nothing acknowledged is missing. It is " +
     "read back and checked, and the file is there whole or not at all. A server that owns the " +
-    "store makes it; others go on working.";
+    "store makes it; others go on working. The backup of an encrypted store is encrypted with " +
+    "the same storage key.";
   static override examples = [
     "lockd backup /backups/lockd.backup",
     "lockd backup orders.backup -n orders -s http://lockd:9341",
@@ -47,11 +48,12 @@ export default class Backup extends BaseCommand {
       call,
     });
     const { target } = args;
-    const { createdAtMs, namespaces } = header;
+    const { createdAtMs, namespaces, keyId } = header;
+    const key = keyId === undefined ? "" : `, encrypted with storage key ${keyId}`;
     const counts = countsJson({ ...end, createdAtMs });
     const text = flags.json
-      ? jsonText({ target, namespaces, ...counts, sha256: end.sha256 })
-      : `${target}: ${countsText(end)}\n`;
+      ? jsonText({ target, namespaces, ...counts, sha256: end.sha256, key_id: keyId })
+      : `${target}: ${countsText(end)}${key}\n`;
     if (toFile) await writeOut(text);
     else note(text);
     refuseIncomplete(end);

@@ -9,7 +9,8 @@ export default class Restore extends BaseCommand {
   static override description =
     "Leases are over, transactions that were not committed are rolled back, and fencing tokens " +
     "go on far above all that were handed out since. Nobody can use the store before it is " +
-    "whole; a restore that was interrupted can be run again.";
+    "whole; a restore that was interrupted can be run again. An encrypted backup needs the " +
+    "server bundle with its storage key, and makes an encrypted store.";
   static override examples = [
     "lockd restore lockd.backup --store disk:///var/lib/lockd",
     "lockd restore lockd.backup -s http://lockd:9341",

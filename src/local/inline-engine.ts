@@ -1,7 +1,6 @@
-import type { RestoreResult } from "../api/backups.ts";
-import { failure } from "../api/errors.ts";
-import type { LockdCall } from "../api/lockd.ts";
+import { LockdApiError } from "../api/errors.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { StoreFailure } from "../engine/ports/store.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
 import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
@@ -64,10 +63,15 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
     async restore(source, call) {
+      const { restoreInline } = await import("./restore-inline.ts");
       try {
         return await restoreInline({ storeUrl: store, encryption }, source, call);
       } finally {
-        mark = await readRestoreMark(opened);
+        // If the restore has encrypted the store, this engine's next call gets it replaced.
+        mark = await readRestoreMark(opened).catch((error: unknown) => {
+          if (!isRekeyed(error)) throw error;
+          return undefined;
+        });
       }
     },
   });
@@ -87,31 +91,8 @@ export async function finishForDeadOwner(store: string): Promise<void> {
   await opened.close();
 }
 
-/**
- * Restores into a store that no server owns, holding it exclusively so that other writers are
- * refused. @throws invalid_store, store_owned, store_not_empty, backup_damaged
- */
-async function restoreInline(
-  { storeUrl, encryption }: { readonly storeUrl: string } & Pick<InlineOptions, "encryption">,
-  source: AsyncIterable<Uint8Array>,
-  { signal }: LockdCall,
-): Promise<RestoreResult> {
-  const { systemRandom } = await import("../host/random.ts");
-  const [{ parseStoreUrl }, { openStore }, { restoreBackup }, { StoreClock }] = await Promise.all([
-    import("../storage/store-url.ts"),
-    import("../storage/open.ts"),
-    import("../engine/backup/restore-backup.ts"),
-    import("../engine/time/store-clock.ts"),
-  ]);
-  if (parseStoreUrl(storeUrl).kind === "memory") {
-    const detail = "what is in memory ends with this process; restore into that of a server";
-    throw failure("invalid_store", detail);
-  }
-  const store = await openStore(storeUrl, { gear: "exclusive", encryption });
-  try {
-    const clock = await StoreClock.open({ store, machine: new SystemClock() });
-    return await restoreBackup({ store, clock, random: systemRandom() }, source, signal);
-  } finally {
-    await store.close();
-  }
+/** The store was encrypted, or got other keys, after an engine had opened it. */
+export function isRekeyed(error: unknown): error is LockdApiError {
+  if (!(error instanceof LockdApiError)) return false;
+  return (error.cause as Partial<StoreFailure> | undefined)?.kind === "rekeyed";
 }

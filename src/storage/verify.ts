@@ -1,3 +1,5 @@
+import type { EncryptionOptions } from "./encryption/encryption-options.ts";
+import { openLastingStore, storeEncryption } from "./open.ts";
 import { parseStoreUrl } from "./store-url.ts";
 
 export interface StoreCheck {
@@ -20,10 +22,30 @@ export interface StoreReport {
  * server that owns the store.
  * @throws invalid_store
  */
-export async function verifyStore(url: string): Promise<StoreReport> {
+export async function verifyStore(
+  url: string,
+  encryption: EncryptionOptions = {},
+): Promise<StoreReport> {
   const parsed = parseStoreUrl(url);
   if (parsed.kind === "memory") return { store: url, provider: "mem", checks: [], passed: true };
   const { diskChecks } = await import("./disk/disk-checks.ts");
   const checks = await diskChecks(parsed.directory);
+  const isReadable = checks.some(({ name, ok }) => name === "StoredData" && ok);
+  if (isReadable) checks.push(...(await cryptoChecks(url, encryption)));
   return { store: url, provider: "disk", checks, passed: checks.every(({ ok }) => ok) };
+}
+
+/** None for a plaintext store. */
+async function cryptoChecks(url: string, encryption: EncryptionOptions): Promise<StoreCheck[]> {
+  const name = "CryptoRoundTrip";
+  try {
+    if ((await storeEncryption(url)) === undefined) return [];
+    const { checkCrypto } = await import("./encryption/crypto-check.ts");
+    const bare = await openLastingStore(url, { gear: "shared" });
+    return [
+      { name, ok: true, info: await checkCrypto(bare, encryption).finally(() => bare.close()) },
+    ];
+  } catch (error) {
+    return [{ name, ok: false, error: error instanceof Error ? error.message : String(error) }];
+  }
 }

@@ -4,11 +4,10 @@ import { normalizeNamespace } from "../../api/names.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
+import type { StorePlace } from "../store/store-place.ts";
 import { storeIsMade } from "../store/verified-store.ts";
 
-interface RebuildPlan {
-  /** Store URL. */
-  readonly store: string;
+interface RebuildPlan extends StorePlace {
   /** Undefined: all namespaces. */
   readonly namespace: string | undefined;
   readonly signal: AbortSignal;
@@ -25,7 +24,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
     throw failure("not_found", `${store}: there is no store yet`);
   }
   const { openInlineEngine } = await import("../../local/inline-engine.ts");
-  const engine = await openInlineEngine(store, {});
+  const engine = await openInlineEngine(store, { encryption: plan.encryption });
   try {
     const names = namespace === undefined ? await engine.namespaces() : [namespace];
     if (names.length === 0) throw failure("not_found", `${store} has no namespaces yet`);

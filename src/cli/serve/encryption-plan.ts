@@ -51,6 +51,8 @@ export function commandEncryption(given: {
     bundle: [given.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
     defaultBundle: defaultBundle(env),
     disabled: given.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
+    // Only the flag says it: a setting may be long forgotten.
+    decryptsBackups: given.disabled,
     compress: switchIn(fromEnv, snappy) ?? switchIn(fromFile, snappy),
   };
 }

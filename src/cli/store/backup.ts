@@ -96,7 +96,10 @@ export interface ReadBackup {
   readonly end: BackupEnd;
 }
 
-/** Reads a backup to its end, checking all of it. @throws backup_damaged, backup_version_unknown */
+/**
+ * Reads a backup to its end, checking all of it; that needs no key.
+ * @throws backup_damaged, backup_version_unknown
+ */
 async function readBackup(
   source: AsyncIterable<Uint8Array>,
   signal: AbortSignal | undefined,
@@ -136,10 +139,14 @@ export function countsText({
 
 /** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */
 export function refuseIncomplete({ damaged }: BackupCounts): void {
+  refuseDamage("the backup lacks what the store could not read", damaged);
+}
+
+/** @throws store_corrupt unless the list is empty */
+export function refuseDamage(consequence: string, damaged: readonly string[]): void {
   if (damaged.length === 0) return;
   const more = damaged.length > namedMax ? ` and ${damaged.length - namedMax} more` : "";
-  const names = damaged.slice(0, namedMax).join(", ") + more;
-  throw failure("store_corrupt", `the backup lacks what the store could not read: ${names}`);
+  throw failure("store_corrupt", `${consequence}: ${damaged.slice(0, namedMax).join(", ")}${more}`);
 }
 
 /** The counts as JSON, with their wire names. */

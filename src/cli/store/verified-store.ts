@@ -6,6 +6,7 @@ import { LockdError } from "../../api/errors.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { StoreCheck, StoreReport } from "../../storage/verify.ts";
 import { reasonOf } from "../usage-error.ts";
 
@@ -19,20 +20,23 @@ const pagesMax = 100;
 const namedMax = 20;
 
 /** @throws invalid_store */
-export async function verifiedStore(url: string): Promise<StoreReport> {
+export async function verifiedStore(
+  url: string,
+  encryption?: EncryptionOptions,
+): Promise<StoreReport> {
   const { verifyStore } = await import("../../storage/verify.ts");
-  const report = await verifyStore(url);
+  const report = await verifyStore(url, encryption);
   // An unreadable store is already reported, and a missing one must not be created.
   const isReadable = report.checks.some(({ name, ok }) => name === "StoredData" && ok);
   if (!isReadable || !(await storeIsMade(url))) return report;
-  const check = await transactionsCheck(url);
+  const check = await transactionsCheck(url, encryption);
   return { ...report, checks: [...report.checks, check], passed: report.passed && check.ok };
 }
 
 /** Goes through the server that owns the store, if there is one. */
-async function transactionsCheck(url: string): Promise<StoreCheck> {
+async function transactionsCheck(url: string, encryption?: EncryptionOptions): Promise<StoreCheck> {
   const { LocalLockd } = await import("../../local/local-lockd.ts");
-  const lockd = new LocalLockd({ store: url });
+  const lockd = new LocalLockd({ store: url, encryption });
   try {
     return await checkTransactions(lockd.transactions);
   } catch (error) {

@@ -2,7 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { progressFlag, progressMode } from "../../cli/output/progress.ts";
 import { printRebuilds } from "../../cli/query/print-rebuilds.ts";
-import { serverStore } from "../../cli/serve/settings.ts";
+import { serverPlace } from "../../cli/store/store-place.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
 
@@ -41,7 +41,7 @@ export default class IndexRebuild extends BaseCommand {
     parseTimeLimit(flags["cleanup-delay"], "--cleanup-delay");
     const where = { isTerminal: process.stderr.isTTY, json: flags.json };
     await printRebuilds({
-      store: await serverStore(flags, process.env),
+      ...(await serverPlace(flags, process.env)),
       namespace: flags.namespace,
       dryRun: flags["dry-run"] === true,
       asJson: flags.json === true,

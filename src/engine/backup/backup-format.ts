@@ -7,12 +7,20 @@
  *                8  crc32 (u32 LE) of the 8 bytes before and of the content    12  content
  *
  * A lower-case kind marks an optional part, which readers skip if they do not know it.
+ *
+ * In an encrypted backup the content of every frame between header and end is encrypted, bound to
+ * its kind and to the SHA-256 of all bytes before it. Checksums cover the encrypted bytes, so a
+ * file can be checked without its key.
  */
 
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { BackupCounts } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
+import { shown } from "../../api/names.ts";
+import { ExactReads } from "../../bytes/exact-reads.ts";
+import type { Cipher } from "../ports/store.ts";
+import { isDamage } from "../store-failure.ts";
 
 const magic = "LOCKDBAK";
 const formatVersion = 1;
@@ -25,8 +33,8 @@ const contentBytesMax = 256 * 1024 * 1024;
 /** Output is buffered into blocks of at least this many bytes. */
 const blockBytesMin = 256 * 1024;
 
-/** `H`eader, `R`ecord, `B`ody, `C`hunk of a body, `E`nd. */
-type FrameKind = "H" | "R" | "B" | "C" | "E";
+/** `H`eader, `R`ecord, `B`ody, `C`hunk of a body, `X` instead of its next chunk, `E`nd. */
+type FrameKind = "H" | "R" | "B" | "C" | "X" | "E";
 
 interface Frame {
   /** Always a known kind: unknown optional frames are skipped. */
@@ -44,8 +52,10 @@ export class FrameWriter {
   readonly #hash = createHash("sha256");
   #pieces: Uint8Array[] = [];
   #bytes = 0;
+  readonly #cipher: Cipher | undefined;
 
-  constructor() {
+  constructor(cipher?: Cipher) {
+    this.#cipher = cipher;
     const preamble = Buffer.alloc(preambleBytes);
     preamble.write(magic, "latin1");
     preamble.writeUInt32LE(formatVersion, 8);
@@ -53,7 +63,9 @@ export class FrameWriter {
   }
 
   /** The content is not copied until `take`, so it must stay unchanged until then. */
-  add(kind: FrameKind, ...content: readonly Uint8Array[]): void {
+  add(kind: FrameKind, ...plain: readonly Uint8Array[]): void {
+    const cipher = isEncrypted(kind) ? this.#cipher : undefined;
+    const content = cipher ? [cipher.encrypt(kind + this.#sha256(), Buffer.concat(plain))] : plain;
     const head = Buffer.alloc(headBytes);
     head.write(kind, "latin1");
     const length = content.reduce((sum, piece) => sum + piece.length, 0);
@@ -61,6 +73,13 @@ export class FrameWriter {
     const sum = content.reduce((crc, piece) => crc32(piece, crc), crc32(head.subarray(0, 8)));
     head.writeUInt32LE(sum, 8);
     for (const piece of [head, ...content]) this.#add(piece);
+  }
+
+  /** Adds the last frame. */
+  end(counts: BackupCounts): void {
+    const end = { ...counts, sha256: this.#sha256() };
+    const proof = this.#cipher?.encrypt(proofContext(end), new Uint8Array()).toString("base64");
+    this.add("E", Buffer.from(JSON.stringify({ ...end, proof })));
   }
 
   get isFull(): boolean {
@@ -76,7 +95,7 @@ export class FrameWriter {
   }
 
   /** SHA-256 of everything so far, in hex. */
-  sha256(): string {
+  #sha256(): string {
     return this.#hash.copy().digest("hex");
   }
 
@@ -89,12 +108,13 @@ export class FrameWriter {
 
 /** Parses a backup into frames, verifying checksums; skips unknown optional frames. */
 export class FrameReader {
-  readonly #source: AsyncIterator<Uint8Array>;
+  /** Set after the header of an encrypted backup; "missing" if it is only checked. */
+  cipher: Cipher | "missing" | undefined;
+  readonly #reads: ExactReads;
   readonly #hash = createHash("sha256");
-  #chunk: Buffer = Buffer.alloc(0);
 
   constructor(source: AsyncIterable<Uint8Array>) {
-    this.#source = source[Symbol.asyncIterator]();
+    this.#reads = new ExactReads(source);
   }
 
   /** To be called first. @throws backup_damaged, backup_version_unknown */
@@ -110,8 +130,8 @@ export class FrameReader {
     this.#hash.update(bytes);
   }
 
-  /** SHA-256 of all bytes before the end frame; set when that frame is read. */
-  before = "";
+  /** SHA-256 of all bytes before the end frame, or an encrypted one; set when that is read. */
+  #before = "";
 
   /** The next frame of a known kind. @throws backup_damaged, also at the end of the source */
   async next(): Promise<Frame> {
@@ -124,45 +144,64 @@ export class FrameReader {
       if (crc32(content, crc32(head.subarray(0, 8))) !== head.readUInt32LE(8)) {
         throw damaged("a checksum is wrong");
       }
-      if (kind === "E") this.before = this.#hash.copy().digest("hex");
+      const cipher = isEncrypted(kind) ? this.cipher : undefined;
+      if (kind === "E" || typeof cipher === "object")
+        this.#before = this.#hash.copy().digest("hex");
       this.#hash.update(head).update(content);
-      if (isKnown(kind)) return { kind, content };
+      if (cipher === "missing") continue;
+      if (isKnown(kind)) {
+        return {
+          kind,
+          content: cipher ? decrypted(cipher, kind + this.#before, content) : content,
+        };
+      }
       if (!/^[a-z]$/.test(kind)) {
         throw failure("backup_version_unknown", `the backup has parts "${kind}" of a newer lockd`);
       }
     }
   }
 
-  /** @throws backup_damaged when more follows */
-  async end(): Promise<void> {
+  /** Checks the content of the end frame, and that nothing follows. @throws backup_damaged */
+  async end(content: Buffer): Promise<BackupEnd> {
+    const { proof = "", ...end } = JSON.parse(content.toString()) as BackupEnd & { proof?: string };
+    if (end.sha256 !== this.#before) throw damaged("its checksum is wrong");
+    if (typeof this.cipher === "object") {
+      decrypted(this.cipher, proofContext(end), Buffer.from(proof, "base64"));
+    }
     if ((await this.#take(1)) !== undefined) throw damaged("it has data after its end");
+    return end;
   }
 
   async close(): Promise<void> {
-    await this.#source.return?.();
+    await this.#reads.close();
   }
 
   /** The next `length` bytes, valid until the next call; undefined when fewer are left. */
   async #take(length: number): Promise<Buffer | undefined> {
-    if (this.#chunk.length < length) {
-      // Copy, because the source may reuse its buffers.
-      const pieces = [Buffer.from(this.#chunk)];
-      for (let missing = length - this.#chunk.length; missing > 0; ) {
-        const { done, value } = await this.#source.next();
-        if (done === true) return undefined;
-        pieces.push(Buffer.from(value));
-        missing -= value.length;
-      }
-      this.#chunk = Buffer.concat(pieces);
-    }
-    const taken = this.#chunk.subarray(0, length);
-    this.#chunk = this.#chunk.subarray(length);
-    return taken;
+    const bytes = await this.#reads.take(length);
+    return bytes.length === length ? bytes : undefined;
+  }
+}
+
+function isEncrypted(kind: string): boolean {
+  return "RBCX".includes(kind);
+}
+
+function proofContext(end: BackupEnd): string {
+  return `E${JSON.stringify(end)}`;
+}
+
+/** @throws backup_damaged */
+function decrypted(cipher: Cipher, context: string, bytes: Uint8Array): Buffer {
+  try {
+    return cipher.decrypt(context, bytes);
+  } catch (error) {
+    throw isDamage(error) ? damaged("it was changed after it was encrypted") : error;
   }
 }
 
 function isKnown(kind: string): kind is FrameKind {
-  return "HRBCE".includes(kind);
+  return "HRBCXE".includes(kind);
 }
 
 function throwEnd(): never {
@@ -175,8 +214,10 @@ export interface BackupHeader {
   readonly createdAtMs: number;
   /** Version of the lockd that wrote it, if known. */
   readonly lockd?: string;
-  /** How the contents of all other parts are written; this lockd knows `plain`. */
+  /** How the other parts are written; this lockd knows `plain` and `encrypted`. */
   readonly encoding: string;
+  /** The root key of an encrypted backup. */
+  readonly keyId?: string;
   /** Absent: all namespaces. */
   readonly namespaces?: readonly string[];
   /** The store's backend hash, by which transaction participants refer to it. */
@@ -223,12 +264,19 @@ export async function readHeader(frames: FrameReader): Promise<BackupHeader> {
   const { kind, content } = await frames.next();
   if (kind !== "H") throw damaged("it has no header");
   const header = JSON.parse(content.toString()) as BackupHeader;
-  if (header.encoding === "plain") return header;
-  throw failure("backup_version_unknown", `the backup is encoded as ${header.encoding}`);
+  const { encoding, keyId } = header;
+  if (encoding === "plain" && keyId === undefined) return header;
+  if (encoding !== "encrypted") {
+    throw failure("backup_version_unknown", `the backup is encoded as ${shown(String(encoding))}`);
+  }
+  if (!/^[0-9a-f]{16}$/.test(keyId ?? "")) throw damaged("it does not name its key");
+  frames.cipher = "missing";
+  return header;
 }
 
 /**
- * All parts after the header. The backup is known to be intact only once the end part is yielded.
+ * All parts after the header; without the key of an encrypted backup, only the end. The backup is
+ * known to be intact only once the end part is yielded.
  * Bytes are valid until the next part or chunk is requested. @throws backup_damaged
  */
 export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart> {
@@ -243,20 +291,34 @@ export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart
       const chunks = chunksOf(frames, size);
       yield { kind: "body", name, size, chunks };
       // Skip the chunks that the consumer did not read.
-      for await (const _chunk of chunks);
+      await unlessAbandoned(async () => {
+        for await (const _chunk of chunks);
+      });
     } else if (kind === "E") {
-      const end = JSON.parse(content.toString()) as BackupEnd;
-      if (end.sha256 !== frames.before) throw damaged("its checksum is wrong");
-      await frames.end();
-      yield { kind: "end", end };
+      yield { kind: "end", end: await frames.end(content) };
       return;
     } else throw misplaced(kind);
+  }
+}
+
+/** The store could not read a body to its end; the backup goes on without it. */
+class BodyAbandoned extends Error {
+  override readonly name = "BodyAbandoned";
+}
+
+/** Runs what reads the chunks of a body, which may turn out to be missing. */
+export async function unlessAbandoned(read: () => Promise<unknown>): Promise<void> {
+  try {
+    await read();
+  } catch (error) {
+    if (!(error instanceof BodyAbandoned)) throw error;
   }
 }
 
 async function* chunksOf(frames: FrameReader, size: number): AsyncGenerator<Uint8Array> {
   for (let left = size; left > 0; ) {
     const { kind, content } = await frames.next();
+    if (kind === "X") throw new BodyAbandoned();
     if (kind !== "C" || content.length > left) throw misplaced(kind);
     left -= content.length;
     yield content;

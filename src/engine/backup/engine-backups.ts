@@ -9,10 +9,10 @@ import { configName } from "../query/namespace-configs.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queue/message.ts";
 import { recordPrefix } from "../record/key-record.ts";
 import { oneChunk } from "../state/body-intake.ts";
-import { callStore, scanPages, unlessDamaged } from "../store-failure.ts";
+import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.ts";
 import { decodeMarker, decodeTxn } from "../txn/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../txn/txn-record.ts";
-import { type BackupEnd, type BackupHeader, FrameWriter, named } from "./backup-format.ts";
+import { type BackupHeader, FrameWriter, named } from "./backup-format.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { kindOf, storedKinds } from "./stored-kinds.ts";
 
@@ -40,10 +40,12 @@ export class EngineBackups implements Backups {
     const snapshot = await callStore(() => store.snapshot());
     try {
       for (const namespace of chosen) await refuseEmpty(snapshot, namespace);
-      const bytes = writeBackup(snapshot, {
+      const keyId = store.encryption?.keys.active.id;
+      const cipher = keyId === undefined ? undefined : store.encryption?.backupCipher(keyId);
+      const bytes = writeBackup(snapshot, new FrameWriter(cipher), {
         createdAtMs: clock.wallMs(),
         ...(version === undefined ? {} : { lockd: version }),
-        encoding: "plain",
+        ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
         island: transactions?.backendHash ?? "",
         tokenFloor: mark?.tokenFloor ?? 0,
@@ -78,8 +80,11 @@ export class EngineBackups implements Backups {
 }
 
 /** @throws not_found for a namespace that has nothing, store errors */
-async function* writeBackup(snapshot: Snapshot, header: BackupHeader): AsyncGenerator<Uint8Array> {
-  const frames = new FrameWriter();
+async function* writeBackup(
+  snapshot: Snapshot,
+  frames: FrameWriter,
+  header: BackupHeader,
+): AsyncGenerator<Uint8Array> {
   const damaged: string[] = [];
   const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0, damaged };
   frames.add("H", Buffer.from(JSON.stringify(header)));
@@ -96,23 +101,43 @@ async function* writeBackup(snapshot: Snapshot, header: BackupHeader): AsyncGene
     frames.add("R", named(name), bytes);
     if (frames.isFull) yield frames.take();
     for (const bodyName of read.value) {
-      const found = await callStore(() => snapshot.getStream(bodyName));
-      // The body was lost before the backup; reading it through its record reports that.
-      if (found === undefined) continue;
-      counts.bodies += 1;
-      counts.bodyBytes += found.size;
-      const length = Buffer.alloc(8);
-      length.writeBigUInt64LE(BigInt(found.size));
-      frames.add("B", named(bodyName), length);
-      for await (const chunk of found.body) {
-        frames.add("C", chunk);
-        if (frames.isFull) yield frames.take();
+      try {
+        const size = yield* writeBody(snapshot, frames, bodyName);
+        // The body was lost before the backup; reading it through its record reports that.
+        if (size === undefined) continue;
+        counts.bodies += 1;
+        counts.bodyBytes += size;
+      } catch (error) {
+        if (!isDamage(error)) throw error;
+        damaged.push(bodyName);
       }
     }
   }
-  const end: BackupEnd = { ...counts, sha256: frames.sha256() };
-  frames.add("E", Buffer.from(JSON.stringify(end)));
+  frames.end(counts);
   yield frames.take();
+}
+
+/** @returns the body's size, undefined when it is absent @throws store errors */
+async function* writeBody(
+  snapshot: Snapshot,
+  frames: FrameWriter,
+  name: string,
+): AsyncGenerator<Uint8Array, number | undefined> {
+  const found = await callStore(() => snapshot.getStream(name));
+  if (found === undefined) return undefined;
+  const length = Buffer.alloc(8);
+  length.writeBigUInt64LE(BigInt(found.size));
+  frames.add("B", named(name), length);
+  try {
+    for await (const chunk of found.body) {
+      frames.add("C", chunk);
+      if (frames.isFull) yield frames.take();
+    }
+  } catch (error) {
+    frames.add("X");
+    throw error;
+  }
+  return found.size;
 }
 
 async function* chosen(

@@ -7,11 +7,17 @@ import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
-import { planBytesMax, planStepsMax, type Step, type Store } from "../ports/store.ts";
+import { type Cipher, planBytesMax, planStepsMax, type Step, type Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { decodeTxn } from "../txn/txn-codec.ts";
 import { isDecided, txnPrefix } from "../txn/txn-record.ts";
-import { FrameReader, readHeader, readParts } from "./backup-format.ts";
+import {
+  type BackupHeader,
+  FrameReader,
+  readHeader,
+  readParts,
+  unlessAbandoned,
+} from "./backup-format.ts";
 import { markStep, type RestoreMark, readRestoreMark } from "./restore-mark.ts";
 import { kindOf, type NamedBytes } from "./stored-kinds.ts";
 
@@ -30,57 +36,84 @@ interface RestorePorts {
 
 /**
  * Nobody else may use the store meanwhile. @throws store_not_empty, backup_damaged,
- * backup_version_unknown, store errors
+ * backup_version_unknown, store_encrypted, store errors
  */
 export async function restoreBackup(
-  { store, clock, random }: RestorePorts,
+  ports: RestorePorts,
   source: AsyncIterable<Uint8Array>,
   signal?: AbortSignal,
 ): Promise<RestoreResult> {
-  await refuseFilled(store);
+  await refuseFilled(ports.store);
   const frames = new FrameReader(source);
   try {
     const header = await readHeader(frames);
-    const { createdAtMs } = header;
-    const nowMs = clock.wallMs();
-    const ageMs = nowMs - createdAtMs;
-    const tokenJump = Math.max(tokenJumpMin, Math.ceil(ageMs / 1000) * tokensPerSecondMax);
-    const committing = new Set<string>();
-    const terms = { ...header, nowMs, ageMs, tokenJump, committing };
-    const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };
-    const writer = new PlanWriter(store);
-    await writer.mark({ ...mark, isWhole: false });
-    await empty(store, writer);
-    /** Names of the last record's bodies, which follow it in the backup. */
-    let bodies: readonly string[] = [];
-    for await (const part of readParts(frames)) {
-      signal?.throwIfAborted();
-      if (part.kind === "end") {
-        await writer.mark({ ...mark, isWhole: true });
-        const { sha256: _sha256, ...counts } = part.end;
-        return { ...counts, createdAtMs };
-      }
-      if (part.kind === "body") {
-        const { name, chunks } = part;
-        if (bodies.includes(name)) await callStore(() => store.putStream(name, chunks));
-        continue;
-      }
-      const txnId = committingTxn(part);
-      if (txnId !== undefined) committing.add(txnId);
-      const kind = kindOf(part.name);
-      if (kind === undefined) {
-        throw failure("backup_version_unknown", `the backup has ${part.name}, of a newer lockd`);
-      }
-      const restored = kind.restored(part, terms, random.uuid());
-      bodies = restored?.bodies ?? [];
-      if (restored === undefined) continue;
-      const { name, bytes } = restored;
-      await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
-    }
-    throw new Error("a backup without an end was read to its end");
+    if (header.keyId !== undefined) frames.cipher = cipherOf(ports.store, header.keyId);
+    return await restoreParts(ports, { frames, header }, signal);
   } finally {
     await frames.close();
   }
+}
+
+/** @throws store_encrypted */
+function cipherOf({ encryption, label }: Store, keyId: string): Cipher {
+  const cipher = encryption?.backupCipher(keyId);
+  if (cipher !== undefined) return cipher;
+  const problem =
+    encryption === undefined
+      ? `${label} is not encrypted; start the server on a new store, with the bundle of that key`
+      : "the server's bundle does not have it";
+  const detail = `the backup was written with encryption and needs storage key ${keyId}`;
+  throw failure("store_encrypted", `${detail}; ${problem}`);
+}
+
+/**
+ * The rest of `restoreBackup`, for a caller that has read the header, found the store empty, and
+ * given the reader its cipher.
+ */
+export async function restoreParts(
+  { store, clock, random }: RestorePorts,
+  { frames, header }: { readonly frames: FrameReader; readonly header: BackupHeader },
+  signal: AbortSignal | undefined,
+): Promise<RestoreResult> {
+  if (frames.cipher === "missing") throw new Error("an encrypted backup is restored without a key");
+  const { createdAtMs } = header;
+  const nowMs = clock.wallMs();
+  const ageMs = nowMs - createdAtMs;
+  const tokenJump = Math.max(tokenJumpMin, Math.ceil(ageMs / 1000) * tokensPerSecondMax);
+  const committing = new Set<string>();
+  const terms = { ...header, nowMs, ageMs, tokenJump, committing };
+  const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };
+  const writer = new PlanWriter(store);
+  await writer.mark({ ...mark, isWhole: false });
+  await empty(store, writer);
+  /** Names of the last record's bodies, which follow it in the backup. */
+  let bodies: readonly string[] = [];
+  for await (const part of readParts(frames)) {
+    signal?.throwIfAborted();
+    if (part.kind === "end") {
+      await writer.mark({ ...mark, isWhole: true });
+      const { sha256: _sha256, ...counts } = part.end;
+      return { ...counts, createdAtMs };
+    }
+    if (part.kind === "body") {
+      const { name, chunks } = part;
+      if (!bodies.includes(name)) continue;
+      await unlessAbandoned(() => callStore(() => store.putStream(name, chunks)));
+      continue;
+    }
+    const txnId = committingTxn(part);
+    if (txnId !== undefined) committing.add(txnId);
+    const kind = kindOf(part.name);
+    if (kind === undefined) {
+      throw failure("backup_version_unknown", `the backup has ${part.name}, of a newer lockd`);
+    }
+    const restored = kind.restored(part, terms, random.uuid());
+    bodies = restored?.bodies ?? [];
+    if (restored === undefined) continue;
+    const { name, bytes } = restored;
+    await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
+  }
+  throw new Error("a backup without an end was read to its end");
 }
 
 /** The transaction's id, if this is the record of a commit. @throws StoreFailure "corrupt" */

@@ -7,8 +7,10 @@ import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { LastingStore } from "../lasting-store.ts";
+import { openLastingStore, storeEncryption } from "../open.ts";
+import { parseStoreUrl } from "../store-url.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
-import { keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
+import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import {
   decodeKeyNote,
   encodeKeyNote,
@@ -19,12 +21,7 @@ import {
 } from "./key-note.ts";
 import { Reencryption } from "./reencryption.ts";
 
-export interface EncryptStoreParts {
-  readonly label: string;
-  /** As read without owning the store; undefined for a plaintext one. */
-  readonly note: KeyNote | undefined;
-  /** Opens the store exclusively, below the encryption. */
-  readonly open: (options: { readonly erasesOldData: boolean }) => Promise<LastingStore>;
+interface EncryptOptions {
   readonly encryption: EncryptionOptions;
   readonly signal?: AbortSignal | undefined;
   /** Called with the number of records and bodies encrypted so far. */
@@ -45,62 +42,63 @@ export interface Encrypted {
   readonly damage: readonly string[];
 }
 
-/** @throws store_encrypted, invalid_bundle, store_owned, StoreFailure */
-export async function encryptStore(parts: EncryptStoreParts): Promise<Encrypted> {
-  const { note: first } = parts;
-  const keys = keysOf(parts, first);
-  const keyId = keys.active.id;
-  const changed = first?.keyIds.join() !== keyId || first.isConverting || first.hasOldData;
+/** @throws invalid_store, store_encrypted, invalid_bundle, store_owned, StoreFailure */
+export async function encryptStore(url: string, options: EncryptOptions): Promise<Encrypted> {
+  if (parseStoreUrl(url).kind === "memory") {
+    throw failure("invalid_store", `${url} is never encrypted: it ends with its process`);
+  }
+  const note = await storeEncryption(url);
+  const roots = rootKeysOf(url, note, options.encryption);
+  const keyId = roots.active.id;
+  const changed = note?.keyIds.join() !== keyId || note.isConverting || note.hasOldData;
   const done = { records: 0, bodies: 0, bodyBytes: 0 };
   const damage = new Set<string>();
   // Erasing also ends uploads that began before the first round; the second finds those that ended.
   for (const erasesOldData of changed ? [false, true] : []) {
-    const store = await parts.open({ erasesOldData });
+    const store = await openLastingStore(url, { gear: "exclusive", erasesOldData });
     try {
-      const { note, work } = await begin(parts, store, keyId);
+      const begun = await begin(store, roots);
+      const work = new Reencryption(store, {
+        keys: keysOfStore(roots, begun),
+        compress: options.encryption.compress,
+        acceptsPlaintext: begun.isConverting,
+        signal: options.signal,
+        done,
+      });
       for (let isLast = false; !isLast; ) {
         const page = await work.page(listLimitMax);
         for (const one of page.damage) damage.add(one);
-        parts.onProgress?.(done.records + done.bodies + work.done.records + work.done.bodies);
+        options.onProgress?.(done.records + done.bodies);
         isLast = page.isLast;
       }
-      done.records += work.done.records;
-      done.bodies += work.done.bodies;
-      done.bodyBytes += work.done.bodyBytes;
-      if (erasesOldData)
-        await store.replaceKeyNote(encodeKeyNote(settled(note, { hasOldData: false })));
+      const finished = settled(begun, { hasOldData: false });
+      if (erasesOldData) await store.replaceKeyNote(encodeKeyNote(finished));
     } finally {
       await store.close();
     }
   }
-  const retiredKeyIds = keys.retired.map(({ id }) => id);
+  const retiredKeyIds = roots.retired.map(({ id }) => id);
   return { keyId, retiredKeyIds, changed, ...done, damage: [...damage] };
 }
 
-/** Lists the new key, and marks a plaintext store as being converted. */
-async function begin(
-  parts: EncryptStoreParts,
-  store: LastingStore,
-  keyId: string,
-): Promise<{ readonly note: KeyNote; readonly work: Reencryption }> {
-  const found = store.keyNote === undefined ? undefined : decodeKeyNote(store.keyNote, store.label);
-  const keys = keysOf(parts, found);
-  const note = found ? withActiveKey(found, keyId) : newKeyNote(keyId, { isConverting: true });
-  if (keys.active.id !== keyId) throw failure("invalid_bundle", "the bundle changed meanwhile");
-  if (encodeKeyNote(note) !== store.keyNote) await store.replaceKeyNote(encodeKeyNote(note));
-  const work = new Reencryption(store, {
-    keys: keysOfStore(keys, note),
-    compress: parts.encryption.compress,
-    acceptsPlaintext: note.isConverting,
-    signal: parts.signal,
-  });
-  return { note, work };
-}
-
-function keysOf({ label, encryption }: EncryptStoreParts, note: KeyNote | undefined): StorageKeys {
-  if (note !== undefined) return keysFor(label, note.keyIds, encryption);
-  const { keys, report } = searchKeys(encryption);
+function rootKeysOf(url: string, note: KeyNote | undefined, from: EncryptionOptions): StorageKeys {
+  if (note !== undefined) return keysFor(url, note.keyIds, from);
+  const { keys, report } = searchKeys(from);
   if (keys !== undefined) return keys;
   const wayOut = "run 'lockd auth new ca' and 'lockd auth new server', or name one with --bundle";
   throw failure("invalid_bundle", `encrypting needs a server bundle: ${report}; ${wayOut}`);
+}
+
+/** Lists the active key, and marks a plaintext store as being converted. */
+async function begin(store: LastingStore, roots: StorageKeys): Promise<KeyNote> {
+  const { keyNote, label } = store;
+  const note =
+    keyNote === undefined
+      ? newKeyNote(roots.active.id, { isConverting: true })
+      : withActiveKey(decodeKeyNote(keyNote, label), roots.active.id);
+  if (note.keyIds.some((id) => keyById(roots, id) === undefined)) {
+    throw failure("store_encrypted", `${label} has just been encrypted with another key`);
+  }
+  if (encodeKeyNote(note) !== keyNote) await store.replaceKeyNote(encodeKeyNote(note));
+  return note;
 }

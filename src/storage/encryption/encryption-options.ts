@@ -9,6 +9,8 @@ export interface EncryptionOptions {
   readonly defaultBundle?: string | undefined;
   /** A new store is created in plaintext, and an encrypted one is refused. */
   readonly disabled?: boolean | undefined;
+  /** Lets an encrypted backup be restored into a plaintext store. */
+  readonly decryptsBackups?: boolean | undefined;
   /** Compresses with Snappy before encrypting. */
   readonly compress?: boolean | undefined;
 }

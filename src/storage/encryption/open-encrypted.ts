@@ -1,6 +1,7 @@
 /** Founds and opens encrypted stores. */
 import { failure } from "../../api/errors.ts";
 import { type Store, StoreFailure } from "../../engine/ports/store.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { encryptedStore } from "./encrypted-store.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
@@ -28,15 +29,7 @@ export async function openEncrypted(
 ): Promise<Store> {
   const { label } = bare;
   const found = decodeKeyNote(keyNote, label);
-  if (found.isConverting) {
-    const detail = `${label} is only partly encrypted; \`lockd encrypt\` has to finish first`;
-    throw failure("encrypt_unfinished", detail);
-  }
-  if (options.disabled === true) {
-    const detail = `${label} was written with encryption (storage key ${found.keyIds[0]})`;
-    throw failure("store_encrypted", `${detail}; leave out disable-storage-encryption`);
-  }
-  const rootKeys = keysFor(label, found.keyIds, options);
+  const rootKeys = rootKeysToOpen(label, found, options);
   const note = await withKeyOfBundle(bare, found, rootKeys.active.id);
   const keys = keysOfStore(rootKeys, note);
   return encryptedStore(bare, {
@@ -45,6 +38,23 @@ export async function openEncrypted(
     compress: options.compress,
     onReencrypted: () => bare.replaceKeyNote(encodeKeyNote(settled(note, { hasOldData: true }))),
   });
+}
+
+/** @throws encrypt_unfinished, store_encrypted, invalid_bundle */
+export function rootKeysToOpen(
+  label: string,
+  note: KeyNote,
+  options: EncryptionOptions,
+): StorageKeys {
+  if (note.isConverting) {
+    const detail = `${label} is only partly encrypted; \`lockd encrypt\` has to finish first`;
+    throw failure("encrypt_unfinished", detail);
+  }
+  if (options.disabled === true) {
+    const detail = `${label} was written with encryption (storage key ${note.keyIds[0]})`;
+    throw failure("store_encrypted", `${detail}; leave out disable-storage-encryption`);
+  }
+  return keysFor(label, note.keyIds, options);
 }
 
 /**

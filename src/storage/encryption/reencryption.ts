@@ -19,17 +19,24 @@ import { keyIdIn } from "./data-keys.ts";
 import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
+interface Counts {
+  records: number;
+  bodies: number;
+  bodyBytes: number;
+}
+
 interface ReencryptionOptions {
   readonly keys: StorageKeys;
   readonly compress?: boolean | undefined;
   /** Only a conversion trusts plaintext: otherwise it would authenticate a forgery. */
   readonly acceptsPlaintext?: boolean;
   readonly signal?: AbortSignal | undefined;
+  /** What gets encrypted is added to these. */
+  readonly done?: Counts;
 }
 
 export class Reencryption {
-  /** What has been encrypted so far. */
-  readonly done = { records: 0, bodies: 0, bodyBytes: 0 };
+  readonly #done: Counts;
   readonly #store: Store;
   readonly #options: ReencryptionOptions;
   readonly #values: ValueCipher;
@@ -39,6 +46,7 @@ export class Reencryption {
 
   /** `store` is the one below the encryption. */
   constructor(store: Store, options: ReencryptionOptions) {
+    this.#done = options.done ?? { records: 0, bodies: 0, bodyBytes: 0 };
     this.#store = store;
     this.#options = options;
     this.#values = new ValueCipher(options.keys, options);
@@ -106,7 +114,7 @@ export class Reencryption {
       // Whoever was faster has deleted that record, or written it under the active key.
       steps.splice(result.step, 1);
     }
-    this.done.records += steps.length;
+    this.#done.records += steps.length;
   }
 
   /** Writes the new copy before it deletes the old one. */
@@ -132,8 +140,8 @@ export class Reencryption {
       await this.#reading(stored, async (found) => {
         const plain = keyId === undefined ? found : await this.#bodies.cipher.decrypt(name, found);
         await this.#bodies.write(this.#store, name, chunksOf(plain), signal);
-        this.done.bodies += 1;
-        this.done.bodyBytes += plain.size;
+        this.#done.bodies += 1;
+        this.#done.bodyBytes += plain.size;
       });
     } catch (error) {
       if (!isCorrupt(error) || keyId === undefined) throw error;

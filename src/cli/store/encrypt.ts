@@ -1,0 +1,65 @@
+/** `lockd encrypt`: runs the conversion and words its result. */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
+import { numbered } from "../output/plain-text.ts";
+import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
+import { UsageError } from "../usage-error.ts";
+import { refuseDamage } from "./backup.ts";
+import type { StorePlace } from "./store-place.ts";
+import { storeIsMade } from "./verified-store.ts";
+
+/** @throws not_found, invalid_store, invalid_bundle, store_encrypted, store_owned, store errors */
+export async function encryptPlace(
+  { store, encryption }: StorePlace,
+  options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
+): Promise<Encrypted> {
+  if (encryption.disabled === true) {
+    throw new UsageError("storage encryption is turned off; remove disable-storage-encryption");
+  }
+  const [{ encryptStore }, { parseStoreUrl }, { callStore }] = await Promise.all([
+    import("../../storage/encryption/encrypt-store.ts"),
+    import("../../storage/store-url.ts"),
+    import("../../engine/store-failure.ts"),
+  ]);
+  // A mistyped path must not look like success.
+  if (parseStoreUrl(store).kind !== "memory" && !(await storeIsMade(store))) {
+    throw failure("not_found", `${store}: there is no store yet`);
+  }
+  const work = { label: "encrypting", total: undefined, counted: "objects" };
+  const progress = new Progress(work, options.progress);
+  const onProgress = (done: number): void => progress.reach(done);
+  progress.start();
+  try {
+    return await callStore(() => encryptStore(store, { ...options, encryption, onProgress }));
+  } catch (error) {
+    if (!(error instanceof LockdApiError) || error.code !== "store_owned") throw error;
+    throw failure("store_unusable", `${error.detail}; stop it, then run \`lockd encrypt\` again`);
+  } finally {
+    progress.stop();
+  }
+}
+
+export function encryptedText(store: string, result: Encrypted): string {
+  const { keyId, records, bodies, bodyBytes, retiredKeyIds } = result;
+  const large = `${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`;
+  const lines = [
+    result.changed
+      ? `${store}: encrypted ${numbered(records, "record")} and ${large} with storage key ${keyId}`
+      : `${store} is encrypted with storage key ${keyId} already`,
+    ...retiredKeyIds.map(
+      (id) => `this store no longer needs the retired key ${id}; backups made with it still do`,
+    ),
+  ];
+  return `${lines.join("\n")}\n`;
+}
+
+export function encryptedJson(store: string, result: Encrypted): Record<string, unknown> {
+  const { keyId, retiredKeyIds, changed, records, bodies, bodyBytes, damage } = result;
+  const counts = { records, bodies, body_bytes: bodyBytes };
+  return { store, key_id: keyId, changed, ...counts, unused_key_ids: retiredKeyIds, damage };
+}
+
+/** @throws store_corrupt */
+export function refuseUndecrypted({ damage }: Encrypted): void {
+  refuseDamage("everything else is done, but these stay unreadable", damage);
+}

@@ -1,0 +1,48 @@
+import { BaseCommand } from "../cli/base-command.ts";
+import { clientConfig, selectMode } from "../cli/connection/connect.ts";
+import { writeResult } from "../cli/output/output.ts";
+import { progressFlag, progressMode } from "../cli/output/progress.ts";
+import { commandEncryption } from "../cli/serve/encryption-plan.ts";
+import {
+  encryptedJson,
+  encryptedText,
+  encryptPlace,
+  refuseUndecrypted,
+} from "../cli/store/encrypt.ts";
+import { UsageError } from "../cli/usage-error.ts";
+
+export default class Encrypt extends BaseCommand {
+  static override summary = "Encrypt a plaintext store, or finish a rotation of its key";
+  static override description =
+    "Brings everything in the store under the storage key of the server bundle (--bundle, " +
+    "LOCKD_BUNDLE, the config file, or <config-dir>/server.pem) and erases what is left of old " +
+    "data. Stop the store's server first; nobody can use the store during a conversion. It may " +
+    "be interrupted and run again. Whoever loses the key loses the store.";
+  static override examples = [
+    "lockd encrypt --store disk:///var/lib/lockd --bundle /etc/lockd/server.pem",
+    "lockd encrypt --config /etc/lockd/config.yaml --json",
+  ];
+  static override flags = { ...progressFlag };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(Encrypt);
+    const { typed, env } = this.input;
+    const config = await clientConfig(this.input);
+    const inline = !typed.has("server") && !typed.has("island");
+    const mode = selectMode({ ...this.input, flags: { ...flags, inline } }, config);
+    if (mode.kind !== "inline") {
+      throw new UsageError("encrypt works on the store itself; run it where that is, with --store");
+    }
+    const store = mode.storeUrl;
+    const { bundle, "disable-storage-encryption": disabled } = flags;
+    const encryption = commandEncryption({ bundle, disabled, env, config });
+    const progress = progressMode(flags.progress, {
+      isTerminal: process.stderr.isTTY,
+      json: flags.json,
+    });
+    const signal = this.interruptible();
+    const result = await encryptPlace({ store, encryption }, { progress, signal });
+    await writeResult(flags, encryptedJson(store, result), encryptedText(store, result));
+    refuseUndecrypted(result);
+  }
+}

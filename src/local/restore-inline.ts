@@ -1,0 +1,70 @@
+/** Restores into a store that no server owns, holding it exclusively so that others are refused. */
+import type { RestoreResult } from "../api/backups.ts";
+import { failure } from "../api/errors.ts";
+import type { LockdCall } from "../api/lockd.ts";
+import type { Cipher } from "../engine/ports/store.ts";
+import { SystemClock } from "../host/clock.ts";
+import { systemRandom } from "../host/random.ts";
+import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
+
+/** @throws invalid_store, store_owned, store_not_empty, backup_damaged, store_encrypted */
+export async function restoreInline(
+  place: { readonly storeUrl: string; readonly encryption: EncryptionOptions | undefined },
+  source: AsyncIterable<Uint8Array>,
+  { signal }: LockdCall,
+): Promise<RestoreResult> {
+  const { storeUrl, encryption = {} } = place;
+  const [{ parseStoreUrl }, { openStore }, restore, format, { StoreClock }] = await Promise.all([
+    import("../storage/store-url.ts"),
+    import("../storage/open.ts"),
+    import("../engine/backup/restore-backup.ts"),
+    import("../engine/backup/backup-format.ts"),
+    import("../engine/time/store-clock.ts"),
+  ]);
+  if (parseStoreUrl(storeUrl).kind === "memory") {
+    const detail = "what is in memory ends with this process; restore into that of a server";
+    throw failure("invalid_store", detail);
+  }
+  const open = () => openStore(storeUrl, { gear: "exclusive", encryption });
+  let store = await open();
+  let frames: InstanceType<typeof format.FrameReader> | undefined;
+  try {
+    await restore.refuseFilled(store);
+    frames = new format.FrameReader(source);
+    const header = await format.readHeader(frames);
+    if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
+    const staysPlain = header.keyId === undefined || encryption.decryptsBackups === true;
+    if (store.encryption === undefined && !staysPlain) {
+      // The store is empty, and was probably created by this very command.
+      await store.close();
+      await encryptEmpty(storeUrl, encryption);
+      store = await open();
+      await restore.refuseFilled(store);
+    }
+    const clock = await StoreClock.open({ store, machine: new SystemClock() });
+    const ports = { store, clock, random: systemRandom() };
+    return await restore.restoreParts(ports, { frames, header }, signal);
+  } finally {
+    await frames?.close();
+    await store.close();
+  }
+}
+
+/** @throws store_encrypted, invalid_bundle */
+async function backupCipher(keyId: string, encryption: EncryptionOptions): Promise<Cipher> {
+  const { keysFor } = await import("../storage/encryption/find-keys.ts");
+  const { ValueCipher } = await import("../storage/encryption/value-cipher.ts");
+  return new ValueCipher(keysFor("the backup", [keyId], encryption));
+}
+
+/** @throws store_encrypted if encryption is turned off, store errors */
+async function encryptEmpty(storeUrl: string, encryption: EncryptionOptions): Promise<void> {
+  if (encryption.disabled === true) {
+    const detail = "the backup was written with encryption, which the settings turn off";
+    const wayOut = "to restore it in plaintext, say --disable-storage-encryption";
+    throw failure("store_encrypted", `${detail}; ${wayOut}`);
+  }
+  const { encryptStore } = await import("../storage/encryption/encrypt-store.ts");
+  const { callStore } = await import("../engine/store-failure.ts");
+  await callStore(() => encryptStore(storeUrl, { encryption }));
+}
