@@ -53,11 +53,7 @@ async function largeBody(server: Measured): Promise<string> {
   const place = { ...lease, name: "large.bin" };
   const from = performance.now();
   const [grown = 0] = await memoryGrowth([server], async () => {
-    await lockd.attachments.attach(place, {
-      replayable: true,
-      size,
-      [Symbol.asyncIterator]: source,
-    });
+    await lockd.attachments.attach(place, source());
     const { body } = await lockd.attachments.retrieve(place);
     let bytes = 0;
     for await (const part of body as AsyncIterable<Uint8Array>) bytes += part.length;
