@@ -20,6 +20,8 @@ export interface Credentials {
   readonly uris: readonly string[];
   /** Rights by namespace; `ALL` stands for those that are not listed. */
   readonly claims: ReadonlyMap<string, "r" | "w" | "rw">;
+  /** The namespaces that the claims name and allow to read; undefined if every one may be read. */
+  readonly readable: readonly string[] | undefined;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: { readonly ca: string[]; readonly cert: string; readonly key: string };
 }

@@ -28,7 +28,7 @@ export default class Bench extends BaseCommand {
     namespace: Flags.string({
       char: "n",
       default: "lockd-bench",
-      description: "namespace of its keys and its queue",
+      description: "namespace of its keys and its queue; a client certificate needs rw on it",
     }),
     yes: Flags.boolean({ description: "allow a server on another machine" }),
   };

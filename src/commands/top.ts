@@ -22,7 +22,7 @@ export default class Top extends BaseCommand {
     namespace: Flags.string({
       char: "n",
       multiple: true,
-      description: "only this namespace; may be repeated. Default: all",
+      description: "only this namespace; may be repeated. Default: all that you may read",
     }),
     filter: Flags.string({ description: "only keys or owners that contain this" }),
     order: Flags.string({

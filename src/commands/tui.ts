@@ -42,11 +42,13 @@ export default class Tui extends BaseCommand {
     try {
       const { lockdSource } = await import("../tui/source/lockd-source.ts");
       const { terminalLooks } = await import("../tui/terminal.ts");
-      const sources = connections.map(({ label, lockd, mode }) => {
+      const sources = connections.map(({ label, lockd, mode, credentials }) => {
         const isInline = mode.kind === "inline";
         const store = isInline ? mode.storeUrl : "";
         const version = isInline ? this.context.version : undefined;
-        return { label, source: lockdSource(lockd, { mode: mode.kind, store, version }) };
+        const isNarrow = settings.namespaces.length === 1 && credentials?.readable !== undefined;
+        const eventsOf = isNarrow ? settings.namespaces[0] : undefined;
+        return { label, source: lockdSource(lockd, { mode: mode.kind, store, version, eventsOf }) };
       });
       const dashboard = { sources, options: settings };
       const looks = terminalLooks(process.env, flags["screen-reader"]);

@@ -10,10 +10,21 @@ import { jsonObject, readMembers } from "./read-answer.ts";
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
 const changeSilenceMsMax = 60_000;
 
-/** Servers without the monitoring endpoints answer `not_found`. */
+/**
+ * Servers without the monitoring endpoints answer `not_found`. A request for all namespaces, which
+ * few certificates allow, asks for those that ours may read.
+ */
 export function httpObservation(carrier: HttpCarrier): Observation {
-  const streamed: Pick<Observation, "changes"> = {
-    changes: async (request, call) => {
+  const readable = carrier.options.credentials?.readable;
+  const own: Pick<Observation, "overview" | "changes"> = {
+    overview: (request, call) => {
+      const namespaces = request.namespaces?.length ? request.namespaces : readable;
+      return carrier.call(observationCalls.overview, { ...request, namespaces }, call);
+    },
+    changes: async (asked, call) => {
+      // A stream covers one namespace or all; a key, prefix or queue is in the default one.
+      const isOpen = (asked.namespace ?? asked.key ?? asked.prefix ?? asked.queue) === undefined;
+      const request = isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
       const { body } = await carrier.send(observationCalls.changes, request, {
         progress: carrier.begin(call, carrier.closing),
         mayStream: true,
@@ -28,7 +39,7 @@ export function httpObservation(carrier: HttpCarrier): Observation {
       };
     },
   };
-  return Object.assign(new CarriedObservation(carrier.carry), streamed);
+  return Object.assign(new CarriedObservation(carrier.carry), own);
 }
 
 /** Ends normally on abort or server drain; throws if the connection falls silent. */

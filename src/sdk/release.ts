@@ -1,6 +1,6 @@
 /** Releases a lease so that its holder knows whether the staged changes were committed. */
 import type { CarrierCall } from "../api/carrier-call.ts";
-import { LeaseLostError, LockdApiError, LockdTransportError } from "../api/errors.ts";
+import { ForbiddenError, LeaseLostError, LockdApiError, LockdTransportError } from "../api/errors.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
 import { isTransient } from "./call-options.ts";
@@ -78,8 +78,18 @@ async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
   return (await wasCommitted(lease, limit)) === false;
 }
 
-/** Whether the last staged change is in the committed state; undefined if none is known. */
-export async function wasCommitted(
+/**
+ * Whether the last staged change is in the committed state; undefined if none is known, or if our
+ * certificate may write but not read.
+ */
+export function wasCommitted(lease: HeldLease, limit: CallLimit): Promise<boolean | undefined> {
+  return isInCommittedState(lease, limit).catch((error: unknown) => {
+    if (error instanceof ForbiddenError) return undefined;
+    throw error;
+  });
+}
+
+async function isInCommittedState(
   { lockd, facts, staged, knowsState, attached }: HeldLease,
   limit: CallLimit,
 ): Promise<boolean | undefined> {

@@ -6,13 +6,15 @@ import { orUndefined } from "../api/or-undefined.ts";
 import { parseClientBundle, tlsOptionsOf } from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
 import { altNamesOf, identityOf } from "./certificate.ts";
-import { readClaims } from "./claims.ts";
+import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
 
 /** @throws invalid_bundle */
 export function credentialsIn(content: string | Uint8Array, source: string): Credentials {
   const bundle = parseClientBundle(content, source);
   const { leaf } = bundle;
   const { uris } = altNamesOf(leaf);
+  // Malformed claims grant nothing; the server says what is wrong with them.
+  const claims: Claims = orUndefined(() => readClaims(uris)) ?? new Map();
   const { ca, cert, key } = tlsOptionsOf(bundle);
   return {
     source,
@@ -20,10 +22,16 @@ export function credentialsIn(content: string | Uint8Array, source: string): Cre
     notBefore: new Date(leaf.validFrom),
     notAfter: new Date(leaf.validTo),
     uris,
-    // Malformed claims grant nothing; the server says what is wrong with them.
-    claims: new Map(orUndefined(() => readClaims(uris))),
+    claims,
+    readable: readableOf(claims),
     tls: { ca, cert, key: String(key) },
   };
+}
+
+function readableOf(claims: Claims): string[] | undefined {
+  const readable = [...claims].flatMap(([name, perm]) => (grants(perm, "read") ? [name] : []));
+  if (claims.has(wildcard) && readable.length === claims.size) return undefined;
+  return readable.filter((name) => name !== wildcard).sort();
 }
 
 /** The path is taken as it is. @throws invalid_bundle */

@@ -3,6 +3,7 @@
 import { LockdError } from "../api/errors.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
+import { isRefusal } from "../cli/queue/reconnect.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource, Happening } from "./source/dashboard-source.ts";
 import { lookRequest, questionOf, queueId } from "./view-model/looks.ts";
@@ -13,6 +14,9 @@ const lookTimeoutMs = 5_000;
 
 /** After failures, the poll interval grows from the refresh interval up to this. */
 const retryMsMax = 5_000;
+
+/** The pause after a refusal: servers block an address that keeps failing its handshakes. */
+const refusedPauseMs = 60_000;
 
 /** Events are collected for this long and then dispatched together. */
 const eventBatchMs = 200;
@@ -42,9 +46,13 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
     let isWoken = false;
     let failures = 0;
     while (!signal.aborted) {
+      let isRefused = false;
       if (!dashboard.state.paused || isWoken) {
         const event = await lookAt(dashboard.state, source, server, signal).catch(
-          (error: unknown) => lookFailure(server, error),
+          (error: unknown) => {
+            isRefused = isRefusal(error);
+            return lookFailure(server, error);
+          },
         );
         if (signal.aborted) return;
         dashboard.dispatch(event);
@@ -52,7 +60,8 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
       }
       const { refreshMs } = dashboard.state;
       const longest = Math.max(refreshMs, retryMsMax);
-      await pauseOrAbort(Math.min(longest, refreshMs * Math.max(1, failures)), woken.signal);
+      const pauseMs = Math.min(longest, refreshMs * Math.max(1, failures));
+      await pauseOrAbort(isRefused ? Math.max(pauseMs, refusedPauseMs) : pauseMs, woken.signal);
       isWoken = woken.signal.aborted;
       if (isWoken) woken = new AbortController();
     }
@@ -96,6 +105,7 @@ async function follow({ dashboard, source, server }: Watched, signal: AbortSigna
   });
   let last: string | undefined;
   while (!signal.aborted) {
+    let pauseMs = retryMsMax / 2;
     try {
       const stream = await source.follow(last, signal);
       if (stream === undefined) return say("unavailable");
@@ -105,11 +115,12 @@ async function follow({ dashboard, source, server }: Watched, signal: AbortSigna
         last = event.id;
         if (event.kind !== "ready") add(event);
       }
-    } catch {
+    } catch (error) {
       // Polling already reports the server's errors, so just retry.
+      if (isRefusal(error)) pauseMs = refusedPauseMs;
     }
     say("no");
-    await pauseOrAbort(retryMsMax / 2, signal);
+    await pauseOrAbort(pauseMs, signal);
   }
 }
 

@@ -55,8 +55,14 @@ function wrongHolder({ expect, owner }: KeyProbe, status: StatusResult): string 
   if (expect === "free") return `held by ${holder}`;
   const isRight =
     owner === undefined ||
-    (owner.endsWith("*") ? holder.startsWith(owner.slice(0, -1)) : holder === owner);
+    (owner.endsWith("*") ? holder.startsWith(owner.slice(0, -1)) : isOwner(holder, owner));
   return isRight ? undefined : `held by ${holder}, not by ${owner}`;
+}
+
+/** With mutual TLS a server appends the certificate's name, as in `web-1/CN=web#2f1c9a`. */
+function isOwner(holder: string, owner: string): boolean {
+  if (!holder.startsWith(owner)) return false;
+  return /^(\/([\w.]+=.*)?#[0-9a-f]+)?$/.test(holder.slice(owner.length));
 }
 
 export const queueMetrics = ["ready", "age", "in-flight", "delayed", "dead"] as const;

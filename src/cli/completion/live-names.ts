@@ -31,8 +31,11 @@ export async function liveNames(
   const mode = selectMode(input, config);
   // Completion must not create a store.
   if (mode.kind === "inline" && !(await storeIsMade(mode.storeUrl))) return [];
-  const { lockd } = await connect(input);
+  const { lockd, credentials } = await connect(input);
   try {
+    // Only a certificate for all namespaces may ask for their names.
+    const readable = source === "namespace" ? credentials?.readable : undefined;
+    if (readable !== undefined) return readable;
     return (await fetchNames(lockd, question, env, limitMs)).slice(0, candidatesMax);
   } finally {
     await lockd.close();

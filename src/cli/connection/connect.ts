@@ -68,12 +68,24 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   }
   // Validated in inline mode too, so that a bad value fails early.
   const limits = timeLimits(input.flags, config);
-  if (mode.kind === "inline") return await openInline(mode);
+  if (mode.kind === "inline") {
+    noteServersMemory(input, config, mode.storeUrl);
+    return await openInline(mode);
+  }
   const { variables, ...route } = await routeTo(input, config, mode);
   const lockd = await openServer(input, config, { ...route, ...limits });
   const { endpoints, credentials } = route;
   const used = { ...mode, endpoints, variables: handedOff(variables, input.env) };
   return { lockd, mode: used, credentials, worksInline: () => false };
+}
+
+/** `serve --bootstrap` writes `store: mem://`, which is meant for the server alone. */
+function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: string): void {
+  if (!/^mem/i.test(storeUrl) || ownStoreUrl(input, config) !== undefined) return;
+  note(
+    `warning: the store in ${config.path} is ${storeUrl}, which only this process sees and ` +
+      "which excludes nobody; use the server with --server, or name a disk:// store",
+  );
 }
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
@@ -230,18 +242,22 @@ export function islandNames(config: LoadedConfig): readonly string[] {
   return Object.keys(client?.islands ?? {}).sort();
 }
 
-function inlineMode({ flags, env }: ConnectInput, config: LoadedConfig, source: string): Mode {
+function inlineMode(input: ConnectInput, config: LoadedConfig, source: string): Mode {
+  const storeUrl = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
+  return inline(storeUrl ?? defaultStoreUrl(input.env), source, input.env);
+}
+
+/** The store that anything but the server's key in the config file names. */
+function ownStoreUrl({ flags, env }: ConnectInput, config: LoadedConfig): string | undefined {
   const { context } = config;
-  const storeUrl = firstGiven(
+  return firstGiven(
     flags.store,
     context?.typed === true ? context.settings.store : undefined,
     env.LOCKD_CLIENT_STORE,
     context?.settings.store,
     clientValue(config, "store"),
     env.LOCKD_STORE,
-    serverValue(config, "store"),
   );
-  return inline(storeUrl ?? defaultStoreUrl(env), source, env);
 }
 
 function inline(storeUrl: string, source: string, env: NodeJS.ProcessEnv): Mode {

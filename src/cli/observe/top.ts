@@ -8,6 +8,7 @@ import { cellWidth, cut, sized } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { plainText, spanText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
+import { isRefusal } from "../queue/reconnect.ts";
 
 /** Frames overwrite each other and erase the remainder; clearing the screen first would flicker. */
 const home = "\u001b[H";
@@ -28,7 +29,7 @@ export interface TopOptions {
 
 const jsonOf = (overview: Overview) => writeMembers(observationCalls.overview.answer, overview);
 
-/** Prints later lockd errors and keeps polling. @throws the first poll's error, Interrupted */
+/** Prints later errors and keeps polling. @throws the first poll's error, refusals, Interrupted */
 export async function topLoop(options: TopOptions): Promise<void> {
   const { poll, refreshMs, asJson, signal } = options;
   if (refreshMs === undefined) {
@@ -48,7 +49,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
         else await writeOut(`${asJson ? printJson(jsonOf(overview)) : overviewText(overview)}\n`);
       } catch (error) {
         if (signal.aborted) break;
-        if (!begun || !(error instanceof LockdError)) throw error;
+        if (!begun || !(error instanceof LockdError) || isRefusal(error)) throw error;
         note(`cannot refresh: ${error.message}`);
       }
       if (!(await pauseOrAbort(refreshMs, signal))) break;

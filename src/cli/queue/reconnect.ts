@@ -22,6 +22,11 @@ export function mayRetry(error: unknown): boolean {
   return transientExits.has(exitCodeOf(error)) || error.code === "cas_mismatch";
 }
 
+/** True when our certificate, or the lack of one, is refused: asking again soon cannot help. */
+export function isRefusal(error: unknown): boolean {
+  return exitCodeOf(error) === exitCodes.denied;
+}
+
 /** Backoff after consecutive failures; honours the server's retry delay, up to the maximum. */
 export function reconnectPauseMs(failures: number, error?: unknown): number {
   return pauseMs(failures + 1, error instanceof LockdApiError ? error.retryAfterMs : 0);

@@ -6,7 +6,7 @@
 
 import { appendFile, mkdir, readFile } from "node:fs/promises";
 import path from "node:path";
-import { failure, LockdError } from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
 import type {
   AcquireRequest,
   AcquireResult,
@@ -207,7 +207,11 @@ export async function ownLease(
   const ttlSeconds = Math.max(kept.ttlSeconds, request.ttlSeconds);
   try {
     const alive = await lockd.keepAlive({ ...kept, ttlSeconds }, call);
-    const { owner = "" } = await lockd.describe({ namespace, key }, call);
+    const { owner = "" } = await lockd.describe({ namespace, key }, call).catch((error) => {
+      // A certificate that may only write cannot look the owner up.
+      if (error instanceof ForbiddenError) return request;
+      throw error;
+    });
     const { correlationId = "" } = call;
     return { ...alive, namespace, key, leaseId, txnId, owner, correlationId, state: undefined };
   } catch (error) {

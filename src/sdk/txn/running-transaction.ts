@@ -1,4 +1,4 @@
-import { failure, LeaseLostError, LockdConfigError } from "../../api/errors.ts";
+import { ForbiddenError, failure, LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { acquireLease } from "../acquire.ts";
@@ -199,8 +199,8 @@ export class RunningTransaction implements Transaction {
     return [...this.#granted.values()].some(({ lease }) => lease.dirty);
   }
 
-  /** Releases an unchanged key without deciding the transaction. */
-  async #release(name: string): Promise<void> {
+  /** Releases an unchanged key without deciding the transaction, or rolls a changed one back. */
+  async #release(name: string, rollback?: true): Promise<void> {
     const granted = this.#granted.get(name);
     this.#granted.delete(name);
     this.#taken.delete(name);
@@ -209,7 +209,7 @@ export class RunningTransaction implements Transaction {
     const { closeTimeoutMs: timeoutMs, logger } = this.#client.options;
     lease.end();
     try {
-      await lease.lockd.release(lease.address(), lease.carrierCall({ timeoutMs }));
+      await lease.lockd.release({ ...lease.address(), rollback }, lease.carrierCall({ timeoutMs }));
     } catch (error) {
       const fields = { txn_id: this.txnId, error: String(error) };
       logger.warn("client.transaction.release_failed", fields);
@@ -245,6 +245,12 @@ export class RunningTransaction implements Transaction {
       request: { txnId, state, participants: [...keys, ...this.#messages.participants()] },
       call: this.#client.carrierCall({ correlationId }),
       msMax,
+    }).catch(async (error: unknown) => {
+      // Without the right to decide, at least free the keys rather than let them expire.
+      if (error instanceof ForbiddenError) {
+        await Promise.all([...this.#granted.keys()].map((name) => this.#release(name, true)));
+      }
+      throw error;
     });
   }
 

@@ -1,4 +1,5 @@
 /** Adapts a `Lockd` to a `DashboardSource`. */
+import { ForbiddenError } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
@@ -18,6 +19,8 @@ export interface AboutLockd {
   readonly store: string;
   /** This program's version, if it opens the store itself. */
   readonly version: string | undefined;
+  /** Follow the events of this namespace only. */
+  readonly eventsOf?: string | undefined;
 }
 
 export function lockdSource(
@@ -34,14 +37,15 @@ export function lockdSource(
         return { ...look, mode, version: look.version ?? about.version };
       } catch (error) {
         if (!isUnknownRoute(error)) throw error;
-        return { ...about, ...(await lookAtParts(lockd, request, signal, now)) };
+        return { mode: about.mode, store: about.store, version: about.version, ...(await lookAtParts(lockd, request, signal, now)) };
       }
     },
     async follow(after, signal) {
+      const { eventsOf: namespace } = about;
       try {
-        return await lockd.observation.changes({ after }, { signal });
+        return await lockd.observation.changes({ after, namespace }, { signal });
       } catch (error) {
-        if (isUnknownRoute(error)) return undefined;
+        if (isUnknownRoute(error) || error instanceof ForbiddenError) return undefined;
         throw error;
       }
     },

@@ -70,7 +70,7 @@ function nothingLine(state: DashboardState, screen: ListScreen): Line {
   let text = state.filters[screen] === "" ? nothing : `${nothing} that fits the filter`;
   if (screen !== "events" && look === undefined) text = "no answer from the server yet";
   if (screen === "events" && following === "unavailable") {
-    text = "this server has no event stream";
+    text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
   }
   return line(" ", span(text, "faint"));
 }
