@@ -3,6 +3,8 @@
  * over a store on this machine (`openLockd`) or over servers (`createClient`). Importing it opens
  * nothing; engine, store and HTTP code are loaded when they are first needed.
  */
+
+import type { BundleOptions } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd } from "./api/lockd.ts";
 import { activeTraceContext } from "./host/trace-context.ts";
@@ -11,7 +13,7 @@ import { clientOver } from "./sdk/client.ts";
 import type { DrainListener } from "./sdk/client-base.ts";
 import { needNativeNode } from "./sdk/old-node.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts";
-import { namedBundle, namedCredentials } from "./security/client-credentials.ts";
+import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
 
 export { isValidCorrelationId } from "./api/correlation-id.ts";
 export type { BundleOptions, Credentials } from "./api/credentials.ts";
@@ -72,8 +74,12 @@ export function createClient(options: ClientOptions): LockdClient {
 
 export { createClient as connect };
 
-/** A store on this machine and how to use it. */
-export interface OpenOptions extends SessionOptions {
+/**
+ * A store on this machine and how to use it. A server bundle holds the key of an encrypted store,
+ * and a new store is encrypted with it; without one, an encrypted store is opened with `server.pem`
+ * in the config directory.
+ */
+export interface OpenOptions extends SessionOptions, BundleOptions {
   /** Store URL: `disk:///var/lib/lockd`, or `mem://` for one that ends with the process. */
   store: string;
   /** Largest state in bytes. Default: 100 MiB. */
@@ -94,11 +100,16 @@ export interface OpenOptions extends SessionOptions {
  *   await lease.save({ ...(await lease.loadOr({})), step: 2 });
  *   await lease.release();
  *   await lockd.close();
- * @throws LockdError with code invalid_store, store_unusable, store_version_unknown or node_too_old
+ * @throws LockdError with code invalid_store, store_unusable, store_version_unknown,
+ *   store_encrypted, invalid_bundle or node_too_old
  */
 export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   const { LocalLockd } = await import("./local/local-lockd.ts");
   const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, ...rest } = options;
+  const encryption = {
+    bundle: namedBundleText(options),
+    defaultBundle: `${process.env.LOCKD_CONFIG_DIR || "~/.lockd"}/server.pem`,
+  };
   const seconds = (ms: number | undefined) =>
     ms === undefined ? undefined : Math.ceil(ms / 1_000);
   let local: InstanceType<typeof LocalLockd> | undefined;
@@ -106,6 +117,7 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
     const { closeTimeoutMs, keepAliveTimeoutMs, clock, random } = rest;
     local = new LocalLockd({
       store,
+      encryption,
       jsonBytesMax,
       clock,
       defaultTtlSeconds: seconds(defaultTtlMs),
@@ -123,7 +135,7 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   // The thread that extends messages cannot reach a store in this thread's memory.
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
-  const client = alone ? clientOver(open, rest) : clientOver(open, rest, { kind: "local", store });
+  const client = clientOver(open, rest, alone ? undefined : { kind: "local", store, encryption });
   try {
     await local?.open();
   } catch (error) {

@@ -24,7 +24,8 @@ export function httpObservation(carrier: HttpCarrier): Observation {
     changes: async (asked, call) => {
       // A stream covers one namespace or all; a key, prefix or queue is in the default one.
       const isOpen = (asked.namespace ?? asked.key ?? asked.prefix ?? asked.queue) === undefined;
-      const request = isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
+      const request =
+        isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
       const { body } = await carrier.send(observationCalls.changes, request, {
         progress: carrier.begin(call, carrier.closing),
         mayStream: true,

@@ -1,6 +1,11 @@
 /** Releases a lease so that its holder knows whether the staged changes were committed. */
 import type { CarrierCall } from "../api/carrier-call.ts";
-import { ForbiddenError, LeaseLostError, LockdApiError, LockdTransportError } from "../api/errors.ts";
+import {
+  ForbiddenError,
+  LeaseLostError,
+  LockdApiError,
+  LockdTransportError,
+} from "../api/errors.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
 import { isTransient } from "./call-options.ts";

@@ -3,10 +3,11 @@
 import type { BundleOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { parseClientBundle, tlsOptionsOf } from "./bundle.ts";
+import { parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
 import { altNamesOf, identityOf } from "./certificate.ts";
 import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
+import { formatPem } from "./pem.ts";
 
 /** @throws invalid_bundle */
 export function credentialsIn(content: string | Uint8Array, source: string): Credentials {
@@ -78,4 +79,13 @@ export function namedCredentials(options: BundleOptions): Credentials | undefine
   return named.file === undefined
     ? credentialsIn(named.pem, "bundlePem")
     : readCredentials(named.file);
+}
+
+/** The named bundle as PEM text, read now so that every thread gets the same one. */
+export function namedBundleText(options: BundleOptions): string | undefined {
+  const named = namedBundle(options);
+  if (named === undefined) return undefined;
+  const { file, pem } = named;
+  const content = file === undefined ? pem : readBundleFile(file, "server");
+  return formatPem(parseServerBundle(content, file ?? "bundlePem").blocks);
 }

@@ -6,9 +6,12 @@ import { inspect } from "node:util";
 import { afterAll, afterEach, expect, onTestFinished, test, vi } from "vitest";
 import {
   type ClientOptions,
+  type ConsumerContext,
   createClient,
+  type LockdClient,
   LockdConfigError,
   loadBundle,
+  openLockd,
   runConsumers,
 } from "../../src/index.ts";
 import { tlsFront } from "../http/tls-front.ts";
@@ -91,21 +94,37 @@ test("a consumer's thread has the same certificate, and a revocation stops it", 
   const lockd = client({ endpoints: front.url, bundlePath: once });
   rmSync(once);
   await lockd.enqueue("jobs", "x");
-  let isExtended = false;
-  const running = runConsumers(lockd, [
-    {
-      queue: "jobs",
-      owner: "w",
-      visibilityMs: 3_000,
-      handler: async ({ message }) => {
-        const first = message.leaseExpiresAt.getTime();
-        await until(() => message.leaseExpiresAt.getTime() > first);
-        isExtended = true;
-      },
-    },
-  ]);
-  await until(() => isExtended);
+  const { running, extended } = consumeSlowly(lockd);
+  await extended;
   front.revoke();
   await expect(running).rejects.toThrow("it is revoked");
   expect(front.seen.failed).toBeLessThan(5);
 });
+
+test("a server bundle encrypts a new store; a consumer's thread opens it too", async () => {
+  const store = `disk://${home}/store`;
+  vi.stubEnv("LOCKD_CONFIG_DIR", home);
+  await using lockd = await openLockd({ store, bundlePem: server.pem });
+  await lockd.enqueue("jobs", "x");
+  const { running, extended } = consumeSlowly(lockd);
+  await extended;
+  await lockd.close();
+  await running;
+  await expect(openLockd({ store, bundlePath: file })).rejects.toThrow("store_encrypted");
+  writeFileSync(path.join(home, "server.pem"), server.pem);
+  await (await openLockd({ store })).close();
+});
+
+/** Runs a handler that ends once its message has been extended. */
+function consumeSlowly(lockd: LockdClient) {
+  const extended = Promise.withResolvers<void>();
+  const handler = async ({ message }: ConsumerContext): Promise<void> => {
+    const first = message.leaseExpiresAt.getTime();
+    await until(() => message.leaseExpiresAt.getTime() > first);
+    extended.resolve();
+  };
+  const running = runConsumers(lockd, [
+    { queue: "jobs", subscribe: { visibilityMs: 3_000 }, handler },
+  ]);
+  return { running, extended: extended.promise };
+}

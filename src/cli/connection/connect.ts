@@ -68,10 +68,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   }
   // Validated in inline mode too, so that a bad value fails early.
   const limits = timeLimits(input.flags, config);
-  if (mode.kind === "inline") {
-    noteServersMemory(input, config, mode.storeUrl);
-    return await openInline(mode);
-  }
+  if (mode.kind === "inline") return await openInline(input, config, mode);
   const { variables, ...route } = await routeTo(input, config, mode);
   const lockd = await openServer(input, config, { ...route, ...limits });
   const { endpoints, credentials } = route;
@@ -140,18 +137,27 @@ function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
   };
 }
 
-async function openInline(mode: Mode & { readonly kind: "inline" }): Promise<Connection> {
+async function openInline(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "inline" },
+): Promise<Connection> {
+  noteServersMemory(input, config, mode.storeUrl);
+  const { inlineKeys } = await import("./inline-keys.ts");
+  const { encryption, variables } = await inlineKeys(input, config);
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   let inline = true;
   const lockd = new LocalLockd({
     store: mode.storeUrl,
+    encryption,
     owner: { httpLibrary: "node", traceContext: inheritedTraceContext(process.env) },
     onCarrier: (carrier) => {
       inline = carrier === "inline";
     },
   });
-  return { lockd, mode, worksInline: () => inline };
+  const used = { ...mode, variables: handedOff(variables, input.env) };
+  return { lockd, mode: used, worksInline: () => inline };
 }
 
 async function openServer(

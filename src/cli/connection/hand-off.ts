@@ -1,4 +1,5 @@
 /** Variables that let the commands of a shell, or of a child process, connect as this one did. */
+import path from "node:path";
 import { firstGiven } from "../lease/lease-input.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -13,7 +14,11 @@ export function addedNames(env: Env): readonly string[] {
 }
 
 /** The variables, and the list of those among them that are new to this environment. */
-export function handedOff(variables: Variables, env: Env): Variables {
+export function handedOff(given: Variables, env: Env): Variables {
+  // Bundles are found in the config directory, also after a `cd`.
+  const { LOCKD_CONFIG_DIR: directory = "" } = env;
+  const isRelative = /^[^~]/.test(directory) && !path.isAbsolute(directory);
+  const variables = isRelative ? { ...given, LOCKD_CONFIG_DIR: path.resolve(directory) } : given;
   const added = Object.keys(variables).filter((name) => firstGiven(env[name]) === undefined);
   if (added.length === 0) return variables;
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };

@@ -16,7 +16,12 @@ export type ExtendingCarrier =
       readonly kind: "http";
       readonly credentials?: Credentials | undefined;
     })
-  | { readonly kind: "local"; readonly store: string };
+  | {
+      readonly kind: "local";
+      readonly store: string;
+      /** Where the store's key is: a bundle's text, and the path of another. */
+      readonly encryption?: { readonly bundle: string | undefined; readonly defaultBundle: string };
+    };
 
 /** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */
 interface OfRun {

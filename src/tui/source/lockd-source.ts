@@ -37,7 +37,12 @@ export function lockdSource(
         return { ...look, mode, version: look.version ?? about.version };
       } catch (error) {
         if (!isUnknownRoute(error)) throw error;
-        return { mode: about.mode, store: about.store, version: about.version, ...(await lookAtParts(lockd, request, signal, now)) };
+        return {
+          mode: about.mode,
+          store: about.store,
+          version: about.version,
+          ...(await lookAtParts(lockd, request, signal, now)),
+        };
       }
     },
     async follow(after, signal) {

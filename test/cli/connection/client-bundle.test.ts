@@ -2,11 +2,14 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, beforeEach, expect, test } from "vitest";
+import { afterAll, beforeEach, expect, test, vi } from "vitest";
 import { type ConnectFlags, connect } from "../../../src/cli/connection/connect.ts";
 import { releaseLines } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
+import { note } from "../../../src/cli/output/output.ts";
 import { TestCa } from "../../support/certificates.ts";
+
+vi.mock("../../../src/cli/output/output.ts", { spy: true });
 
 const ca = await TestCa.make();
 const [user, tc, server, bare] = await Promise.all([
@@ -135,4 +138,27 @@ test("the bundle is handed on by its absolute path; release takes back only ours
   const users = (await connected(host, { LOCKD_CLIENT_BUNDLE: relative })).mode.variables ?? {};
   expect(users).toEqual({ LOCKD_CLIENT_BUNDLE: at("a$b.pem") });
   expect(releaseLines(users)).not.toContain("BUNDLE");
+});
+
+test("inline, a server bundle names the store's key; a client bundle is ignored", async () => {
+  put({ "server.pem": server, "client.pem": user });
+  const handed = async (flags: ConnectFlags, env = {}) =>
+    (await connected({ store: "mem://", ...flags }, env)).mode.variables?.LOCKD_BUNDLE;
+  const bundle = path.relative(".", at("server.pem"));
+  expect(await handed({})).toBeUndefined();
+  expect(await handed({ bundle })).toBe(at("server.pem"));
+  expect(await handed({ bundle, "disable-storage-encryption": true })).toBeUndefined();
+  expect(await handed({ bundle: at("client.pem") })).toBeUndefined();
+  const env = { LOCKD_BUNDLE: bundle };
+  expect(await handed({ bundle: at("client.pem") }, env)).toBe(at("server.pem"));
+});
+
+test("only the server's memory store in the config file is warned of", async () => {
+  put({ "config.yaml": "store: mem://" });
+  vi.mocked(note).mockClear();
+  await connected({ store: "mem://" });
+  await connected(host);
+  expect(note).not.toHaveBeenCalled();
+  await connected({});
+  expect(note).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("excludes nobody"));
 });

@@ -1,0 +1,38 @@
+/** Where a command that opens a store itself looks for the store's key. */
+import path from "node:path";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import { firstGiven } from "../lease/lease-input.ts";
+import { commandEncryption } from "../serve/encryption-plan.ts";
+import { expandHome, type LoadedConfig } from "./config-file.ts";
+import type { ConnectInput } from "./connect.ts";
+import type { Variables } from "./hand-off.ts";
+
+/**
+ * `LOCKD_CLIENT_BUNDLE` and `client.bundle` are for servers and are not looked at.
+ * @throws UsageError, invalid_bundle
+ */
+export async function inlineKeys(
+  { flags, env }: ConnectInput,
+  config: LoadedConfig,
+): Promise<{ readonly encryption: EncryptionOptions; readonly variables: Variables }> {
+  const { store, bundle: ofContext } = config.context?.settings ?? {};
+  const given = firstGiven(flags.bundle, store === undefined ? undefined : ofContext);
+  const file = given === undefined ? undefined : path.resolve(expandHome(given, env));
+  const bundle = file !== undefined && (await isServerBundle(file)) ? file : undefined;
+  const disabled = flags["disable-storage-encryption"];
+  const encryption = commandEncryption({ bundle, disabled, env, config });
+  const [named] = [encryption.bundle ?? []].flat();
+  if (named === undefined || encryption.disabled === true) return { encryption, variables: {} };
+  // Whoever reads the variable expands `~` and `$VAR`.
+  const anywhere = /^[~$]/.test(named) ? named : path.resolve(named);
+  return { encryption, variables: { LOCKD_BUNDLE: anywhere } };
+}
+
+/** A client bundle, as in a shell alias, must not hide the server bundle of the settings. */
+async function isServerBundle(file: string): Promise<boolean> {
+  const { parseServerBundle } = await import("../../security/bundle.ts");
+  const { readBundleFile } = await import("../../security/bundle-file.ts");
+  const { mayBeUsedFor } = await import("../../security/certificate.ts");
+  const { storageKeys, leaf } = parseServerBundle(readBundleFile(file, "server"), file);
+  return storageKeys !== undefined || mayBeUsedFor(leaf, "serverAuth");
+}
