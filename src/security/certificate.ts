@@ -27,6 +27,11 @@ export function subjectOf({ subject }: X509Certificate): string {
   return (subject ?? "").split("\n").reverse().join(",").replaceAll(" + ", "+");
 }
 
+/** Empty if there is none. Not by `toLegacyObject`, which can leave `node:tls` half loaded. */
+export function commonNameOf({ subject }: X509Certificate): string {
+  return /^CN=(.*)$/m.exec(subject ?? "")?.[1]?.replace(/\\(.)/g, "$1") ?? "";
+}
+
 /** The name of a caller in logs and owners, such as `CN=worker-1#2f1c9a`. */
 export function identityOf(certificate: X509Certificate): string {
   return `${subjectOf(certificate)}#${serialOf(certificate)}`;

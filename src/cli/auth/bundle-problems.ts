@@ -6,6 +6,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import type { ClientBundle, ServerBundle } from "../../security/bundle.ts";
 import {
   altNamesOf,
+  commonNameOf,
   expiryWarningMs,
   mayBeUsedFor,
   serialOf,
@@ -25,7 +26,6 @@ import { claimsText } from "./terms.ts";
 export interface Problem {
   /** A bundle that fails does not work; one with a warning still does. */
   readonly level: "warn" | "fail";
-  /** Begins with the file's path. */
   readonly text: string;
   readonly fix: string;
 }
@@ -63,7 +63,7 @@ export function admissionOf(bundleFile: string, places: ServerPlaces): Admission
   };
 }
 
-/** A file that cannot be read is a problem like any other. */
+/** Each problem names the file. One that cannot be read is a problem like any other. */
 export function bundleProblems(file: string, family: Family, when: Circumstances): Problem[] {
   const inFile = (problem: Problem) => ({ ...problem, text: `${file}: ${problem.text}` });
   try {
@@ -141,19 +141,21 @@ function clientProblems(bundle: ClientBundle, { nowMs, admission }: Circumstance
   } catch (error) {
     problems.push({ level: "fail", text: reasonOf(error), fix });
   }
-  if (admission === undefined) return problems;
+  return admission === undefined ? problems : [...problems, ...refusalProblems(bundle, admission)];
+}
+
+/** Why the server would refuse a client whose bundle may be in order otherwise. */
+export function refusalProblems(bundle: ClientBundle, admission: Admission): Problem[] {
+  const { leaf } = bundle;
   const { source, trusted, revoked } = admission;
-  if (
-    issuerAmong(trusted, leaf) === undefined &&
-    !trusted.some(({ raw }) => raw.equals(leaf.raw))
-  ) {
+  const isListed = trusted.some(({ raw }) => raw.equals(leaf.raw));
+  if (!isListed && issuerAmong(trusted, leaf) === undefined) {
     const text = `it is of another CA than ${source}, so that server refuses it`;
-    problems.push({ level: "fail", text, fix: `if it is meant for that server: ${fix}` });
-  } else if (revoked.includes(serialOf(leaf))) {
-    const text = `its serial ${serialOf(leaf)} is revoked for ${source}`;
-    problems.push({ level: "fail", text, fix: `delete it, or replace it: ${fix}` });
+    return [{ level: "fail", text, fix: `if it is meant for that server: ${renewal(bundle)}` }];
   }
-  return problems;
+  if (!revoked.includes(serialOf(leaf))) return [];
+  const text = `its serial ${serialOf(leaf)} is revoked for ${source}`;
+  return [{ level: "fail", text, fix: `delete it, or replace it: ${renewal(bundle)}` }];
 }
 
 /** The CA that has signed the certificate; of a renewed CA, the one that ends last. */
@@ -164,12 +166,12 @@ export function issuerAmong(cas: readonly X509Certificate[], leaf: X509Certifica
 }
 
 /** The command that issues the bundle again, with the same name, hosts and rights. */
-function renewal({ leaf, source }: ClientBundle): string {
+export function renewal({ leaf, source }: ClientBundle): string {
   const kind = kindOf(leaf);
   const { dns, ips, uris } = altNamesOf(leaf);
   const caFile = path.join(path.dirname(source), "ca.pem");
   const flags = {
-    "--cn": String(leaf.toLegacyObject().subject?.CN ?? ""),
+    "--cn": commonNameOf(leaf),
     "--hosts": kind === "server" ? [...dns, ...ips].filter((host) => host !== "*").join() : "",
     "-n": kind === "client" ? claimsText(orUndefined(() => readClaims(uris)) ?? new Map()) : "",
     "--ca-in": existsSync(caFile) ? caFile : "",

@@ -1,6 +1,5 @@
 /** `auth inspect` and `auth verify`. */
 import { existsSync } from "node:fs";
-import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { certificatesIn } from "../../security/bundle.ts";
@@ -8,10 +7,10 @@ import { serialOf } from "../../security/certificate.ts";
 import { configDirectory } from "../connection/config-file.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
-import { bundleFacts, factsText, kindOf, mainCertificate } from "./bundle-facts.ts";
+import { bundleFacts, factsText, mainCertificate } from "./bundle-facts.ts";
 import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
 import { admissionOf, bundleProblems, issuerAmong } from "./bundle-problems.ts";
-import { bundlesIn, type Family, families, readBlocks } from "./read-bundle.ts";
+import { bundlesIn, type Family, families, familyOf, readBlocks } from "./read-bundle.ts";
 
 interface ExamineFlags extends FormFlags {
   readonly config?: string | undefined;
@@ -20,13 +19,6 @@ interface ExamineFlags extends FormFlags {
 }
 
 const titles: Readonly<Record<Family, string>> = { ca: "CA", server: "Server", client: "Client" };
-
-/** The family of a file by what it holds; by its name if it is damaged. */
-export function familyOf(file: string): Family {
-  const kind = orUndefined(() => kindOf(mainCertificate(readBlocks(file, "client"), file)));
-  const name = kind ?? path.basename(file);
-  return families.find((family) => name.startsWith(family)) ?? "client";
-}
 
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
 function chosen(wanted: Family | undefined, flags: ExamineFlags, places: ServerPlaces) {

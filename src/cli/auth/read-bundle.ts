@@ -1,7 +1,10 @@
-/** Reads bundle files by their kind. All functions throw invalid_bundle. */
+/** Reads bundle files by their kind; the readers throw invalid_bundle. */
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { parseCaBundle, parseClientBundle, parseServerBundle } from "../../security/bundle.ts";
 import { bundleFilesIn, readBundleFile } from "../../security/bundle-file.ts";
 import { parsePem } from "../../security/pem.ts";
+import { kindOf, mainCertificate } from "./bundle-facts.ts";
 
 export const readCa = (file: string) => parseCaBundle(readBundleFile(file, "ca"), file);
 
@@ -21,4 +24,11 @@ export const readBlocks = (file: string, family: Family) =>
 export function bundlesIn(directory: string, family: Family): string[] {
   const prefixes = family === "client" ? ["client", "tc-client"] : [family];
   return prefixes.flatMap((prefix) => bundleFilesIn(directory, prefix));
+}
+
+/** The family of a file by what it holds; by its name if it is damaged. */
+export function familyOf(file: string): Family {
+  const kind = orUndefined(() => kindOf(mainCertificate(readBlocks(file, "client"), file)));
+  const name = kind ?? path.basename(file);
+  return families.find((family) => name.startsWith(family)) ?? "client";
 }
