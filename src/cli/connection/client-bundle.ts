@@ -51,7 +51,7 @@ export function findClientBundle(
 }
 
 /** A bundle that is configured together with the server goes before the environment's. */
-function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mode) {
+export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mode) {
   const { flags, env, takesTcBundle } = input;
   const { context } = config;
   // A shell has expanded the variables already; a `$` that is left belongs to the name.

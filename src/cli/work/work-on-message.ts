@@ -4,6 +4,7 @@ import { LockdError } from "../../api/errors.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import { isOutcomeUnknown } from "../../sdk/held-lease.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { isRefusal } from "../queue/reconnect.ts";
 import { rolledBackBy } from "../run/command-transaction.ts";
 import { killAt } from "../run/leases.ts";
 import { type HaltReason, type StopReason, supervise } from "../run/supervise.ts";
@@ -33,6 +34,8 @@ export class MessageWork {
   readonly done: Promise<unknown | undefined>;
   readonly #parts: MessageWorkParts;
   readonly #held: HeldMessage;
+  /** Our certificate may not settle the message, and so none of the next ones either. */
+  #refusal: unknown;
   #command: MessageCommand | undefined;
   #calledOff = false;
   #comesLater = false;
@@ -68,7 +71,7 @@ export class MessageWork {
       return undefined;
     }
     try {
-      return await this.#runCommand();
+      return (await this.#runCommand()) ?? this.#refusal;
     } catch (error) {
       // For example, the watchdog cannot be started: that would hit every message.
       await this.#settle({ kind: "give_back" });
@@ -141,6 +144,7 @@ export class MessageWork {
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
       if (isDecided) this.#say(decidedBefore(recorded, transaction?.txnId));
       else this.#say(`${unsettled(end, error, transaction?.txnId)}: ${reasonOf(error)}`);
+      if (isRefusal(error)) this.#refusal = error;
     }
   }
 
