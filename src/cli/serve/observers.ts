@@ -9,18 +9,18 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { MetricsOptions, RunningMetrics } from "../../server/metrics/metrics-server.ts";
 import type { RequestObserver } from "../../server/observe/request-observer.ts";
-import type { SheddingPlan } from "../../server/protection/load-shedder.ts";
 import type { AroundStoreCall } from "../../storage/decorators/observed-store.ts";
 import type { ServePlan } from "./serve-plan.ts";
 
 export interface ObserversInput {
-  readonly plan: Pick<ServePlan, "metricsListen" | "profilingMetrics" | "otlpEndpoint"> & {
-    readonly shedding?: SheddingPlan | undefined;
-  };
+  readonly plan: Pick<
+    ServePlan,
+    "metricsListen" | "profilingMetrics" | "otlpEndpoint" | "shedding"
+  >;
   readonly version: string;
   readonly defaultNamespace: string;
   readonly telemetry: Telemetry;
-  readonly clock?: Clock;
+  readonly clock: Clock;
 }
 
 type Scraped = Pick<MetricsOptions, "lockd" | "indexBacklog" | "ready" | "certificates">;
@@ -88,7 +88,7 @@ export async function openObservers(input: ObserversInput) {
 
 /** What metrics and load shedding share: one count of the calls, and one view of the machine. */
 async function openLoad(input: ObserversInput, measures: LockdMetrics | undefined) {
-  const { telemetry } = input;
+  const { clock, telemetry } = input;
   const { shedding: plan } = input.plan;
   if (plan === undefined && measures === undefined) return undefined;
   const [{ CallsInFlight }, { watchedLockd }, { LoadShedder }, { MachineLoadSampler }] =
@@ -98,7 +98,6 @@ async function openLoad(input: ObserversInput, measures: LockdMetrics | undefine
       import("../../server/protection/load-shedder.ts"),
       import("../../host/machine-load.ts"),
     ]);
-  const clock = input.clock ?? new (await import("../../host/clock.ts")).SystemClock();
   const machine = new MachineLoadSampler();
   const shared = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
   const shedder = plan && new LoadShedder({ ...shared, plan, clock, telemetry, measures });

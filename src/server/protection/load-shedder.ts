@@ -27,6 +27,13 @@ import { callsPerTurn, WaitingLine } from "./waiting-line.ts";
 /** The server is backed up when a call waits this long for its turn, behind a crowd of others. */
 const backedUpLagMs = 100;
 
+/**
+ * While over a thousand sockets stay readable, Node reads on for seconds and runs no timer. So
+ * every so many calls one looks whether the sample is this late, and takes it.
+ */
+const callsPerLook = 1_024;
+const overdueMs = 500;
+
 const sys = "control.qrf.controller";
 
 export interface SheddingPlan {
@@ -71,6 +78,7 @@ export class LoadShedder {
   #status = disengaged;
   #sample: LoadSample | undefined;
   #arrivals = 0;
+  #sampled = { atMs: 0, arrivals: 0 };
   #isPacing = true;
   #timer: ScheduledCall | undefined;
   #loggedAtMs = -Infinity;
@@ -92,6 +100,7 @@ export class LoadShedder {
   start(): void {
     if (this.#timer !== undefined) return;
     this.#parts.telemetry.info(sys, "lockd.qrf.limits", limitFields(this.#parts.plan));
+    this.#sampled = { atMs: this.#parts.clock.monotonicMs(), arrivals: this.#arrivals };
     this.#scheduleSample();
   }
 
@@ -113,6 +122,7 @@ export class LoadShedder {
    */
   pace(load: LoadClass, request: object, call: LockdCall | undefined): Promise<void> | undefined {
     this.#arrivals += 1;
+    if (this.#arrivals % callsPerLook === 0) this.#sampleIfOverdue();
     const { state } = this.#status;
     const paced = state === "disengaged" ? undefined : this.#paceEngaged(load, request, call);
     if (paced === undefined) this.#line.overtake();
@@ -175,6 +185,13 @@ export class LoadShedder {
     this.#timer = timer;
   }
 
+  #sampleIfOverdue(): void {
+    if (this.#timer === undefined) return;
+    const { clock, plan } = this.#parts;
+    const lagMs = clock.monotonicMs() - this.#sampled.atMs - plan.sampleMs;
+    if (lagMs >= overdueMs) this.#takeSample(lagMs, this.#arrivals - this.#sampled.arrivals);
+  }
+
   #takeSample(lagMs: number, queued: number): void {
     const { plan, inFlight, sampleMachine, clock, telemetry, measures } = this.#parts;
     const machine = sampleMachine();
@@ -189,10 +206,12 @@ export class LoadShedder {
       loadMultiplier: machine.windows[0]?.multiplier ?? 0,
     };
     const sample = { machine, reading, lagMs, queued };
+    const nowMs = clock.monotonicMs();
     this.#sample = sample;
+    this.#sampled = { atMs: nowMs, arrivals: this.#arrivals };
     measures?.count("lockd.lsf.sample", 1, {});
-    if (plan.logMs > 0 && clock.monotonicMs() - this.#loggedAtMs >= plan.logMs) {
-      this.#loggedAtMs = clock.monotonicMs();
+    if (plan.logMs > 0 && nowMs - this.#loggedAtMs >= plan.logMs) {
+      this.#loggedAtMs = nowMs;
       telemetry.trace("control.lsf.observer", "lockd.lsf.sample", sampleFields(sample));
     }
     const from = this.#status.state;

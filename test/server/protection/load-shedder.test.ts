@@ -183,6 +183,18 @@ describe("default limits", () => {
     expect(done.filter((one) => one !== "renewal")).toEqual(numbers);
   });
 
+  test("count in a flood that keeps timers from running", async () => {
+    const { lockd, shedder, clock } = shedding({}, overloaded);
+    const flood = () => Array.from({ length: 1_024 }, () => lockd.get({ key: "x", public: true }));
+    clock.work(699);
+    const first = flood();
+    expect(shedder.state).toBe("disengaged");
+    clock.work(1);
+    const second = flood();
+    expect(shedder.state).toBe("engaged");
+    await Promise.all([...first, ...second]);
+  });
+
   test("keep a fifth of each turn for new work, however busy the holders are", async () => {
     const { lockd, sampleBehind, take } = shedding({}, overloaded);
     const lease = await take("held");
