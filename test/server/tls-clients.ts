@@ -7,7 +7,7 @@ import {
   type IncomingHttpHeaders,
   type OutgoingHttpHeaders,
 } from "node:http2";
-import type { ConnectionOptions } from "node:tls";
+import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 import { Agent } from "undici";
 import { parseClientBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 
@@ -65,9 +65,13 @@ export class Http2Call {
 
 export class Http2Client {
   readonly session: ClientHttp2Session;
+  readonly socket: TLSSocket;
 
   constructor(url: string, tls: ConnectionOptions) {
-    this.session = connect(url, { ...tls, maxSessionMemory: 1_000, maxSendHeaderBlockLength: 1e6 });
+    const { hostname: host, port } = new URL(url);
+    this.socket = connectTls({ ...tls, host, port: Number(port), ALPNProtocols: ["h2"] });
+    const limits = { maxSessionMemory: 1_000, maxSendHeaderBlockLength: 1e6 };
+    this.session = connect(url, { ...limits, createConnection: () => this.socket });
     this.session.on("error", () => {});
   }
 

@@ -15,6 +15,7 @@ import { backendHash, openStore } from "../../src/storage/open.ts";
 export interface RealServer {
   readonly url: string;
   readonly server: RunningServer;
+  readonly lockd: Engine;
   /** Drains for at most `drainGraceMs`, then stops server and engine. */
   stop(): Promise<void>;
 }
@@ -102,6 +103,7 @@ export async function startRealServer(options: {
   return {
     url: server.endpoints[0] ?? "",
     server,
+    lockd: engine,
     async stop() {
       await server.stop();
       await engine.close();
