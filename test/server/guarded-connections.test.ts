@@ -26,7 +26,10 @@ describe("with TLS", () => {
     await story.visit({ rejectUnauthorized: false });
     // One that does not trust the server, a port check, half a handshake, and another protocol.
     await story.visit({});
-    for (const bytes of ["", "\x16\x03\x01", "\x01garbage"]) tcpTo(story.url).on("error", () => {}).end(bytes);
+    for (const bytes of ["", "\x16\x03\x01", "\x01garbage"])
+      tcpTo(story.url)
+        .on("error", () => {})
+        .end(bytes);
     await story.logged({ event: "lockd.connguard.blocked", reason: "tls_handshake" });
     expect(await story.visit(presenting(user))).toBe("");
     expect((await kept.ask("/healthz")).status).toBe(200);
@@ -89,7 +92,9 @@ describe("without TLS", () => {
     await clock.advance(250);
     await silent.closed();
     (await accepted()).hangUp();
-    await until(() => expect(lines.map(({ reason }) => reason)).toEqual(["zero_connect", "zero_connect"]));
+    await until(() =>
+      expect(lines.map(({ reason }) => reason)).toEqual(["zero_connect", "zero_connect"]),
+    );
   });
 
   test("a first byte in time is not lost, even if the server stood still meanwhile", async () => {

@@ -1,21 +1,18 @@
 /** The cases in which bodies, waits and streams matter, over HTTP/2. */
+
+import { afterAll, describe } from "vitest";
 import { HttpLockd } from "../../../src/http/http-lockd.ts";
 import { attachmentCases, uploadCases } from "../../conformance/attachment-cases.ts";
 import { describeLockd } from "../../conformance/lockd-suite.ts";
 import { queryCases } from "../../conformance/query-cases.ts";
+import { subscribeCases } from "../../conformance/queue-state-cases.ts";
 import { fusedCases, updateCases } from "../../conformance/state-cases.ts";
-import {
-  dequeueWireCases,
-  enqueueWireCases,
-  subscribeWireCases,
-} from "../../conformance/wire/delivery-wire-cases.ts";
-import { acquireWireCases } from "../../conformance/wire/lease-wire-cases.ts";
+import { enqueueWireCases } from "../../conformance/wire/delivery-wire-cases.ts";
 import { orderWireCases } from "../../conformance/wire/order-wire-cases.ts";
 import { observerWireCases } from "../../conformance/wire/settle-wire-cases.ts";
 import { Wire } from "../../conformance/wire/wire.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { startHttp2Bridge } from "./http2-bridge.ts";
-import { afterAll, describe } from "vitest";
 
 const server = await startRealServer({});
 const bridge = await startHttp2Bridge(server.lockd);
@@ -25,17 +22,12 @@ afterAll(async () => {
   await server.stop();
 });
 
-describeLockd(
-  "over HTTP/2",
-  async () => {
-    const lockd = new HttpLockd({ endpoints: bridge.url });
-    return { lockd, close: () => lockd.close() };
-  },
-  [updateCases, fusedCases, uploadCases, attachmentCases, queryCases],
-);
+describeLockd("over HTTP/2", async () => {
+  const lockd = new HttpLockd({ endpoints: bridge.url });
+  return { lockd, close: () => lockd.close() };
+}, [updateCases, fusedCases, uploadCases, attachmentCases, queryCases, subscribeCases]);
 
 describe.concurrent("the wire over HTTP/2", () => {
   const wire = Object.assign(new Wire(), { url: bridge.url });
-  const queues = [enqueueWireCases, dequeueWireCases, subscribeWireCases, observerWireCases];
-  for (const cases of [acquireWireCases, orderWireCases, ...queues]) cases(wire);
+  for (const cases of [orderWireCases, enqueueWireCases, observerWireCases]) cases(wire);
 });

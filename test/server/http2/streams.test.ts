@@ -1,6 +1,7 @@
 /** What is particular to HTTP/2: resets, many requests on one connection, flow control, GOAWAY. */
 import { once } from "node:events";
 import { constants } from "node:http2";
+import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
@@ -31,7 +32,9 @@ function release(client: Http2Client, lease: Awaited<ReturnType<typeof hold>>) {
 }
 
 function untilWaiters(client: Http2Client, count: number) {
-  return until(async () => expect((await client.ask("/v1/x/status?key=k")).json.waiters).toBe(count));
+  return until(async () =>
+    expect((await client.ask("/v1/x/status?key=k")).json.waiters).toBe(count),
+  );
 }
 
 function cancel({ stream }: Http2Call): void {
@@ -124,16 +127,22 @@ describe("bodies", () => {
   });
 
   test("a response that fails half-way is reset, not ended", async () => {
+    async function* failing(): AsyncGenerator<Uint8Array> {
+      yield long.subarray(0, 200_000);
+      // With nothing left to send, an orderly close would end the body.
+      await sleep(20);
+      throw new Error("the disk is gone");
+    }
+    const body = { [Symbol.asyncIterator]: failing, close: async () => {} };
     const around = (inner: Store): Store =>
       storeWith(inner, {
-        async getStream(name, signal) {
-          const found = await inner.getStream(name, signal);
-          async function* failing(): AsyncGenerator<Uint8Array> {
-            yield long.subarray(0, 100_000);
-            throw new Error("the disk is gone");
-          }
-          const close = async () => found?.body.close();
-          return found && { ...found, body: { [Symbol.asyncIterator]: failing, close } };
+        async snapshot() {
+          const real = await inner.snapshot();
+          return {
+            scan: (prefix, options) => real.scan(prefix, options),
+            getStream: async () => ({ size: long.length, body }),
+            close: () => real.close(),
+          };
         },
       });
     const client = (await tlsStory({ around })).http2();
@@ -232,6 +241,8 @@ describe("a connection", () => {
     open.stream.end('{"queue":"q"}');
     expect((await open.closed).status).toBe(200);
     await stopped;
-    expect(story.lines.map(({ event }) => event)).not.toContain("shutdown.http.timeout_force_close");
+    expect(story.lines.map(({ event }) => event)).not.toContain(
+      "shutdown.http.timeout_force_close",
+    );
   });
 });
