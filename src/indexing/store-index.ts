@@ -96,8 +96,9 @@ export class StoreIndex implements NamespaceIndex {
   protected async everyKey(query: CandidateQuery, stand: IndexStand): Promise<CandidatePage> {
     const { namespace, after = "", limit } = query;
     const prefix = recordName(namespace, "");
-    const { names, more } = await this.#parts.store.list(prefix, { after: prefix + after, limit });
-    return { keys: names.map((name) => name.slice(prefix.length)), more, stand };
+    const page = await this.#parts.store.scan(prefix, { after: prefix + after, limit });
+    const records = new Map(page.objects.map((one) => [one.name.slice(prefix.length), one.bytes]));
+    return { keys: [...records.keys()], records, more: page.more, stand };
   }
 
   async status(namespace: string): Promise<IndexStand> {

@@ -8,6 +8,7 @@ import {
   mkdtempSync,
   openSync,
   readdirSync,
+  readFileSync,
   rmSync,
   statSync,
   truncateSync,
@@ -16,10 +17,11 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import type { Gear } from "../../src/storage/open.ts";
+import { until } from "../support/until.ts";
 import { expectIndexEqualsScan } from "./index-truth.ts";
-import { IndexedStore } from "./indexed-store.ts";
+import { IndexedStore, marker, serverBundle } from "./indexed-store.ts";
 
 let directory: string;
 beforeEach(() => {
@@ -30,8 +32,8 @@ afterEach(() => rmSync(directory, { recursive: true, force: true }));
 const program = path.join(import.meta.dirname, "index-process.ts");
 
 /** Starts a writer; resolves when it has reported `reports` rounds. */
-async function startWriter(gear: Gear, name: string, reports: number) {
-  const child = fork(program, [directory, gear, name], { execArgv: ["--no-warnings"] });
+async function startWriter(gear: Gear, name: string, reports: number, ...bundle: string[]) {
+  const child = fork(program, [directory, gear, name, ...bundle], { execArgv: ["--no-warnings"] });
   await new Promise<void>((resolve, reject) => {
     let seen = 0;
     child.on("message", () => {
@@ -71,6 +73,19 @@ function indexFiles(): string[] {
     .map((name) => path.join(place, name));
 }
 
+/** Files that hold three consecutive characters of the marker, in either case. */
+function filesWithMarker(): string[] {
+  const trigrams = [marker, marker.toLowerCase()].flatMap((text) =>
+    Array.from({ length: text.length - 2 }, (_, at) => text.slice(at, at + 3)),
+  );
+  return readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => {
+    const file = path.join(directory, name);
+    if (!statSync(file).isFile()) return false;
+    const bytes = readFileSync(file);
+    return trigrams.some((trigram) => bytes.includes(trigram));
+  });
+}
+
 describe("a process killed while it commits and publishes", () => {
   for (const gear of ["exclusive", "shared"] as const) {
     test(`${gear} gear`, async () => {
@@ -78,6 +93,8 @@ describe("a process killed while it commits and publishes", () => {
         const child = await startWriter(gear, "a", reports);
         child.kill("SIGKILL");
         await once(child, "exit");
+        // The same search finds nothing in an encrypted store.
+        if (reports === 31) expect(filesWithMarker().join()).toContain("index/");
         const indexed = await reopened(gear);
         await indexed.index.flush("default");
         expect(await expectIndexEqualsScan(indexed)).toBeGreaterThan(0);
@@ -85,6 +102,27 @@ describe("a process killed while it commits and publishes", () => {
       }
     });
   }
+
+  test("leaves no part of a document or query in the files of an encrypted store", async () => {
+    const bundle = `${directory}.pem`;
+    onTestFinished(() => rmSync(bundle));
+    writeFileSync(bundle, await serverBundle());
+    const children = await Promise.all(
+      ["a", "b"].map((name) => startWriter("shared", name, 9, bundle)),
+    );
+    await until(() => existsSync(path.join(directory, "index", "1.sealed")));
+    for (const child of children) {
+      child.kill("SIGKILL");
+      await once(child, "exit");
+    }
+    expect(filesWithMarker()).toEqual([]);
+    const indexed = await IndexedStore.onDisk("shared", { directory, bundle });
+    await indexed.index.flush("default");
+    expect(indexed.log).toMatchObject([{ event: "index.snapshot_loaded" }]);
+    expect(await expectIndexEqualsScan(indexed)).toBeGreaterThan(40);
+    await closed(indexed);
+    expect(filesWithMarker()).toEqual([]);
+  });
 
   test("what was committed and not published is found after the next publication", async () => {
     await prepared();
@@ -196,7 +234,7 @@ describe("an index that belongs to another store", () => {
     await indexed.index.flush("default");
     await closed(indexed);
     // The same file with its former content.
-    writeFileSync(path.join(directory, "lockd.db"), (await import("node:fs")).readFileSync(saved));
+    writeFileSync(path.join(directory, "lockd.db"), readFileSync(saved));
     for (const side of ["-wal", "-shm"])
       rmSync(path.join(directory, `lockd.db${side}`), { force: true });
     const back = await reopened("shared");

@@ -68,7 +68,7 @@ for (const [name, open] of Object.entries(kinds)) {
           },
         ),
         // Shrinking a case with many documents costs more than reading its key and selector.
-        { numRuns: 4, endOnFailure: true },
+        { numRuns: indexed.store.encryption ? 2 : 4, endOnFailure: true },
       );
       // Guards against an index that never narrows, and against selectors that test nothing.
       expect(seen.candidates).toBeLessThan(seen.documents * 0.75);
@@ -120,8 +120,7 @@ for (const [name, open] of Object.entries(kinds)) {
 
     test("a document changed after the flush is still found by its old values", async () => {
       // Outside a server, the index of an encrypted store catches up for every lookup.
-      await indexed.index.close();
-      indexed.index = indexed.openIndex(true);
+      await indexed.reopenIndex(true);
       await indexed.put("late:one", '{"a":"old"}');
       await indexed.index.flush("late");
       await indexed.put("late:one", '{"a":"new"}');

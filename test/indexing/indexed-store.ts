@@ -28,6 +28,9 @@ export interface StoreOptions {
   readonly limits?: Partial<IndexLimits>;
 }
 
+/** Text to search files for. Three of its characters are too many bytes to occur by chance. */
+export const marker = "ЖУКВТРАВЕ";
+
 let bundle: Promise<string> | undefined;
 
 /** A server bundle with a storage key; the same one for all tests of a file. */
@@ -77,6 +80,12 @@ export class IndexedStore {
     });
     const storeUrl = `disk://${directory}`;
     return openIndex({ store, storeUrl, clock, telemetry, publishes, limits });
+  }
+
+  /** Closes the index and opens it again, as the next process would. */
+  async reopenIndex(publishes = false, limits = this.#limits): Promise<void> {
+    await this.index.close();
+    this.index = this.openIndex(publishes, limits);
   }
 
   /** Commits a document; undefined removes it. */

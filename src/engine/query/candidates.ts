@@ -16,6 +16,8 @@ export interface IndexStand {
 /** Keys that may match, and the status of the index when they were read. */
 export interface CandidatePage {
   readonly keys: readonly string[];
+  /** The record of each key, if the index had to scan and so has read them anyway. */
+  readonly records?: ReadonlyMap<string, Uint8Array>;
   readonly more: boolean;
   readonly stand: IndexStand;
 }

@@ -2,7 +2,7 @@
 import type { Store } from "../ports/store.ts";
 import { recordName } from "../record/key-record.ts";
 import { callStore } from "../store-failure.ts";
-import type { CandidateQuery, IndexStand, NamespaceIndex } from "./candidates.ts";
+import type { CandidatePage, CandidateQuery, IndexStand, NamespaceIndex } from "./candidates.ts";
 
 /**
  * Records a scan reads at once. With states of the largest inline size, committed and staged, that
@@ -61,6 +61,7 @@ export class IndexSource implements PageSource {
   readonly #asked: Pick<CandidateQuery, "namespace" | "selector">;
   /** Candidate keys in byte order; they may be as stale as the index. */
   #keys: readonly string[] = [];
+  #records: CandidatePage["records"];
   #moreKeys = true;
   /** Records to read next: at first the query's limit plus one, to see whether more follow. */
   #count: number;
@@ -84,10 +85,11 @@ export class IndexSource implements PageSource {
       const some = keys.slice(0, this.#count);
       if (some.length === 0) return { entries: [], more: false };
       const more = keys.length > some.length || this.#moreKeys;
-      const names = some.map((key) => recordName(this.#asked.namespace, key));
-      const found = await callStore(() => this.#store.getMany(names, signal));
+      const known = this.#records;
+      const names = known ? [] : some.map((key) => recordName(this.#asked.namespace, key));
+      const found = known ? [] : await callStore(() => this.#store.getMany(names, signal));
       const entries = some.flatMap((key, at) => {
-        const record = found[at]?.bytes;
+        const record = known ? known.get(key) : found[at]?.bytes;
         return record === undefined ? [] : { key, record };
       });
       this.#count = candidateRecordsMax;
@@ -108,7 +110,8 @@ export class IndexSource implements PageSource {
     }
     while (this.#keys.length === 0 && this.#moreKeys) {
       const query = { ...this.#asked, after, limit: candidatePageKeys, signal };
-      const { keys, more, stand } = await callStore(() => this.#index.candidates(query));
+      const { keys, records, more, stand } = await callStore(() => this.#index.candidates(query));
+      this.#records = records;
       this.stand ??= stand;
       this.#keys = keys;
       this.#moreKeys = more && keys.length > 0;
