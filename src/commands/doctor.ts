@@ -9,8 +9,9 @@ const timeoutDefault = "5s";
 export default class Doctor extends BaseCommand {
   static override summary = "Check this setup for problems, and suggest fixes";
   static override description =
-    "Versions, config file, permissions, the store (with verify store, file system, space, speed " +
-    "of a synced write, socket) or the servers that commands would use (answer, version, clock), " +
+    "Versions, config file, permissions, bundles (expiry within 30 days, rights, revocation), " +
+    "the store (with verify store, encryption and its keys, file system, space, speed of a " +
+    "synced write, socket) or the servers that commands would use (answer, version, clock), " +
     "open files, leftovers of killed workers, the clock. Changes nothing: its probes are removed " +
     "again. Exit code 1 when something fails; with --strict also for warnings.";
   static override examples = [

@@ -1,8 +1,9 @@
 /** Checks the configuration file and the permissions in its directory. */
 
 import { readdirSync, type Stats, statSync } from "node:fs";
-import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { bundleFilesIn } from "../../security/bundle-file.ts";
+import { readBlocks } from "../auth/read-bundle.ts";
 import { knownConfigDirectory, type LoadedConfig } from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { servePlan } from "../serve/serve-plan.ts";
@@ -22,7 +23,7 @@ const clientKeys = [
 const secretKeys = ["azure-key", "azure-sas-token"];
 
 /** Limit on the `.pem` files checked in the configuration directory. */
-const bundlesMax = 100;
+export const bundlesMax = 100;
 
 const groupOrOthersWrite = 0o022;
 const groupOrOthers = 0o077;
@@ -92,29 +93,39 @@ function fileFindings(file: string, config: LoadedConfig): Finding[] {
 /** The directory must be writable, and its keys and certificates readable, by the owner only. */
 function directoryFindings(env: NodeJS.ProcessEnv): Finding[] {
   const directory = knownConfigDirectory(env);
-  const found = directory === undefined ? undefined : statOf(directory);
-  if (directory === undefined || found === undefined) return [];
-  const open = (found.mode & groupOrOthersWrite) !== 0;
-  const writable = `others may change ${directory} (${modeText(found)})`;
-  const names = namesIn(directory);
-  if (names === undefined) {
-    const fix = `ls -ld ${shellWord(directory)}`;
-    return [failed("config", `${directory} cannot be listed`, fix)];
+  if (directory === undefined || statOf(directory) === undefined) return [];
+  if (namesIn(directory) === undefined) {
+    return [failed("config", `${directory} cannot be listed`, `ls -ld ${shellWord(directory)}`)];
   }
-  const bundles = names
-    .filter((name) => name.endsWith(".pem"))
-    .slice(0, bundlesMax)
-    .map((name) => path.join(directory, name));
-  const loose = bundles.filter((file) => ((statOf(file)?.mode ?? 0) & groupOrOthers) !== 0);
+  const bundles = bundleFilesIn(directory, "").slice(0, bundlesMax);
+  const loose = readableFindings(bundles);
+  const isPrivate = bundles.length > 0 && loose.length === 0;
   return [
-    ...(open ? [failed("config", writable, `chmod go-w ${shellWord(directory)}`)] : []),
-    ...loose.map((file) =>
-      failed("credentials", `others may read ${file}`, `chmod 600 ${shellWord(file)}`),
-    ),
-    ...(bundles.length > 0 && loose.length === 0
-      ? [fine("credentials", `${bundles.length} in ${directory}, private`)]
-      : []),
+    ...openDirectoryFindings(directory),
+    ...loose,
+    ...(isPrivate ? [fine("credentials", `${bundles.length} in ${directory}, private`)] : []),
   ];
+}
+
+/** Whoever may write a directory may put their own files there. */
+export function openDirectoryFindings(directory: string): Finding[] {
+  const found = statOf(directory);
+  if (found === undefined || (found.mode & groupOrOthersWrite) === 0) return [];
+  const text = `others may change ${directory} (${modeText(found)})`;
+  return [failed("config", text, `chmod go-w ${shellWord(directory)}`)];
+}
+
+/** A file with nothing but certificates, such as an exported CA, is public. */
+export function readableFindings(files: readonly string[]): Finding[] {
+  const isPublic = (file: string): boolean => {
+    const labels = orUndefined(() => readBlocks(file, "client").map(({ label }) => label));
+    return [...new Set(labels)].join() === "CERTIFICATE";
+  };
+  return files
+    .filter((file) => ((statOf(file)?.mode ?? 0) & groupOrOthers) !== 0 && !isPublic(file))
+    .map((file) =>
+      failed("credentials", `others may read ${file}`, `chmod 600 ${shellWord(file)}`),
+    );
 }
 
 export function statOf(file: string): Stats | undefined {

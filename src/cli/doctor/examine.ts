@@ -1,12 +1,34 @@
 /** Runs all checks of `lockd doctor`, in the order they are printed. */
+
+import { existsSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
-import { type ConnectInput, clientConfig, connectEach, selectMode } from "../connection/connect.ts";
+import { expandPath } from "../../security/bundle-file.ts";
+import { namedBundle } from "../connection/client-bundle.ts";
+import {
+  expandStoreUrl,
+  knownConfigDirectory,
+  type LoadedConfig,
+  loadConfig,
+  serverValue,
+} from "../connection/config-file.ts";
+import {
+  type ConnectInput,
+  clientConfig,
+  connectEach,
+  islandNames,
+  type Mode,
+  selectMode,
+} from "../connection/connect.ts";
+import { inlineKeys } from "../connection/inline-keys.ts";
 import { shellWord } from "../output/eval-output.ts";
+import { encryptionPlan } from "../serve/encryption-plan.ts";
+import { readSettings } from "../serve/settings.ts";
 import { reasonOf } from "../usage-error.ts";
 import { configFindings, statOf } from "./config-findings.ts";
+import { credentialFindings } from "./credential-findings.ts";
+import { encryptionFindings } from "./encryption-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failed, warned } from "./finding.ts";
 import {
   clockFinding,
@@ -55,16 +77,42 @@ async function readConfig(
   }
 }
 
-/** Checks the store or the servers that commands would use. */
+/** Checks the bundles, and the store or the servers that commands would use. */
 async function placeFindings(input: ConnectInput, version: string): Promise<Finding[]> {
+  const findings: Finding[] = [];
   try {
-    const mode = selectMode(input, await clientConfig(input));
-    if (mode.kind === "server") return await serversFindings(input, version);
-    const findings = await storeFindings(mode.storeUrl);
-    return [...findings, ...(await ownerFindings(mode.storeUrl, version))];
+    const { env } = input;
+    const config = await clientConfig(input);
+    const mode = selectMode(input, config);
+    const settings = readSettings({ flags: {}, env, config });
+    const setup = { directory: knownConfigDirectory(env), settings, env, nowMs: Date.now() };
+    findings.push(...credentialFindings({ ...setup, named: namedBundles(input, config, mode) }));
+    // A server on this machine may have another store than the one that commands use.
+    const served = expandStoreUrl(settings.store.text.trim(), env);
+    if (mode.kind === "server" || mode.storeUrl !== served) {
+      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env))));
+    }
+    if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
+    const { encryption } = await inlineKeys(input, config);
+    const store = await storeFindings(mode.storeUrl, encryption);
+    return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];
   } catch (error) {
-    return [failed("server", reasonOf(error), "see lockd config show")];
+    return [...findings, failed("server", reasonOf(error), "see lockd config show")];
   }
+}
+
+/** The client bundles that flags, variables, the context and the config file name. */
+function namedBundles(input: ConnectInput, config: LoadedConfig, mode: Mode): string[] {
+  const islands = islandNames(config).map(
+    (island): Mode => ({ kind: "server", endpoints: "", source: "", island }),
+  );
+  const clients = [mode, ...islands].flatMap((one) =>
+    [input, { ...input, takesTcBundle: true }].map((use) => namedBundle(use, config, one)?.file),
+  );
+  const tc = input.env.LOCKD_TC_CLIENT_BUNDLE || serverValue(config, "tc-client-bundle");
+  // This version's server does not read that one, so it may be gone.
+  const ofServer = tc === undefined ? [] : [expandPath(tc, input.env)].filter(existsSync);
+  return [...clients.filter((file) => file !== undefined), ...ofServer];
 }
 
 async function serversFindings(input: ConnectInput, version: string): Promise<Finding[]> {

@@ -1,5 +1,7 @@
 /** Checks servers: reachability, version and clock. */
 
+import { errorEntry, exitCodes } from "../../api/error-registry.ts";
+import { LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { Overview } from "../../api/observation.ts";
 import { spanText } from "../output/plain-text.ts";
@@ -33,9 +35,21 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
     const overview = await lockd.observation.overview({ limit: 0 });
     return sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
   } catch (error) {
-    const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
-    return [failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix)];
+    return [failureFinding(label, error)];
   }
+}
+
+export function failureFinding(label: string, error: unknown): Finding {
+  const code = error instanceof LockdError ? error.code : "";
+  if (code === "namespace_forbidden") {
+    return fine("server", `${label} answers; this bundle may not read its version and clock`);
+  }
+  const entry = errorEntry(code);
+  if (entry?.exit === exitCodes.denied) {
+    return failed("server", `${label} cannot be used: ${reasonOf(error)}`, entry.next);
+  }
+  const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
+  return failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix);
 }
 
 export function sampleFindings(label: string, version: string, sample: ServerSample): Finding[] {

@@ -3,11 +3,13 @@
 import { accessSync, constants, type Stats } from "node:fs";
 import path from "node:path";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { existingAbove, storeIsMade, verifiedStore } from "../store/verified-store.ts";
 import { reasonOf } from "../usage-error.ts";
 import { modeText, namesIn, statOf } from "./config-findings.ts";
+import { encryptionFindings } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
@@ -28,7 +30,10 @@ const syncBytes = 512;
 /** A probe file older than this cannot belong to a running check. */
 const probeAgeMs = 10 * 60_000;
 
-export async function storeFindings(storeUrl: string): Promise<Finding[]> {
+export async function storeFindings(
+  storeUrl: string,
+  encryption: EncryptionOptions = {},
+): Promise<Finding[]> {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   let directory: string;
   try {
@@ -49,12 +54,16 @@ export async function storeFindings(storeUrl: string): Promise<Finding[]> {
   }
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);
+  const keys = await encryptionFindings(storeUrl, encryption);
+  // Without its keys, every check of what is stored would only repeat that.
+  const opens = keys.every(({ level }) => level !== "fail");
   return [
     fileSystemFinding(directory, system),
     spaceFinding(directory, system),
     ...permissionFindings(directory, found),
-    ...(await trustFindings(storeUrl)),
-    ...(await payloadFindings(storeUrl)),
+    ...keys,
+    ...(opens ? await trustFindings(storeUrl, encryption) : []),
+    ...(opens ? await payloadFindings(storeUrl, encryption) : []),
     ...(await speedFindings(directory)),
     ...leftoverProbes(directory),
   ];
@@ -134,18 +143,21 @@ function permissionFindings(directory: string, found: Stats): Finding[] {
 }
 
 /** The checks of `verify store`, as one line when all pass. */
-async function trustFindings(storeUrl: string): Promise<Finding[]> {
-  const { checks } = await verifiedStore(storeUrl);
+async function trustFindings(storeUrl: string, encryption: EncryptionOptions): Promise<Finding[]> {
+  const { checks } = await verifiedStore(storeUrl, encryption);
   const bad = checks.filter(({ ok }) => !ok);
   if (bad.length === 0) return [fine("verify store", `${checks.length} checks passed`)];
   const fix = `lockd verify store --store ${shellWord(storeUrl)}`;
   return bad.map(({ name, error }) => failed("verify store", `${name}: ${error}`, fix));
 }
 
-async function payloadFindings(storeUrl: string): Promise<Finding[]> {
+async function payloadFindings(
+  storeUrl: string,
+  encryption: EncryptionOptions,
+): Promise<Finding[]> {
   if (!(await storeIsMade(storeUrl))) return [];
   const { LocalLockd } = await import("../../local/local-lockd.ts");
-  const lockd = new LocalLockd({ store: storeUrl });
+  const lockd = new LocalLockd({ store: storeUrl, encryption });
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";
     return lostPayloadLines(await checkedQueues(lockd.queues, {})).map((line) =>

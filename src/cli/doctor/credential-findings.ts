@@ -1,0 +1,155 @@
+/** Checks bundles: those of the config directory, and those that settings name. */
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { bundleFilesIn } from "../../security/bundle-file.ts";
+import { rootKeysIn } from "../../security/storage-keys.ts";
+import { readTrustDirectory } from "../../security/trust-directory.ts";
+import { bundleFacts } from "../auth/bundle-facts.ts";
+import { placesIn, type ServerPlaces } from "../auth/bundle-places.ts";
+import {
+  type Admission,
+  admissionOf,
+  bundleProblems,
+  type Problem,
+  refusalProblems,
+  renewal,
+  validityProblems,
+} from "../auth/bundle-problems.ts";
+import {
+  bundlesIn,
+  families,
+  familyOf,
+  readBlocks,
+  readCa,
+  readClient,
+  readServer,
+} from "../auth/read-bundle.ts";
+import { shellWord } from "../output/eval-output.ts";
+import type { SettingValues } from "../serve/settings.ts";
+import { reasonOf } from "../usage-error.ts";
+import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
+import { type Finding, failed, fine, warned } from "./finding.ts";
+
+export interface Setup {
+  /** The config directory; undefined for a user without a home. */
+  readonly directory: string | undefined;
+  readonly settings: SettingValues;
+  /** Further bundles, such as the one that commands would use. */
+  readonly named: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+  readonly nowMs: number;
+}
+
+const name = "certificate";
+
+export function credentialFindings(setup: Setup): Finding[] {
+  const { directory, settings, env, nowMs } = setup;
+  const places = placesIn(settings, env);
+  const server = orUndefined(places.bundle);
+  const hasServer = server !== undefined && (settings.bundle.text !== "" || existsSync(server));
+  const ofServer = hasServer ? [caBeside(server)].filter(existsSync).concat(server) : [];
+  const files = [...new Set([...foundIn(directory), ...ofServer, ...setup.named])];
+  // The modes in the config directory are checked with the configuration.
+  const elsewhere = files.filter((file) => path.dirname(file) !== directory);
+  const { admission, trouble } = hasServer ? admissionFindings(server, places) : { trouble: [] };
+  return [
+    ...readableFindings(elsewhere),
+    ...[...new Set(elsewhere.map(path.dirname))]
+      .filter(isReplaceable)
+      .flatMap(openDirectoryFindings),
+    ...files.flatMap((file) => bundleFindings(file, admission, nowMs)),
+    ...trouble,
+    ...(hasServer ? trustFindings(places, nowMs) : []),
+  ];
+}
+
+/** In a sticky directory, such as /tmp, only its owner can replace a file. */
+function isReplaceable(directory: string): boolean {
+  return ((statOf(directory)?.mode ?? 0) & 0o1000) === 0;
+}
+
+function caBeside(file: string): string {
+  return path.join(path.dirname(file), "ca.pem");
+}
+
+/** Files with the usual names, and those with other names that are complete bundles. */
+function foundIn(directory: string | undefined): string[] {
+  if (directory === undefined) return [];
+  const usual = families.flatMap((family) => bundlesIn(directory, family));
+  const others = bundleFilesIn(directory, "").filter(
+    (file) => !usual.includes(file) && orUndefined(() => readClient(file)) !== undefined,
+  );
+  return [...usual, ...others].slice(0, bundlesMax);
+}
+
+function admissionFindings(server: string, places: ServerPlaces) {
+  try {
+    return { admission: admissionOf(server, places), trouble: [] };
+  } catch (error) {
+    // A bundle that cannot be read has its own finding, which leaves the denylist file.
+    const isReadable = orUndefined(() => readServer(server)) !== undefined;
+    const fix = "put the file back, or correct denylist-path; no server starts without it";
+    return {
+      admission: undefined,
+      trouble: isReadable ? [failed(name, reasonOf(error), fix)] : [],
+    };
+  }
+}
+
+function bundleFindings(file: string, admission: Admission | undefined, nowMs: number): Finding[] {
+  const family = familyOf(file);
+  const own = bundleProblems(file, family, { nowMs });
+  if (own.some(({ level }) => level === "fail")) return own.map(findingOf);
+  // Only warnings: the bundle may be meant for another server, or be kept on purpose.
+  const refusals =
+    family === "client" && admission ? refusalProblems(readClient(file), admission) : [];
+  const problems = [
+    ...own.map(findingOf),
+    ...refusals.map(({ text, fix }) => warned(name, `${file}: ${text}`, fix)),
+    ...(family === "server" ? rotationFindings(file) : []),
+  ];
+  const facts = bundleFacts(file, readBlocks(file, family));
+  const good = fine(name, `${file}: ${facts.subject}, valid until ${facts.not_after}`);
+  const isAlmighty = facts.kind === "client" && facts.claims.ALL === "rw";
+  const remark = {
+    ...fine("rights", `${file} may read and write every namespace (ALL=rw)`),
+    fix: "unless it is an administrator's, issue one with less: lockd auth new client -n NAME=rw",
+  };
+  return [...(problems.length === 0 ? [good] : problems), ...(isAlmighty ? [remark] : [])];
+}
+
+function findingOf(problem: Problem): Finding {
+  return { name, ...problem };
+}
+
+/** The CA beside a server bundle has retired the key with which that server still encrypts. */
+function rotationFindings(file: string): Finding[] {
+  const server = readServer(file);
+  const ca = orUndefined(() => readCa(caBeside(file)));
+  const active = server.storageKeys?.active.id;
+  const [, ...retired] = ca === undefined ? [] : rootKeysIn(ca.blocks, ca.source);
+  if (ca === undefined || !retired.some(({ id }) => id === active)) return [];
+  const text = `${file} still encrypts with the storage key ${active}, which ${ca.source} retired`;
+  return [warned("encryption", text, `${renewal(server)}, then restart its server`)];
+}
+
+/** A trusted CA that has expired shuts out another island, not this one. */
+function trustFindings(places: ServerPlaces, nowMs: number): Finding[] {
+  const directory = orUndefined(places.trustDirectory);
+  if (directory === undefined) return [];
+  try {
+    const found = readTrustDirectory(directory).flatMap(({ file, certificates, problem }) => {
+      const fix = `lockd tc trust remove --file ${shellWord(file)}, and add that island's new CA`;
+      const texts = certificates
+        .flatMap((one) => validityProblems(one, nowMs, fix))
+        .map(({ text }) => `${file}: ${text}`);
+      if (certificates.length === 0) texts.push(problem ?? `${file}: it has no certificate`);
+      return texts.map((text) => warned("tc trust", text, fix));
+    });
+    // Whoever may add a file there may give themselves every right.
+    return [...openDirectoryFindings(directory), ...found];
+  } catch (error) {
+    return [failed("tc trust", reasonOf(error), `ls -ld ${shellWord(directory)}`)];
+  }
+}

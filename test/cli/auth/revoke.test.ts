@@ -1,0 +1,86 @@
+import { chownSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { beforeEach, expect, test } from "vitest";
+import { readServer } from "../../../src/cli/auth/read-bundle.ts";
+import { revoke } from "../../../src/cli/auth/revoke.ts";
+import { at, blocksOf, issue, rewrite, run, textAt, useAuthPlace } from "./auth-place.ts";
+
+useAuthPlace();
+beforeEach(async () => {
+  for (const kind of ["ca", "server", "server"]) await issue(kind);
+});
+
+const lists = () => ["server.pem", "server02.pem"].map((name) => readServer(at(name)).denylist);
+
+test("a serial is stored plainly, in every server bundle of the directory", async () => {
+  const before = blocksOf("server.pem");
+  const { code, stdout } = await run("auth:revoke", "client", "0A:0B");
+  const spread = "denylist propagated to 1 server bundle(s)";
+  expect([code, stdout]).toEqual([0, `bundle updated: ${at("server.pem")}\n${spread}\n`]);
+  expect(lists()).toEqual([["a0b"], ["a0b"]]);
+  const block = { label: "LOCKD DENYLIST", headers: {}, bytes: Buffer.from("a0b") };
+  expect(blocksOf("server.pem")).toEqual(before.toSpliced(3, 0, block));
+});
+
+test("--propagate=false changes only the named one, whose entries are kept later", async () => {
+  await run("auth:revoke", "0xFF", "--propagate=false", "--server-in", at("server02.pem"));
+  expect(lists()).toEqual([[], ["ff"]]);
+  await run("auth:revoke", "b", "a", "00a");
+  expect(lists()).toEqual([
+    ["a", "b", "ff"],
+    ["a", "b", "ff"],
+  ]);
+});
+
+test("the server bundle of the configuration is the default", async () => {
+  writeFileSync(at("config.yaml"), `bundle: ${at("server02.pem")}\n`);
+  await run("auth:revoke", "a", "--no-propagate");
+  expect(lists()).toEqual([[], ["a"]]);
+});
+
+test("revocations at the same time are all kept", async () => {
+  const file = at("server.pem");
+  const rest = { source: file, target: { file, ifThere: "replace" }, propagates: true } as const;
+  const serials = [..."123456"];
+  await Promise.all(serials.map((serial) => revoke({ ...rest, serials: [serial] })));
+  expect(lists()).toEqual([serials, serials]);
+});
+
+test("a damaged bundle is named, and does not hold up the others", async () => {
+  writeFileSync(at("server01.pem"), "nothing");
+  const { code, stderr } = await run("auth:revoke", "a");
+  expect([code, stderr]).toEqual([
+    1,
+    expect.stringContaining(`not changed: ${at("server01.pem")}`),
+  ]);
+  expect(lists()).toEqual([["a"], ["a"]]);
+});
+
+test("bad serials and an existing --out change nothing", async () => {
+  const before = textAt("server.pem");
+  for (const words of [[], ["client"], ["a", "worker-1"]]) {
+    expect((await run("auth:revoke", ...words)).code).toBe(2);
+  }
+  expect((await run("auth:revoke", "a", "--out", at("server02.pem"))).code).toBe(4);
+  expect(textAt("server.pem")).toBe(before);
+});
+
+test("the CA's key leaves an older bundle, unless that holds its only copy", async () => {
+  const caKey = blocksOf("ca.pem").slice(1, 2);
+  const hasKeyAfterRevoking = async () => {
+    rewrite("server.pem", (blocks) => [...caKey, ...blocks]);
+    await run("auth:revoke", "a");
+    return readServer(at("server.pem")).hasCaKey;
+  };
+  expect(await hasKeyAfterRevoking()).toBe(false);
+  rmSync(at("ca.pem"));
+  expect(await hasKeyAfterRevoking()).toBe(true);
+});
+
+test("a bundle keeps its owner, so that the server can still read it", async () => {
+  const { uid, gid } = statSync(at("server.pem"));
+  // Only root can give a file away.
+  const owner = uid === 0 ? 4711 : uid;
+  chownSync(at("server.pem"), owner, gid);
+  await run("auth:revoke", "a");
+  expect(statSync(at("server.pem")).uid).toBe(owner);
+});

@@ -1,0 +1,147 @@
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
+import { describe, expect, test } from "vitest";
+import { loadConfig } from "../../../src/cli/connection/config-file.ts";
+import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
+import { type Invitation, invitationText, invite } from "../../../src/cli/serve/invitation.ts";
+import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
+import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
+import { openTelemetry } from "../../../src/host/telemetry.ts";
+import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-place.ts";
+
+useAuthPlace();
+
+const inOrder = [
+  "ca.pem",
+  "server.pem",
+  "client.pem",
+  "tc-client.pem",
+  "server.denylist",
+  "config.yaml",
+];
+const dayMs = 24 * 3_600_000;
+
+async function boot(given: Partial<BootstrapInput> = {}) {
+  const logs: Record<string, string>[] = [];
+  const write = (line: string) => void logs.push(JSON.parse(line));
+  const telemetry = openTelemetry({ level: "info", mode: "json", write });
+  const usual = { directory: at(""), config: undefined, store: undefined, nowMs: Date.now() };
+  const input = { ...usual, env: {} as NodeJS.ProcessEnv, telemetry, ...given };
+  const files = await bootstrap(input);
+  const config = await loadConfig(files.config, {});
+  const settings = readSettings({ flags: {}, env: {}, config });
+  return { files, logs, config, settings, env: input.env };
+}
+
+test("a fresh directory gets private files for a server with mTLS on every address", async () => {
+  const { logs, config, settings, env } = await boot();
+  expect(logs).toMatchObject(inOrder.map((name) => ({ sys: "cli.bootstrap", path: at(name) })));
+  expect(inOrder.map((name) => statSync(at(name)).mode & 0o777)).toEqual(inOrder.map(() => 0o600));
+  expect([env.LOCKD_CONFIG_DIR, unknownKeys(config)]).toEqual([at(""), []]);
+  expect(servePlan(settings, {})).toMatchObject({
+    storeUrl: "mem://",
+    listen: { host: "", port: 9341 },
+    tls: { bundlePath: at("server.pem"), denylistPath: at("server.denylist") },
+  });
+  expect(await inspect("server.pem")).toMatchObject({ subject: "CN=lockd-anywhere", dns: ["*"] });
+  expect((await inspect("client.pem")).claims).toEqual({ default: "rw" });
+  expect(await run("auth:verify")).toMatchObject({ code: 0, stderr: "" });
+});
+
+test("a store that is given goes into the config file; a mistyped one makes nothing", async () => {
+  await expect(boot({ store: "disc:///x" })).rejects.toMatchObject({ code: "invalid_store" });
+  expect(existsSync(at(""))).toBe(false);
+  expect((await boot({ store: "disk:///srv/l" })).settings.store.text).toBe("disk:///srv/l");
+});
+
+test("a second run changes nothing, and warns of bundles that are about to expire", async () => {
+  await boot();
+  const before = inOrder.map(textAt);
+  expect((await boot({ store: "disk:///other" })).logs).toEqual([]);
+  const { logs } = await boot({ nowMs: Date.now() + 340 * dayMs });
+  const paths = [at("client.pem"), at("tc-client.pem")];
+  expect(logs).toMatchObject(paths.map((path) => ({ lvl: "warn", path })));
+  expect(inOrder.map(textAt)).toEqual(before);
+});
+
+test.each([1, 2, 3, 4, 5])("a run that was killed after %i files is finished", async (count) => {
+  await boot();
+  const kept = inOrder.slice(0, count).map(textAt);
+  for (const name of inOrder.slice(count)) rmSync(at(name));
+  writeFileSync(at(".bundles.lock"), "");
+  utimesSync(at(".bundles.lock"), 0, 0);
+  await boot();
+  expect(readdirSync(at("")).sort()).toEqual(inOrder.toSorted());
+  expect(inOrder.slice(0, count).map(textAt)).toEqual(kept);
+  expect((await run("auth:verify")).code).toBe(0);
+});
+
+test("servers that start together make one CA", async () => {
+  const runs = await Promise.all([boot(), boot(), boot()]);
+  expect(runs.flatMap(({ logs }) => logs)).toHaveLength(inOrder.length);
+  expect((await run("auth:verify")).code).toBe(0);
+});
+
+test("a CA that was taken away for safekeeping is not replaced by another", async () => {
+  await boot();
+  for (const name of ["ca.pem", "client.pem"]) rmSync(at(name));
+  const { logs, files, settings } = await boot();
+  expect(logs).toEqual([]);
+  expect(invite(files, settings, "https://[::]:1")).toContain("lockd auth new client");
+});
+
+test("a config file that is named is made there, and none in the directory", async () => {
+  await boot({ config: at("../etc/lockd.yaml") });
+  expect([existsSync(at("../etc/lockd.yaml")), existsSync(at("config.yaml"))]).toEqual([
+    true,
+    false,
+  ]);
+});
+
+test("the config file of another config directory stays in effect", async () => {
+  mkdirSync(at("../own"));
+  writeFileSync(at("../own/config.yaml"), "store: disk:///kept\n");
+  const { settings } = await boot({ env: { LOCKD_CONFIG_DIR: at("../own") } });
+  expect(settings.store.text).toBe("disk:///kept");
+});
+
+describe("the invitation", () => {
+  const textFor = (given: Partial<Invitation>): string =>
+    invitationText({
+      endpoint: "https://[::]:4711",
+      machine: { name: "locks-1", address: "10.0.0.5" },
+      files: { ca: "/d/ca.pem", server: "/d/server.pem", client: "/d/client.pem", config: "/d/c" },
+      store: "disk:///l",
+      obstacle: undefined,
+      ...given,
+    });
+
+  test.each([
+    ["https://[::]:4711", "--server https://locks-1:4711 --bundle client.pem\nIf the name"],
+    ["https://10.1.1.1:1", "--server https://10.1.1.1:1 --bundle client.pem\n\n"],
+    ["https://127.0.0.1:1", "--server https://127.0.0.1:1 --bundle /d/client.pem\n"],
+    ["http://0.0.0.0:1", "--server http://locks-1:1\n"],
+    ["unix:///run/l.sock", "--server unix:///run/l.sock\n"],
+  ])("to %s has a command that fits", (endpoint, command) => {
+    expect(textFor({ endpoint })).toContain(`\n  lockd status hello ${command}`);
+  });
+
+  test("says when nothing is kept, and else what to back up", () => {
+    expect(textFor({ store: "mem://" })).toContain("Nothing is kept");
+    expect(textFor({})).toContain("Back up /d/");
+  });
+
+  test("says when the server would refuse the client bundle that was there", async () => {
+    await issue("ca", "--out", at("../other.pem"));
+    await issue("client", "--ca-in", at("../other.pem"));
+    const { files, settings } = await boot();
+    expect(invite(files, settings, "https://[::]:1")).toContain("of another CA");
+  });
+});
