@@ -1,7 +1,7 @@
 /** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
-import { noteOwnKey, ownLease, ownTxnId, refuseOwnKeys } from "../run/own-transaction.ts";
+import { noteOwnKey, ownLease, ownTxnId, refuseOwnKeys, txnState } from "../run/own-transaction.ts";
 import { runLeasesVariable } from "../run/process-tree.ts";
 import { firstGiven } from "./lease-input.ts";
 
@@ -65,7 +65,7 @@ export async function acquireTxnId(
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
 async function isOver(lockd: Lockd, txnId: string): Promise<boolean> {
   try {
-    return (await lockd.transactions.explain({ txnId })).state !== "pending";
+    return (await txnState(lockd.transactions, txnId)) !== "pending";
   } catch (error) {
     // Not recorded yet, or unknown to this server; the acquire will report any real problem.
     if (error instanceof LockdError) return false;

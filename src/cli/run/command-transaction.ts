@@ -11,7 +11,7 @@ import type { TxnState } from "../../api/transactions.ts";
 import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../sdk/lease-keeper.ts";
 import { decideSurely, mintTxnId } from "../../sdk/txn/own-txn.ts";
 import type { RunClock } from "./leases.ts";
-import { type KeptKey, notesName, notesOf, readNotes } from "./own-transaction.ts";
+import { type KeptKey, notesName, notesOf, readNotes, txnState } from "./own-transaction.ts";
 
 /** Milliseconds for a commit, with all its tries. */
 const commitMsMax = 15_000;
@@ -90,7 +90,7 @@ export class CommandTransaction {
     const { transactions } = this.#parts.lockd;
     const signal = AbortSignal.timeout(explainMsMax);
     try {
-      return (await transactions.explain({ txnId: this.txnId }, { signal })).state;
+      return await txnState(transactions, this.txnId, { signal });
     } catch (error) {
       if (error instanceof LockdError) return undefined;
       throw error;

@@ -15,6 +15,7 @@ import type {
   LockdCall,
 } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import type { Transactions, TxnState } from "../../api/transactions.ts";
 import { saysLost } from "../../sdk/lease-keeper.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
@@ -52,6 +53,20 @@ export function refuseToDecide(txnId: string | undefined, env: Env): void {
     `transaction ${txnId} is decided by lockd work: exit with 0 and everything in it is ` +
       "committed, with any other code and it is rolled back",
   );
+}
+
+/** The state of a transaction, without deciding it. @throws txn_not_found */
+export async function txnState(
+  transactions: Transactions,
+  txnId: string,
+  call?: LockdCall,
+): Promise<TxnState> {
+  const { state } = await transactions.explain({ txnId }, call).catch((error: unknown) => {
+    // A replay needs rights on the transaction's own namespaces only, and does only what is due.
+    if (error instanceof ForbiddenError) return transactions.replay({ txnId }, call);
+    throw error;
+  });
+  return state;
 }
 
 /** A key that a nested command acquired in the enclosing transaction. */
