@@ -2,6 +2,7 @@ import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, LockdError } from "../api/errors.ts";
 import {
   type NamedObject,
+  type ObjectStream,
   type PageOptions,
   type Step,
   type Store,
@@ -51,6 +52,19 @@ export async function callStore<T>(call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
+    throw engineErrorOf(error);
+  }
+}
+
+/** Opens a body; undefined when it is absent, or so damaged that it is as good as lost. */
+export async function openUnlessLost(
+  store: Pick<Store, "getStream">,
+  name: string,
+): Promise<ObjectStream | undefined> {
+  try {
+    return await store.getStream(name);
+  } catch (error) {
+    if (isDamage(error)) return undefined;
     throw engineErrorOf(error);
   }
 }

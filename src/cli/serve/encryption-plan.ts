@@ -1,5 +1,4 @@
 /** Where a server or a command looks for storage keys, by the same settings. */
-import { existsSync } from "node:fs";
 import path from "node:path";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { knownConfigDirectory, type LoadedConfig, serverValue } from "../connection/config-file.ts";
@@ -11,14 +10,16 @@ function defaultBundle(env: NodeJS.ProcessEnv): string | undefined {
   return directory && path.join(directory, "server.pem");
 }
 
-/** To a server, a bundle in the default place is as good as a named one. @throws UsageError */
-export function encryptionPlan(settings: SettingValues, env: NodeJS.ProcessEnv): EncryptionOptions {
+/** `bundle` is the server's, whether named or in its default place. @throws UsageError */
+export function encryptionPlan(
+  settings: SettingValues,
+  env: NodeJS.ProcessEnv,
+  bundle: string | undefined,
+): EncryptionOptions {
   const isOn = (name: keyof SettingValues): boolean => parseSwitch(settings[name].text, name);
-  const usual = defaultBundle(env);
-  const present = usual !== undefined && existsSync(usual) ? usual : undefined;
   return {
-    bundle: settings.bundle.text.trim() || present,
-    defaultBundle: usual,
+    bundle,
+    defaultBundle: defaultBundle(env),
     disabled: isOn("disable-storage-encryption"),
     compress: isOn("storage-encryption-snappy"),
   };

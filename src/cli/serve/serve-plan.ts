@@ -8,7 +8,7 @@ import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
 import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
-import { tlsPlan } from "./tls-plan.ts";
+import { serverBundlePath, tlsPlan } from "./tls-plan.ts";
 
 export type ListenPlan =
   | { readonly proto: "unix"; readonly path: string }
@@ -42,7 +42,7 @@ export function servePlan(
     protectionPlan(settings, { isPlainLoopback, consumersMax: queues.consumersMax });
   return {
     storeUrl,
-    encryption: encryptionPlan(settings, env),
+    encryption: encryptionPlan(settings, env, serverBundlePath(settings, env)),
     listen,
     /** Undefined: plain HTTP. */
     tls,

@@ -1,7 +1,9 @@
 /** The check `CryptoRoundTrip` of `verify store`; it writes nothing. */
 import { randomBytes } from "node:crypto";
-import { refuseUnreadable, type Store, StoreFailure } from "../../engine/ports/store.ts";
+import { LockdError } from "../../api/errors.ts";
+import { refuseUnreadable, type Store } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
+import { isCorrupt } from "./data-keys.ts";
 import { encryptedStore } from "./encrypted-store.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { keysOfStore } from "./find-keys.ts";
@@ -56,8 +58,9 @@ async function checkEach(checks: AsyncIterable<Check>): Promise<Findings> {
     try {
       await check(isLate);
     } catch (error) {
-      if (!(error instanceof StoreFailure) || error.kind !== "corrupt") throw error;
-      found.damage.push(error.message);
+      const cause = error instanceof LockdError ? error.cause : error;
+      if (!isCorrupt(cause)) throw error;
+      found.damage.push(cause.message);
     }
     if (isLate()) return { ...found, isWhole: false };
     found.count += 1;

@@ -156,3 +156,7 @@ export function notAuthentic(context: string): StoreFailure {
   const why = "it was changed, cut short, or written under another name";
   return new StoreFailure("corrupt", `${context}: cannot be decrypted; ${why}`);
 }
+
+export function isCorrupt(error: unknown): error is StoreFailure {
+  return error instanceof StoreFailure && error.kind === "corrupt";
+}

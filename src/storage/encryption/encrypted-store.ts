@@ -3,8 +3,10 @@
  * stay visible. A record that does not decrypt is handed on as `unreadable`, so that it fails where
  * any damaged record does and leaves the rest of its page alone.
  */
+import { failure } from "../../api/errors.ts";
 import {
   type ObjectPage,
+  type ObjectStream,
   type Step,
   type Store,
   type StoredObject,
@@ -15,6 +17,7 @@ import {
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { storeWith } from "../decorators/store-with.ts";
 import { scanPage } from "../pages.ts";
+import { isCorrupt } from "./data-keys.ts";
 import { EncryptedBodies } from "./encrypted-bodies.ts";
 import { keyById } from "./find-keys.ts";
 import { Reencryption } from "./reencryption.ts";
@@ -71,7 +74,7 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
         return { ...shorter, objects: [...decryptedObjects(shorter)] };
       },
     }),
-    getStream: (name, signal) => bodies.read(inner, name, signal),
+    getStream: async (name, signal) => forCallers(await bodies.read(inner, name, signal)),
     putStream: (name, source, signal) => bodies.write(inner, name, source, signal),
     deleteStream: (name) => bodies.delete(inner, name),
     async listStreams(prefix, page) {
@@ -82,7 +85,7 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
       const still = await inner.snapshot();
       return {
         scan: async (prefix, page) => decryptedPage(await still.scan(prefix, page)),
-        getStream: (name) => bodies.read(still, name),
+        getStream: async (name) => forCallers(await bodies.read(still, name)),
         close: () => still.close(),
       };
     },
@@ -97,9 +100,24 @@ function plainBytes(values: ValueCipher, name: string, stored: Uint8Array): Uint
   try {
     return values.decrypt(name, stored);
   } catch (error) {
-    if (error instanceof StoreFailure && error.kind === "corrupt") return unreadable(error);
+    if (isCorrupt(error)) return unreadable(error);
     throw error;
   }
+}
+
+/** A body is handed to callers as it is, so damage in its middle has to have their error code. */
+function forCallers(found: ObjectStream | undefined): ObjectStream | undefined {
+  if (found === undefined) return undefined;
+  const { size, body } = found;
+  async function* iterate(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    try {
+      yield* chunks;
+    } catch (cause) {
+      throw isCorrupt(cause) ? failure("store_corrupt", cause.message, { cause }) : cause;
+    }
+  }
+  const lent = () => iterate(body.lent?.() ?? body);
+  return { size, body: { [Symbol.asyncIterator]: () => iterate(body), lent, close: body.close } };
 }
 
 function encryptionOf(

@@ -15,7 +15,7 @@ import {
 } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../pages.ts";
-import { keyIdIn } from "./data-keys.ts";
+import { isCorrupt, keyIdIn } from "./data-keys.ts";
 import { EncryptedBodies, partsOfStoredName, storedBodyName } from "./encrypted-bodies.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
@@ -173,8 +173,4 @@ export class Reencryption {
 
 function chunksOf({ body }: ObjectStream): AsyncIterable<Uint8Array> {
   return body.lent?.() ?? body;
-}
-
-function isCorrupt(error: unknown): error is StoreFailure {
-  return error instanceof StoreFailure && error.kind === "corrupt";
 }

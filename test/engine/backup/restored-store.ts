@@ -1,6 +1,5 @@
 /** Helpers that back up a store and restore it under a separate clock. */
 import type { RestoreResult } from "../../../src/api/backups.ts";
-import type { BodyOut } from "../../../src/api/lockd.ts";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -11,7 +10,7 @@ export async function backupOf(engine: Engine, namespaces?: readonly string[]): 
   return bytesOf(await engine.backups.save({ namespaces }));
 }
 
-export async function bytesOf(body: BodyOut): Promise<Buffer> {
+export async function bytesOf(body: Uint8Array | AsyncIterable<Uint8Array>): Promise<Buffer> {
   if (body instanceof Uint8Array) return Buffer.from(body);
   const chunks: Buffer[] = [];
   for await (const chunk of body) chunks.push(Buffer.from(chunk));
