@@ -10,11 +10,11 @@ function defaultBundle(env: NodeJS.ProcessEnv): string | undefined {
   return directory && path.join(directory, "server.pem");
 }
 
-/** `bundle` is the server's, whether named or in its default place. @throws UsageError */
+/** A server passes its bundle, which may also be the one in the default place. @throws UsageError */
 export function encryptionPlan(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
-  bundle: string | undefined,
+  bundle = settings.bundle.text.trim() || undefined,
 ): EncryptionOptions {
   const isOn = (name: keyof SettingValues): boolean => parseSwitch(settings[name].text, name);
   return {
