@@ -10,7 +10,7 @@ import { stateOpenAttemptsMax } from "../limits.ts";
 import type { EngineOptions } from "../options.ts";
 import { isInternalKey, recordName } from "../record/key-record.ts";
 import { publishedState } from "../record/record-codec.ts";
-import { callStore, unlessDamaged } from "../store-failure.ts";
+import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
 import type { PageEntry, PageSource } from "./page-source.ts";
 import { cursorAfter } from "./query-request.ts";
 import type { Pacer } from "./scan-turns.ts";
@@ -120,7 +120,7 @@ export class Walk {
       this.#pass(entry, document);
       const match =
         document?.state.place.kind === "object"
-          ? await this.#judgeObject(entry.key, document, opens)
+          ? await this.#judgeIntact(entry.key, document, opens)
           : document && this.#judge(entry.key, document);
       if (match !== undefined) return match;
     }
@@ -172,6 +172,17 @@ export class Walk {
     const { size, place } = state;
     if (place.kind !== "inline" || matcher?.matches(place.bytes) === false) return undefined;
     return { key, version, size, body: opens ? place.bytes : undefined };
+  }
+
+  /** A document whose object does not decrypt is logged and skipped, like a damaged record. */
+  async #judgeIntact(key: string, found: Document, opens: boolean): Promise<Match | undefined> {
+    try {
+      return await this.#judgeObject(key, found, opens);
+    } catch (error) {
+      if (!isDamage(error)) throw error;
+      this.#unreadable(recordName(this.#plan.namespace, key), String(error));
+      return undefined;
+    }
   }
 
   /** Matches and opens a document stored as an object; retries if it was replaced meanwhile. */
