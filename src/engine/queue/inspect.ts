@@ -12,7 +12,7 @@ import type * as api from "../../api/queues.ts";
 import type { EngineOptions } from "../options.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
 import { present } from "../requests/checked.ts";
-import { callStore, unlessDamaged } from "../store-failure.ts";
+import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
 import type { LiveQueue } from "./live-queue.ts";
 import {
   deadLetterPrefix,
@@ -293,7 +293,7 @@ async function lostPayloads(store: Store, target: QueueId): Promise<number> {
 async function hasPayload(store: Store, { payload }: Message): Promise<boolean> {
   const { place, size } = payload;
   if (place.kind === "inline") return true;
-  const opened = await callStore(() => store.getStream(place.name));
+  const opened = await openUnlessLost(store, place.name);
   await opened?.body.close();
   return opened?.size === size;
 }
