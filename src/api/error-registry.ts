@@ -267,7 +267,7 @@ export const errorRegistry = {
   tls_fatal: local(
     exitCodes.denied,
     "TLS refused the connection",
-    "check the client bundle with `lockd auth inspect client`, on the server with `auth verify`",
+    "mend the cause before you try again: a server blocks an address after a few failed handshakes",
   ),
   truncated: local(exitCodes.unavailable, "the answer was cut short", "try again"),
   protocol: local(
