@@ -42,7 +42,8 @@ test("one command starts a server; a copied file and the printed command connect
 test("a script issues, exports, trusts and revokes", async () => {
   const { code, stdout, stderr } = await newPlace().runScript(`
     lockd auth new ca --cn eu
-    lockd auth new server & lockd auth new client & lockd auth new tcclient --out tc.pem & wait
+    lockd auth new server & lockd auth new tcclient --out tc.pem & wait
+    cat config/ca.pem | lockd auth new client --ca-in /dev/stdin
     lockd tc ca-export --out eu.crt
     lockd tc trust add --ca eu.crt
     lockd tc trust remove --file "$(lockd tc trust list | cut -d' ' -f1)"

@@ -179,8 +179,9 @@ export async function writeClient(
 
 /** The blocks with which every bundle for `file` begins. @throws UsageError */
 async function leafBlocks(file: string, ca: CaBundle, terms: LeafTerms) {
-  if (isCaFile(file, ca)) {
-    throw new UsageError(`${file} is a CA, whose key would be lost; write to another file`);
+  // An older server bundle can serve as the CA.
+  if (existsSync(file) && realpathSync(file) === orUndefined(() => realpathSync(ca.source))) {
+    throw new UsageError(`${file} is the CA, whose key would be lost; write to another file`);
   }
   const caEndsAtMs = ca.certificate.validToDate.getTime();
   const ended = `the CA in ${ca.source} ended at ${endOf(ca.certificate)}`;
@@ -191,13 +192,4 @@ async function leafBlocks(file: string, ca: CaBundle, terms: LeafTerms) {
     blocks: [certificateBlock(ca.certificate), certificateBlock(certificate), keyBlock(key)],
     notes: caEndsAtMs < terms.nowMs + terms.validForMs ? [outlives] : [],
   };
-}
-
-/** The issuer's own file may be an older server bundle; any other CA's file has no leaf. */
-function isCaFile(file: string, issuer: CaBundle): boolean {
-  if (!existsSync(file)) return false;
-  if (realpathSync(file) === realpathSync(issuer.source)) return true;
-  return (
-    orUndefined(() => certificatesIn(readCa(file).blocks, file).every(({ ca }) => ca)) === true
-  );
 }

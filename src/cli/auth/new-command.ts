@@ -39,5 +39,14 @@ export async function issueInto(
   const from = kind === "server" ? `ca certificate referenced from ${caFile()}\n` : "";
   const text = plainLines(`${names[kind]} written to ${file}\n${from}`);
   await writeResult(flags, bundleFacts(file, blocksAt(file)), text);
-  for (const line of notes) note(`note: ${plainText(line)}`);
+  const numbered = file === target.file ? [] : [numberedNote(kind, target.file)];
+  for (const line of [...numbered, ...notes]) note(`note: ${plainText(line)}`);
+}
+
+function numberedNote(kind: BundleKind, usual: string): string {
+  const effect =
+    kind === "server"
+      ? "and a server here goes on using it"
+      : "so commands here need --bundle until one of them is moved away";
+  return `${usual} is there too, ${effect}; --force would have replaced it`;
 }

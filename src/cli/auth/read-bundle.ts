@@ -1,4 +1,5 @@
 /** Reads bundle files by their kind; the readers throw invalid_bundle. */
+import { statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseCaBundle, parseClientBundle, parseServerBundle } from "../../security/bundle.ts";
@@ -6,19 +7,27 @@ import { bundleFilesIn, readBundleFile } from "../../security/bundle-file.ts";
 import { parsePem } from "../../security/pem.ts";
 import { kindOf, mainCertificate } from "./bundle-facts.ts";
 
-export const readCa = (file: string) => parseCaBundle(readBundleFile(file, "ca"), file);
+/** A pipe, such as `--ca-in <(…)` from a secret store, can be read only once. */
+const piped = new Map<string, Buffer>();
 
-export const readServer = (file: string) => parseServerBundle(readBundleFile(file, "server"), file);
+function bytesOf(file: string, family: Family): Buffer {
+  const bytes = piped.get(file) ?? readBundleFile(file, family);
+  if (!statSync(file).isFile()) piped.set(file, bytes);
+  return bytes;
+}
 
-export const readClient = (file: string) => parseClientBundle(readBundleFile(file, "client"), file);
+export const readCa = (file: string) => parseCaBundle(bytesOf(file, "ca"), file);
+
+export const readServer = (file: string) => parseServerBundle(bytesOf(file, "server"), file);
+
+export const readClient = (file: string) => parseClientBundle(bytesOf(file, "client"), file);
 
 /** The kinds that are read and checked differently; a coordinator's client is a client. */
 export const families = ["ca", "server", "client"] as const;
 
 export type Family = (typeof families)[number];
 
-export const readBlocks = (file: string, family: Family) =>
-  parsePem(readBundleFile(file, family), file);
+export const readBlocks = (file: string, family: Family) => parsePem(bytesOf(file, family), file);
 
 /** The bundles of a directory that have the usual names. */
 export function bundlesIn(directory: string, family: Family): string[] {

@@ -4,7 +4,7 @@ import { createPrivateKey } from "node:crypto";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { denylistBlocks, denylistLabel, type ServerBundle } from "../../security/bundle.ts";
-import { normalSerial } from "../../security/certificate.ts";
+import { mayBeUsedFor, normalSerial } from "../../security/certificate.ts";
 import { formatPem, type PemBlock } from "../../security/pem.ts";
 import { isStorageBlock } from "../../security/storage-keys.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
@@ -37,8 +37,9 @@ export function serialsOf(words: readonly string[]): string[] {
  * not hold up the others: it is returned among the `failures`.
  */
 export async function revoke({ serials, source, target, propagates }: Revocation) {
-  // Fails before a directory is made for nothing.
-  readServer(source);
+  if (!mayBeUsedFor(readServer(source).leaf, "serverAuth")) {
+    throw new UsageError(`${source} is no server bundle; --server-in names whose denylist changes`);
+  }
   return await changeBundlesIn(path.dirname(propagates ? source : target.file), async () => {
     const bundle = readServer(source);
     const file = fileFor(target);

@@ -2,8 +2,10 @@
  * Writes bundles. A storage key is the only way into an encrypted store, so whatever replaces a
  * file goes through {@link saveBundle}, which refuses to drop one, `--force` or not.
  */
-import { existsSync, statSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { certificatesIn } from "../../security/bundle.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import { formatPem, type PemBlock, parsePem } from "../../security/pem.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
@@ -18,7 +20,12 @@ const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
 export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   await writing(directory, () => makeDirectory(directory, 0o700));
-  return await withFileLock(path.join(directory, ".bundles.lock"), change);
+  return await withFileLock(path.join(directory, ".bundles.lock"), async () => {
+    // Left by a killed command: keys that nothing uses, and that nobody would think of.
+    const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));
+    for (const name of left) rmSync(path.join(directory, name), { force: true });
+    return await change();
+  });
 }
 
 /**
@@ -39,14 +46,20 @@ export function blocksAt(file: string): PemBlock[] {
   }
 }
 
-/** @throws UsageError rather than lose a storage key; file_unwritable */
+/** @throws UsageError rather than lose a storage key, or replace a CA by a leaf; file_unwritable */
 export async function saveBundle(file: string, blocks: readonly PemBlock[]): Promise<void> {
   const kept = new Set(rootKeysIn(blocks, file).map(({ id }) => id));
-  const lost = rootKeysIn(blocksAt(file), file).find(({ id }) => !kept.has(id));
-  if (lost !== undefined) {
-    throw new UsageError(
-      `${file} holds the storage key ${lost.id}, which would be lost; write to another file`,
-    );
-  }
+  const old = blocksAt(file);
+  const refusal = (key: string) =>
+    new UsageError(`${file} holds ${key}, which would be lost; write to another file`);
+  const lost = rootKeysIn(old, file).find(({ id }) => !kept.has(id));
+  if (lost !== undefined) throw refusal(`the storage key ${lost.id}`);
+  if (isCa(old, file) && !isCa(blocks, file)) throw refusal("the key of a CA");
   await replaceFile(file, formatPem(blocks), { mode: 0o600, durable: true });
+}
+
+function isCa(blocks: readonly PemBlock[], file: string): boolean {
+  const certificates = orUndefined(() => certificatesIn(blocks, file)) ?? [];
+  const hasKey = blocks.some(({ label }) => label.endsWith("PRIVATE KEY"));
+  return hasKey && certificates.length > 0 && certificates.every(({ ca }) => ca);
 }

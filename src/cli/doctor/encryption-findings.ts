@@ -1,4 +1,5 @@
 /** Checks whether a store is encrypted, and whether its keys are at hand. */
+import { LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { shellWord } from "../output/eval-output.ts";
@@ -32,7 +33,9 @@ export async function encryptionFindings(
     const fix =
       "name a server bundle with that key (--bundle), or issue one from the ca.pem that has it; " +
       "nothing else opens the store";
-    return [failed(name, reasonOf(error), fix)];
+    const isUnread = error instanceof LockdError && error.code === "invalid_bundle";
+    const needs = `${storeUrl} needs storage key ${note.keyIds.join(" and ")}: `;
+    return [failed(name, `${isUnread ? needs : ""}${reasonOf(error)}`, fix)];
   }
   if (note.isConverting) {
     return [failed(name, `${storeUrl} is only partly encrypted, and does not open`, encrypt)];

@@ -123,8 +123,10 @@ describe("what is issued", () => {
 describe("where it is written", () => {
   test("further bundles are numbered; a CA and a named file are not replaced", async () => {
     await issue("ca");
-    const paths = [await issue("client"), await issue("client")].map(({ path }) => path);
-    expect(paths).toEqual([at("client.pem"), at("client02.pem")]);
+    expect([await issue("client"), await issue("client")]).toMatchObject([
+      { path: at("client.pem"), stderr: "" },
+      { path: at("client02.pem"), stderr: expect.stringContaining("need --bundle") },
+    ]);
     const before = [textAt("ca.pem"), textAt("client.pem")];
     expect((await run("auth:new:ca")).code).toBe(4);
     expect((await run("auth:new:client", "--out", at("client.pem"))).code).toBe(4);
@@ -252,6 +254,7 @@ describe("storage keys", () => {
       ["auth:new:server", "cut.pem", "--force"],
       ["auth:new:ca", "cut.pem", "--force"],
       ["auth:revoke", "foreign.pem", "--force", "a1"],
+      ["auth:revoke", "ca.pem", "--force", "a1"],
       ["tc:ca-export", "server.pem"],
     ]) {
       const { code, stderr } = await run(id, "--out", at(out), ...more);

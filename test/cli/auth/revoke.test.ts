@@ -55,9 +55,10 @@ test("a damaged bundle is named, and does not hold up the others", async () => {
   expect(lists()).toEqual([["a"], ["a"]]);
 });
 
-test("bad serials and an existing --out change nothing", async () => {
+test("bad serials, a client bundle and an existing --out change nothing", async () => {
   const before = textAt("server.pem");
-  for (const words of [[], ["client"], ["a", "worker-1"]]) {
+  const { path } = await issue("client");
+  for (const words of [[], ["client"], ["a", "worker-1"], ["a", "--server-in", path]]) {
     expect((await run("auth:revoke", ...words)).code).toBe(2);
   }
   expect((await run("auth:revoke", "a", "--out", at("server02.pem"))).code).toBe(4);

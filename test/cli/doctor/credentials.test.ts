@@ -137,8 +137,10 @@ describe("a store", () => {
     expect(await found(withKey())).toEqual(like(new RegExp(`^ok .*${id}`)));
     expect(await found({ ...withKey(), disabled: true })).toEqual(like(/^fail .*disabled/));
     for (const name of ["ca.pem", "server.pem"]) rmSync(at(name));
+    const missing = like(new RegExp(`^fail .*needs storage key ${id}`));
+    expect(await found(withKey())).toEqual(missing);
     for (const kind of ["ca", "server"]) await issue(kind);
-    expect(await found(withKey())).toEqual(like(new RegExp(`^fail .*needs storage key ${id}`)));
+    expect(await found(withKey())).toEqual(missing);
   });
 
   test("in the middle of a rotation or a conversion says how to finish", async () => {

@@ -75,6 +75,7 @@ test.each([1, 2, 3, 4, 5])("a run that was killed after %i files is finished", a
   await boot();
   const kept = inOrder.slice(0, count).map(textAt);
   for (const name of inOrder.slice(count)) rmSync(at(name));
+  writeFileSync(at("client.pem.tmp-0123abcd"), "half");
   writeFileSync(at(".bundles.lock"), "");
   utimesSync(at(".bundles.lock"), 0, 0);
   await boot();
