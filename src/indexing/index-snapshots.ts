@@ -29,8 +29,8 @@ import { type IndexSummary, MemoryIndex } from "./memory-index.ts";
 /** Version of the frames and the header, and of the tables. */
 const format = `1.${formatVersion}`;
 
-/** Free bytes that a snapshot leaves on the disk, so that it never takes the journal's room. */
-const sparedBytes = 64 * 1024 * 1024;
+/** A snapshot leaves its own size free on the disk, up to this much, for the store's writes. */
+const sparedBytesMax = 64 * 1024 * 1024;
 
 /** With this many times the memory of a snapshot's writer, what it left out is tried again. */
 const moreMemoryFactor = 1.25;
@@ -124,7 +124,7 @@ export class IndexSnapshots {
     const temporaries = this.#temporaries;
     mkdirSync(temporaries, { recursive: true, mode: 0o700 });
     await this.tidy();
-    const needed = index.bytes + sparedBytes;
+    const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
     if ((await fileSystemOf(directory)).freeBytes < needed) {
       throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);
     }

@@ -50,8 +50,8 @@ export class OnDemandIndex extends StoreIndex {
   /** Catches up if that is quick. */
   async #caughtUp({ namespace, signal }: CandidateQuery): Promise<boolean> {
     const { store, terms } = this.#parts;
-    const { cursor, isServing } = terms.position;
-    if (!isServing || this.#isCatchingUp) return false;
+    const { cursor } = terms.position;
+    if (cursor === undefined || this.#isCatchingUp) return false;
     try {
       const changes = await store.changesSince?.(cursor, awaitedChangesMax);
       if (changes === undefined || changes.more) return false;

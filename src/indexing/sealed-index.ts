@@ -55,9 +55,11 @@ export class SealedIndex {
     this.#parts = parts;
   }
 
-  /** Where the index stands, and whether it answers lookups. */
-  position(): { readonly cursor: string | undefined; readonly isServing: boolean } {
-    return { cursor: this.#written?.cursor, isServing: this.#served !== undefined };
+  /** Whether lookups are answered; with a cursor unless that is by an index being replaced. */
+  position(): { readonly isServing: boolean; readonly cursor: string | undefined } {
+    const served = this.#served;
+    const cursor = served === this.#written ? served?.cursor : undefined;
+    return { isServing: served !== undefined, cursor };
   }
 
   /** Begins from the newest snapshot: at first, and after another process has rebuilt the index. */

@@ -1,6 +1,7 @@
 /** The index of an encrypted disk store. A worker thread holds it in memory and answers lookups. */
 import { failure } from "../api/errors.ts";
 import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
+import { StoreFailure } from "../engine/ports/store.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
 import { untilAborted } from "../host/pause.ts";
 import type { FoundKeys, KeyLookup, Publication } from "./index-reader.ts";
@@ -58,9 +59,15 @@ export class SealedTermStore implements TermStore {
   }
 
   async find({ signal, ...lookup }: KeyLookup): Promise<FoundKeys> {
-    const found =
-      this.position.isServing && (await untilAborted(this.#ask("find", [lookup]), signal));
-    return found || { kind: "incomplete", publication: unpublished };
+    const incomplete = { kind: "incomplete", publication: unpublished } as const;
+    if (!this.position.isServing) return incomplete;
+    try {
+      return (await untilAborted(this.#ask("find", [lookup]), signal)) ?? incomplete;
+    } catch (error) {
+      // The worker died. The next call starts another one, which reports that it has to catch up.
+      if (error instanceof StoreFailure && error.kind === "unavailable") return incomplete;
+      throw error;
+    }
   }
 
   async status(namespace: string): Promise<Publication> {

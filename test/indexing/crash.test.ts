@@ -17,7 +17,9 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import type { Worker } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import type { Gear } from "../../src/storage/open.ts";
 import { until } from "../support/until.ts";
 import { expectIndexEqualsScan } from "./index-truth.ts";
@@ -193,7 +195,6 @@ describe("an index file that is", () => {
 
 /** Nothing that a scan finds is missed; the index need not narrow. */
 async function expectNothingMissed(indexed: IndexedStore): Promise<void> {
-  const { checkSelector } = await import("../../src/lql/selector/check-selector.ts");
   const selector = checkSelector({ eq: { field: "/at", value: 3 } });
   const found = await indexed.candidates("default", selector);
   const expected = Array.from({ length: 40 }, (_, n) => n).filter((n) => n % 7 === 3);
@@ -259,4 +260,25 @@ describe("several processes on one store", () => {
     expect(await expectIndexEqualsScan(indexed)).toBeGreaterThan(40);
     await closed(indexed);
   });
+});
+
+test("queries scan when the worker of an encrypted index dies, until it is back", async () => {
+  const workers: Worker[] = [];
+  const started = (worker: Worker): number => workers.push(worker);
+  process.on("worker", started);
+  onTestFinished(() => void process.off("worker", started));
+  const indexed = await IndexedStore.onDisk("shared", { directory, bundle: await serverBundle() });
+  await indexed.reopenIndex(true);
+  await Promise.all([1, 2].map((n) => indexed.put(`default:k${n}`, `{"n":${n}}`)));
+  await indexed.index.flush("default");
+  const found = () =>
+    indexed.candidates("default", checkSelector({ eq: { field: "/n", value: 1 } }));
+  expect(await found()).toEqual(["k1"]);
+  await workers.at(-1)?.terminate();
+  expect(await found()).toEqual(["k1", "k2"]);
+  await until(async () => {
+    await indexed.clock.advance(0);
+    expect(await found()).toEqual(["k1"]);
+  });
+  await closed(indexed);
 });

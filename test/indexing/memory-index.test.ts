@@ -103,6 +103,7 @@ test("an index full of outdated texts answers until its successor is complete", 
   expect(cursor).toBeUndefined();
   await index.apply(batch([record("new", { n: 0 })], undefined, false));
   expect(await found(index, "/n=0")).toEqual(["k0"]);
+  expect(index.position()).toEqual({ isServing: true, cursor: undefined });
   await index.apply(batch([], await index.cursor()));
   expect(await found(index, "/n=0")).toEqual(["new"]);
   await index.close();
