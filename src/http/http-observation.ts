@@ -18,7 +18,8 @@ export function httpObservation(carrier: HttpCarrier): Observation {
   const readable = carrier.options.credentials?.readable;
   const own: Pick<Observation, "overview" | "changes"> = {
     overview: (request, call) => {
-      const namespaces = request.namespaces?.length ? request.namespaces : readable;
+      const asked = request.namespaces;
+      const namespaces = asked?.length ? asked : (readable ?? asked);
       return carrier.call(observationCalls.overview, { ...request, namespaces }, call);
     },
     changes: async (asked, call) => {

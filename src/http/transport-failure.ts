@@ -48,7 +48,7 @@ export function transportFailure(
   const at = `${operation} at ${endpoint}`;
   const reason = reasonText(cause);
   if (cause instanceof TlsRefusal) {
-    const message = `TLS of ${endpoint} was refused: ${reason}`;
+    const message = `no TLS connection to ${endpoint}: ${reason}`;
     return new LockdTransportError("tls_fatal", message, details);
   }
   if (fault.reason === "time") {

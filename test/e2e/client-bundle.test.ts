@@ -1,0 +1,64 @@
+/** Commands against a server with mutual TLS, for a user with `default=rw` or less. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { tlsFront } from "../http/tls-front.ts";
+import { TestCa } from "../support/certificates.ts";
+import { startRealServer } from "../support/real-server.ts";
+import { Place } from "./lockd-process.ts";
+
+const ca = await TestCa.make();
+const bundle = await ca.server();
+const server = await startRealServer({ tls: { server: bundle } });
+const host = new URL(server.url).host;
+const place = new Place();
+const put = (name: string, { pem }: { pem: string }) =>
+  writeFileSync(path.join(place.directory, name), pem);
+put("user.pem", await ca.client());
+put("reader.pem", await ca.client({ default: "r" }));
+afterAll(async () => {
+  await server.stop();
+  place.remove();
+});
+
+test("without a bundle the cause is named; one copied file is enough", async () => {
+  const words = ["-s", host, "acquire", "first"];
+  expect(await place.run(words)).toMatchObject({
+    code: 7,
+    stderr: expect.stringContaining("no client bundle found; provide --bundle"),
+  });
+  mkdirSync(path.join(place.directory, "copied"));
+  put("copied/client.pem", await ca.client());
+  expect(await place.run(words, { env: { LOCKD_CONFIG_DIR: "copied" } })).toMatchObject({
+    code: 0,
+  });
+});
+
+test("a shell and the command of a run keep the bundle in another directory", async () => {
+  const ended = await place.runScript(`
+    lockd -s ${host} -b user.pem run inner -- sh -ec 'cd /; lockd set /n=1 >/dev/null'
+    eval "$(lockd -s ${host} -b user.pem acquire inner --owner me --ttl 10m)"
+    cd /
+    lockd check key inner --owner me >/dev/null
+    lockd set /n++ >/dev/null
+    lockd txn commit >/dev/null
+    eval "$(lockd acquire inner)"
+    lockd get --type raw`);
+  expect(ended).toMatchObject({ code: 0, stdout: '{"n":2}\n' });
+  expect(ended.stderr).not.toContain("is over");
+});
+
+test("a worker that may not commit stops after its first message", async () => {
+  await place.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
+  const words = ["work", "jobs", "--transaction", "-s", host, "-b", "reader.pem", "--", "true"];
+  expect((await place.run(words)).code).toBe(7);
+});
+
+test("top ends when its certificate is revoked", async () => {
+  const plain = await startRealServer({});
+  const front = await tlsFront(bundle, plain.url);
+  const top = place.start(["top", "--refresh", "250ms", "-s", front.url, "-b", "user.pem"]);
+  top.child.stdout?.once("data", () => front.revoke());
+  expect(await top.ended).toMatchObject({ code: 7, stderr: expect.stringContaining("revoked") });
+  await plain.stop();
+});

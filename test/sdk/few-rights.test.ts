@@ -1,0 +1,50 @@
+/** The library with certificates for one namespace: no feature may need more behind the scenes. */
+import { afterAll, expect, onTestFinished, test } from "vitest";
+import { createClient, ForbiddenError } from "../../src/index.ts";
+import type { Perm } from "../../src/security/claims.ts";
+import { TestCa } from "../support/certificates.ts";
+import { startRealServer } from "../support/real-server.ts";
+
+const ca = await TestCa.make();
+const server = await startRealServer({ tls: { server: await ca.server() } });
+afterAll(() => server.stop());
+
+async function holderOf(claims: Record<string, Perm>) {
+  const client = createClient({ endpoints: server.url, bundlePem: (await ca.client(claims)).pem });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+const terms = { owner: "w", ttlMs: 600_000 };
+
+test("the overview and the events cover what the certificate may read", async () => {
+  const [user, admin] = [await holderOf({ a: "r", b: "w" }), await holderOf({ ALL: "rw" })];
+  const events = user.observation.events()[Symbol.asyncIterator]();
+  expect((await events.next()).value).toMatchObject({ kind: "ready" });
+  for (const namespace of ["b", "a"]) await admin.acquire({ ...terms, namespace, key: "k" });
+  expect((await events.next()).value).toMatchObject({ kind: "lease_granted", namespace: "a" });
+  const seenBy = async ({ observation }: typeof user) =>
+    (await observation.overview()).leases.map(({ namespace }) => namespace).sort();
+  expect([await seenBy(user), await seenBy(admin)]).toEqual([["a"], ["a", "b"]]);
+  await expect(user.observation.overview({ namespaces: ["b"] })).rejects.toThrow(ForbiddenError);
+});
+
+test("rw on one namespace is enough for a transaction of keys and messages", async () => {
+  const user = await holderOf({ default: "rw" });
+  await user.enqueue("in", "x");
+  await user.transaction(async (txn) => {
+    await txn.dequeue("in");
+    await (await txn.acquire("total")).save(1);
+    await txn.enqueue("out", "y");
+  }, terms);
+  expect(await user.load("total")).toBe(1);
+});
+
+test("a writer updates a key; a transaction that it may not decide frees its keys", async () => {
+  const writer = await holderOf({ default: "w" });
+  await writer.acquireForUpdate({ ...terms, key: "w" }, (held) => held.save(1));
+  const refused = writer.transaction(async (txn) => (await txn.acquire("w")).save(2), terms);
+  await expect(refused).rejects.toThrow(ForbiddenError);
+  const next = await writer.acquire({ ...terms, key: "w", waitMs: 0 });
+  expect(await next.load()).toBe(1);
+});
