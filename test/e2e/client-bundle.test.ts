@@ -41,7 +41,9 @@ test("a shell and the command of a run keep the bundle in another directory", as
     cd /
     lockd check key inner --owner me >/dev/null
     lockd set /n++ >/dev/null
+    lockd release --dry-run -o text | grep -q "would be committed: default:inner"
     lockd txn commit >/dev/null
+    lockd txn commit --dry-run | grep -q "is decided already"
     eval "$(lockd acquire inner)"
     lockd get --type raw`);
   expect(ended).toMatchObject({ code: 0, stdout: '{"n":2}\n' });

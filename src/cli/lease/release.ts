@@ -4,7 +4,7 @@ import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
 import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
-import { wouldDecide } from "../txn/decide.ts";
+import { type LookUp, wouldDecide } from "../txn/decide.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 
 export interface ReleasedLease {
@@ -19,8 +19,9 @@ export async function releaseLease(
   request: ReleaseRequest,
   call: LockdCall,
 ): Promise<ReleasedLease> {
-  // Only for the notes below; the release itself reports any error.
-  const before = await wouldRelease(lockd, request, call).catch(() => undefined);
+  // Only for the notes below, which are not worth an overview; the release reports any error.
+  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, call);
+  const before = await wouldRelease(lockd, request, call, explain).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
   if (before?.held === false) note(`${before.key} was not held under this lease any more`);
@@ -52,6 +53,7 @@ export async function wouldRelease(
   lockd: Lockd,
   request: ReleaseRequest,
   call: LockdCall,
+  lookUp?: LookUp,
 ): Promise<WouldRelease> {
   const { leaseId, fencingToken, txnId = "", rollback } = request;
   const state = rollback === true ? "rollback" : "commit";
@@ -65,7 +67,7 @@ export async function wouldRelease(
   }
   // A lease without changes is released alone, and the transaction continues without it.
   if (!staged && state === "commit") return { key, held, state, participants: [] };
-  const { participants } = await wouldDecide(lockd, { txnId, state, participants: [] }, call);
+  const { participants } = await wouldDecide(lockd, { txnId, state }, call, lookUp);
   if (participants.length > 0) return { key, held, state, participants };
   const own = { namespace, key: status.key, now: staged ? "staged" : "leased" };
   return { key, held, state, participants: [own] };

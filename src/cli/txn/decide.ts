@@ -1,6 +1,6 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
 
-import { failure, type LockdApiError, LockdError } from "../../api/errors.ts";
+import { ForbiddenError, failure, type LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type {
   DecideRequest,
@@ -113,13 +113,37 @@ export interface WouldDecide {
   readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
 }
 
+/** Finds a transaction's state and participants. @throws txn_not_found */
+export type LookUp = (
+  lockd: Lockd,
+  txnId: string,
+  call: LockdCall,
+) => Promise<TxnResult & Pick<WouldDecide, "participants">>;
+
+/** Explaining takes the right to read everything; others find theirs in the slower overview. */
+const explainOwn: LookUp = async (lockd, txnId, call) => {
+  try {
+    return await lockd.transactions.explain({ txnId }, call);
+  } catch (error) {
+    if (!(error instanceof ForbiddenError)) throw error;
+    const { transactions, moreTransactions } = await lockd.observation.overview({ limit: 0 }, call);
+    const open = transactions.find((one) => one.txnId === txnId);
+    if (open === undefined && moreTransactions) throw error;
+    // It is finished or unknown, so a replay has nothing to do but say which.
+    const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
+    const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
+    return { txnId, state, participants };
+  }
+};
+
 /** @throws txn_conflict when it is decided the other way */
 export async function wouldDecide(
   lockd: Lockd,
   { txnId, state, participants = [] }: Decision,
   call: LockdCall,
+  lookUp: LookUp = explainOwn,
 ): Promise<WouldDecide> {
-  const known = await lockd.transactions.explain({ txnId }, call).catch((error: unknown) => {
+  const known = await lookUp(lockd, txnId, call).catch((error: unknown) => {
     if (error instanceof LockdError && error.code === "txn_not_found") return undefined;
     throw error;
   });
