@@ -8,7 +8,7 @@ import { refuseDamage } from "./backup.ts";
 import type { StorePlace } from "./store-place.ts";
 import { storeIsMade } from "./verified-store.ts";
 
-/** @throws not_found, invalid_store, invalid_bundle, store_encrypted, store_owned, store errors */
+/** @throws invalid_store, invalid_bundle, store_encrypted, store_owned, store errors */
 export async function encryptPlace(
   { store, encryption }: StorePlace,
   options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
@@ -23,7 +23,7 @@ export async function encryptPlace(
   ]);
   // A mistyped path must not look like success.
   if (parseStoreUrl(store).kind !== "memory" && !(await storeIsMade(store))) {
-    throw failure("not_found", `${store}: there is no store yet`);
+    throw failure("invalid_store", `${store}: there is no store yet`);
   }
   const work = { label: "encrypting", total: undefined, counted: "objects" };
   const progress = new Progress(work, options.progress);

@@ -1,0 +1,78 @@
+/** Encryption at rest with the built program: a server, `kill -9`, backups and `lockd encrypt`. */
+import path from "node:path";
+import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
+import { HttpLockd } from "../../src/http/http-lockd.ts";
+import {
+  EncryptedPlace,
+  expectFilled,
+  filesWith,
+  fill,
+  marker,
+  oldKey,
+} from "../storage/encryption/encrypted-place.ts";
+import { Place } from "./lockd-process.ts";
+
+let place: Place;
+
+beforeEach(() => {
+  place = new Place();
+});
+afterEach(() => place.remove());
+
+async function serve(...words: readonly string[]) {
+  const server = await place.serve(["--disable-mtls", ...words]);
+  const lockd = new HttpLockd({ endpoints: server.url });
+  const kill = async (): Promise<void> => {
+    await lockd.close();
+    server.child.kill("SIGKILL");
+    await server.ended;
+  };
+  onTestFinished(kill);
+  return { ...server, lockd, kill };
+}
+
+test("a killed server leaves no plaintext, nor does a backup by a keyless client", async () => {
+  const keys = new EncryptedPlace();
+  const bundle = keys.bundle("old");
+  const server = await serve("--bundle", bundle, "--storage-encryption-snappy");
+  await fill(server.lockd);
+  const [found, backup, refused] = await Promise.all([
+    place.run(["query", `/text=${marker}`, "--refresh", "wait_for"]),
+    place.run(["backup", "one.backup"]),
+    place.run(["encrypt", "--bundle", keys.bundle("rotated")]),
+  ]);
+  expect(JSON.parse(found.stdout)).toEqual(["large", "small"]);
+  expect(backup.stdout).toContain(`encrypted with storage key ${oldKey.id}`);
+  expect(refused.stderr).toContain("stop it, then run `lockd encrypt` again");
+  await server.lockd.acquire({ key: "only-in-the-journal", owner: marker });
+  await server.kill();
+  expect(filesWith(place.directory)).toEqual([]);
+
+  const keyless = await place.run(["status", "small"]);
+  expect([keyless.code, keyless.stderr]).toEqual([2, expect.stringContaining(oldKey.id)]);
+  await expectFilled((await serve("--bundle", bundle)).lockd);
+  await place.run(["restore", "one.backup", "--store", keys.url, "--bundle", bundle]);
+  await keys.using({ bundle }, expectFilled);
+});
+
+test("a server warns about a plaintext store, which encrypt converts after a kill", async () => {
+  const bundle = new EncryptedPlace().bundle("old");
+  await place.run(["status", "small"]);
+  const server = await serve("--bundle", bundle);
+  expect(server.stderr()).toContain("run `lockd encrypt`");
+  await fill(server.lockd);
+  await server.lockd.queries.flushIndex({ mode: "wait" });
+  await server.kill();
+  expect(filesWith(place.directory).map((file) => path.extname(file))).toContain(".seg");
+  const { code, stdout } = await place.run(["encrypt"], { env: { LOCKD_BUNDLE: bundle } });
+  expect([code, stdout]).toEqual([0, expect.stringContaining("3 large bodies")]);
+  expect(filesWith(place.directory)).toEqual([]);
+  await expectFilled((await serve("--bundle", bundle)).lockd);
+});
+
+test("a server does not start with a bundle that lacks its storage key", async () => {
+  const bundle = new EncryptedPlace().bundle("keyless");
+  const words = ["serve", "--store", place.storeUrl, "--listen", "127.0.0.1:0", "--bundle", bundle];
+  const { code, stderr } = await place.run(words);
+  expect([code, stderr]).toEqual([2, expect.stringContaining("'lockd auth new server'")]);
+});
