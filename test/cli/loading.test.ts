@@ -121,3 +121,10 @@ test("help, version and usage errors load nothing of either", () => {
     expect(heavy).toEqual([]);
   }
 });
+
+test("only a command that issues a certificate loads the library for that", () => {
+  const out = ["--out", path.join(directory, "issued", "ca.pem")];
+  const loadsLibrary = (words: string[]) => loadedBy(words).some((file) => /@peculiar/.test(file));
+  expect(loadsLibrary(["auth", "new", "ca", ...out])).toBe(true);
+  expect(loadsLibrary(["auth", "verify", "--in", out[1] ?? ""])).toBe(false);
+});

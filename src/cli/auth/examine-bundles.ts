@@ -14,16 +14,22 @@ import { bundlesIn, type Family, families, familyOf, readBlocks } from "./read-b
 
 interface ExamineFlags extends FormFlags {
   readonly config?: string | undefined;
+  /** The global flag; here it means the same as `--in`. */
+  readonly bundle?: string | undefined;
   readonly in?: readonly string[] | undefined;
   readonly "server-in"?: string | undefined;
 }
 
 const titles: Readonly<Record<Family, string>> = { ca: "CA", server: "Server", client: "Client" };
 
+function named(flags: ExamineFlags): string[] {
+  return [flags.in ?? [], flags.bundle ?? []].flat();
+}
+
 /** The files of `--in`, else those of the config directory and the configured server bundle. */
 function chosen(wanted: Family | undefined, flags: ExamineFlags, places: ServerPlaces) {
-  if (flags.in !== undefined) {
-    const files = flags.in.map((given) => placeOf(given, "a bundle", process.env));
+  if (named(flags).length > 0) {
+    const files = named(flags).map((given) => placeOf(given, "a bundle", process.env));
     return files.map((file) => ({ file, family: wanted ?? familyOf(file) }));
   }
   return (wanted === undefined ? families : [wanted]).flatMap((family) => {
@@ -42,7 +48,7 @@ export async function inspectBundles(wanted: Family | undefined, flags: ExamineF
   const places = await serverPlaces(flags, process.env);
   const reports = chosen(wanted, flags, places).map(({ file, family }) => {
     const read = () => bundleFacts(file, readBlocks(file, family));
-    const facts = flags.in === undefined ? orUndefined(read) : read();
+    const facts = named(flags).length === 0 ? orUndefined(read) : read();
     const problems = bundleProblems(file, family, { nowMs: Date.now() }).map(({ text }) => text);
     const own = problems.map((text) => text.replace(`${file}: `, () => ""));
     const text = facts === undefined ? `${plainText(problems.join())}\n` : factsText(facts, own);

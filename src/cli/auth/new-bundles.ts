@@ -172,7 +172,8 @@ export async function writeClient(
   const uris = urisFor(claims === undefined ? "tc" : "sdk", commonName, claims ?? everything);
   const leaf = await leafBlocks(file, ca, { ...terms, uris, usages: ["clientAuth"], hosts: [] });
   const old = blocksAt(file);
-  await saveBundle(file, [...leaf.blocks, ...old.filter(isUnknown)]);
+  const { kept } = furtherCas(orUndefined(() => certificatesIn(old, file)) ?? [], ca.certificate);
+  await saveBundle(file, [...leaf.blocks, ...kept.map(certificateBlock), ...old.filter(isUnknown)]);
   const replaced = "copies of the replaced bundle stay valid; see 'lockd auth revoke --help'";
   return { file, notes: [...leaf.notes, ...(old.length === 0 ? [] : [replaced])] };
 }

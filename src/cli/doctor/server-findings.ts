@@ -46,7 +46,9 @@ export function failureFinding(label: string, error: unknown): Finding {
   }
   const entry = errorEntry(code);
   if (entry?.exit === exitCodes.denied) {
-    return failed("server", `${label} cannot be used: ${reasonOf(error)}`, entry.next);
+    const verify = "lockd auth verify client --in BUNDLE, here and on the server";
+    const fix = code === "tls_fatal" ? verify : entry.next;
+    return failed("server", `${label} cannot be used: ${reasonOf(error)}`, fix);
   }
   const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
   return failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix);

@@ -37,7 +37,8 @@ export default class AuthRevoke extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(AuthRevoke);
     const serials = serialsOf(argv);
-    const source = (await serverPlaces(flags, process.env)).bundle(flags["server-in"]);
+    const places = await serverPlaces(flags, process.env);
+    const source = places.bundle(flags["server-in"] ?? flags.bundle);
     const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
     const target = { file, ifThere: flags.force || file === source ? "replace" : "fail" } as const;
     const done = await revoke({ serials, source, target, propagates: flags.propagate });

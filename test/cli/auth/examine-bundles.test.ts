@@ -117,7 +117,7 @@ describe("with bundles", () => {
 
   test("a client of another CA fails until the server trusts that CA", async () => {
     writeFileSync(at("guest.pem"), (await (await TestCa.make("lockd-ca")).client()).pem);
-    expect(await failure("--in", at("guest.pem"))).toContain("another CA");
+    expect(await failure("--bundle", at("guest.pem"))).toContain("another CA");
     await run("tc:trust:add", "--ca", at("guest.pem"));
     expect((await run("auth:verify", "--in", at("guest.pem"))).code).toBe(0);
   });

@@ -139,8 +139,8 @@ describe("where it is written", () => {
   });
 });
 
-describe("a server bundle that is issued again", () => {
-  test("keeps its node id, denylist and unknown blocks", async () => {
+describe("a bundle that is issued again", () => {
+  test("for a server keeps its node id, denylist and unknown blocks", async () => {
     await issue("ca");
     const first = await issue("server", "--hosts", "locks");
     await run("auth:revoke", "a1");
@@ -164,24 +164,19 @@ describe("a server bundle that is issued again", () => {
     }
   });
 
-  test("trusts the old CA only during a change-over that was begun by hand", async () => {
+  const kinds = ["server", "client"];
+
+  test.each(kinds)("a %s trusts the old CA only during a planned change-over", async (kind) => {
     await issue("ca", "--cn", "old");
-    await issue("server");
+    await issue(kind);
     await issue("ca", "--cn", "new", "--out", at("next.pem"));
-    copyFileSync(at("server.pem"), at("both.pem"));
+    copyFileSync(at(`${kind}.pem`), at("both.pem"));
     rewrite("both.pem", (blocks) => [...blocks, ...blocksOf("next.pem").slice(0, 1)]);
     const casAfter = async (name: string) => {
-      const { cas } = await issue(
-        "server",
-        "--ca-in",
-        at("next.pem"),
-        "--out",
-        at(name),
-        "--force",
-      );
+      const { cas } = await issue(kind, "--ca-in", at("next.pem"), "--out", at(name), "--force");
       return cas.map(({ subject }) => subject);
     };
-    expect(await casAfter("server.pem")).toEqual(["CN=new"]);
+    expect(await casAfter(`${kind}.pem`)).toEqual(["CN=new"]);
     expect(await casAfter("both.pem")).toEqual(["CN=new", "CN=old"]);
   });
 });

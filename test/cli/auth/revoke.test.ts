@@ -31,10 +31,12 @@ test("--propagate=false changes only the named one, whose entries are kept later
   ]);
 });
 
-test("the server bundle of the configuration is the default", async () => {
+test("the server bundle of the configuration is the default; --bundle names another", async () => {
   writeFileSync(at("config.yaml"), `bundle: ${at("server02.pem")}\n`);
   await run("auth:revoke", "a", "--no-propagate");
   expect(lists()).toEqual([[], ["a"]]);
+  await run("auth:revoke", "b", "--no-propagate", "--bundle", at("server.pem"));
+  expect(lists()).toEqual([["b"], ["a"]]);
 });
 
 test("revocations at the same time are all kept", async () => {
