@@ -39,6 +39,16 @@ describe("with TLS", () => {
     expect(guardEvents(story.lines)).toEqual([...Array(4).fill("suspicious"), ...after]);
   });
 
+  test("clients that gave up on a stalled server are not to blame", async () => {
+    const story = await tlsStory({ isGuarded: true });
+    await story.clock.sleep(15_000);
+    for (let count = 0; count < 6; count += 1) await once(tcpTo(story.url).end(), "close");
+    expect(await story.visit(presenting(user))).toBe("served");
+    await story.clock.advance(5_000);
+    tcpTo(story.url).end();
+    await until(() => expect(guardEvents(story.lines)).toEqual(["suspicious"]));
+  });
+
   test("a revoked certificate counts, but not the connections that a reload closes", async () => {
     const story = await tlsStory({ isGuarded: true });
     const open = story.http2();

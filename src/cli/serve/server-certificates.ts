@@ -60,7 +60,7 @@ export class ServerCertificates {
   /** For the gauges. */
   summary() {
     const { leaf, cas } = this.#bundle;
-    const ca = cas.find((one) => leaf.checkIssued(one)) ?? cas[0];
+    const ca = cas.find((one) => leaf.verify(one.publicKey)) ?? cas[0];
     return {
       serverEndsAtMs: leaf.validToDate.getTime(),
       caEndsAtMs: ca.validToDate.getTime(),

@@ -86,10 +86,10 @@ function trustedUntilMs(path: readonly X509Certificate[], cas: readonly X509Cert
 }
 
 /** By signature: all CAs that lockd makes have the same name by default. */
-export function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {
+function hasSigned(issuer: X509Certificate, certificate: X509Certificate): boolean {
   return issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }
 
-export function endOf({ validToDate }: X509Certificate): number {
+function endOf({ validToDate }: X509Certificate): number {
   return validToDate.getTime();
 }

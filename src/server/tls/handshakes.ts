@@ -10,6 +10,7 @@ import { formatPem } from "../../security/pem.ts";
 import type { ConnectionGuard } from "../protection/connection-guard.ts";
 import { endLingering } from "../refusals.ts";
 import { chainRefusal, type Peer, type TlsMaterial } from "./client-trust.ts";
+import { StallWatch } from "./stall-watch.ts";
 
 export const sys = "api.http.server";
 
@@ -47,11 +48,13 @@ export class Handshakes {
   /** By their addresses, which are all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, Presented>();
+  readonly #stalls: StallWatch;
   #server: Server;
 
   constructor(material: TlsMaterial, parts: HandshakeParts) {
     this.#parts = parts;
     this.#server = this.#serverOf(material);
+    this.#stalls = new StallWatch(parts.clock);
   }
 
   /** For the handshakes that begin from now on. */
@@ -69,7 +72,7 @@ export class Handshakes {
     });
     const failed = (): void => {
       settle();
-      guard?.suspect(remote, "tls_handshake");
+      if (!this.#stalls.hasStalled) guard?.suspect(remote, "tls_handshake");
     };
     const settle = (): void => {
       deadline.cancel();
@@ -84,6 +87,7 @@ export class Handshakes {
 
   /** Drops the handshakes in progress, and holds that against nobody. */
   close(): void {
+    this.#stalls.stop();
     for (const { socket, settle } of this.#pending.values()) {
       settle();
       socket.destroy();

@@ -7,7 +7,7 @@ import { identityOf, serialOf } from "../../security/certificate.ts";
 import { type AccessRules, callerOf } from "../access.ts";
 import { type Http2Parts, http2Server } from "../http2/http2-server.ts";
 import type { Connections } from "../listener.ts";
-import { judge, type Peer, type TlsMaterial } from "./client-trust.ts";
+import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
 import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
 
 /** How long a connection may outlive its certificate. */
@@ -73,18 +73,21 @@ export class TlsConnections implements Connections {
   }
 
   #admit(socket: TLSSocket, peer: Peer): boolean {
-    if (!this.#judge(socket, peer)) return false;
+    if (!this.#apply(this.#verdictOn(peer), socket, peer)) return false;
     this.#open.add(socket);
     socket.once("close", () => this.#open.delete(socket));
     (socket.alpnProtocol === "h2" ? this.#http2 : this.#parts.http1).accept(socket);
     return true;
   }
 
+  #verdictOn(peer: Peer): Verdict {
+    return judge(peer, this.#material, this.#parts.clock.wallMs());
+  }
+
   /** Records who is behind the connection, or logs why it is refused. */
-  #judge(socket: Socket, peer: Peer): boolean {
-    const { clock, telemetry } = this.#parts;
+  #apply(verdict: Verdict, socket: Socket, peer: Peer): boolean {
+    const { telemetry } = this.#parts;
     const { leaf } = peer;
-    const verdict = judge(peer, this.#material, clock.wallMs());
     if (verdict.kind === "accepted") {
       const caller = callerOf(leaf, verdict.trust, this.#rules);
       this.#admissions.set(socket, { peer, caller, untilMs: verdict.untilMs });
@@ -99,10 +102,17 @@ export class TlsConnections implements Connections {
 
   /** Judges again the connections whose verdict ends by this time. */
   #review(byMs: number): void {
+    // Thousands of connections share a few certificates, and checking signatures takes time.
+    const verdicts = new Map<string, Verdict>();
     for (const socket of this.#open) {
       const admission = this.#admissions.get(socket);
       if (admission === undefined || admission.untilMs > byMs) continue;
-      if (!this.#judge(socket, admission.peer)) socket.destroy();
+      const { peer } = admission;
+      const chain = [peer.leaf, ...peer.issuers].map(({ fingerprint256 }) => fingerprint256);
+      const key = `${chain} ${peer.chainError}`;
+      const verdict = verdicts.get(key) ?? this.#verdictOn(peer);
+      verdicts.set(key, verdict);
+      if (!this.#apply(verdict, socket, peer)) socket.destroy();
     }
   }
 

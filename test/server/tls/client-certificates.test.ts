@@ -7,10 +7,13 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test } from "vitest";
+import type { Tracing } from "../../../src/engine/ports/tracing.ts";
 import { identityOf } from "../../../src/security/certificate.ts";
 import { type Issued, issueLeaf, keyBlock } from "../../../src/security/issue.ts";
+import { tracedRequests } from "../../../src/server/observe/traced-requests.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";
+import { post } from "../raw-chunks.ts";
 import { call } from "../raw-http.ts";
 import { presenting } from "../tls-clients.ts";
 import { ca, health, serverBundle, tlsStory, user } from "./tls-story.ts";
@@ -259,4 +262,28 @@ test("requests are logged with their caller, over both versions of HTTP", async 
   await story.visit(presenting(user));
   const own = story.lines.filter((line) => line.client_identity === `CN=client#${user.serial}`);
   expect(own.map(({ event }) => event)).toEqual(["http.request.failure", "http.request.complete"]);
+});
+
+test("over HTTP/1.1 a client may still pipeline requests, stop sending and read on", async () => {
+  const raw = (await tlsStory()).http1();
+  const acquire = (more: object) => post("/v1/acquire", JSON.stringify({ key: "k", ...more }));
+  await once(raw.socket, "secureConnect");
+  raw.socket.end(acquire({ owner: "a" }) + acquire({ owner: "b", block_seconds: 600 }));
+  await raw.closed();
+  expect(raw.heard.match(/HTTP\/1.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 409"]);
+});
+
+test("spans say that the caller was identified", async () => {
+  const starts: object[] = [];
+  const span = { set() {}, event() {}, fail() {} };
+  const within: Tracing["within"] = (start, run) => {
+    starts.push(start.attributes ?? {});
+    return run(span);
+  };
+  const observer = tracedRequests({ within } as Tracing);
+  await (await tlsStory({ serverOptions: { observer } })).visit(presenting(user));
+  expect(starts.at(-1)).toMatchObject({
+    "lockd.enforce_identity": true,
+    "lockd.has_client_identity": true,
+  });
 });
