@@ -2,6 +2,7 @@
  * Index files in a store directory: `index/<number>.db`. A file that is damaged, has an old format
  * or holds too much garbage is never repaired. A successor with the next number is built, and older
  * files are deleted once it is complete. So no file is rewritten under a process that has it open.
+ * An encrypted store has snapshots there instead (`index-snapshots.ts`).
  */
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";

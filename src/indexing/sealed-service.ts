@@ -13,7 +13,7 @@ import { type IndexLimits, SealedIndex } from "./sealed-index.ts";
 /** Share of the machine's or container's memory that an index may take. */
 const memoryShare = 1 / 4;
 
-/** Lookups wait about 70 ms while a part of this size is copied for a snapshot. */
+/** Lookups wait about 0.1 s while a part of this size is copied for a snapshot. */
 const partBytesDefault = 128 * 1024 * 1024;
 
 export interface IndexSealing {

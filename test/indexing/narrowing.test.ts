@@ -1,11 +1,11 @@
 /** What the index narrows, and what it must not, on one document with every kind of value. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type IndexPlan, indexPlanOf } from "../../src/indexing/index-plan.ts";
 import { compileSelector } from "../../src/lql/match/compile-selector.ts";
 import { printPath } from "../../src/lql/path.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
-import { IndexedStore } from "./indexed-store.ts";
+import { type IndexedStore, indexKinds } from "./indexed-store.ts";
 
 const document = JSON.stringify({
   s: "Open",
@@ -70,24 +70,26 @@ const refused = [
   "/list[]/v=3",
 ];
 
-let indexed: IndexedStore;
-beforeAll(async () => {
-  indexed = await IndexedStore.onDisk("shared");
-  await indexed.put("default:k", document);
-  await indexed.index.flush("default");
-});
-afterAll(() => indexed.close());
+describe.each(Object.entries(indexKinds))("%s", (_kind, open) => {
+  let indexed: IndexedStore;
+  beforeAll(async () => {
+    indexed = await open();
+    await indexed.put("default:k", document);
+    await indexed.index.flush("default");
+  });
+  afterAll(() => indexed.close());
 
-test.each(found)("a candidate for %s", async (text) => {
-  const selector = checkSelector(parseSelector(text));
-  const nowMs = indexed.clock.wallMs();
-  expect(compileSelector(selector, { nowMs }).matches(Buffer.from(document))).toBe(true);
-  expect(await indexed.candidates("default", selector)).toEqual(["k"]);
-});
+  test.each(found)("a candidate for %s", async (text) => {
+    const selector = checkSelector(parseSelector(text));
+    const nowMs = indexed.clock.wallMs();
+    expect(compileSelector(selector, { nowMs }).matches(Buffer.from(document))).toBe(true);
+    expect(await indexed.candidates("default", selector)).toEqual(["k"]);
+  });
 
-test.each(refused)("not a candidate for %s", async (text) => {
-  const selector = checkSelector(parseSelector(text));
-  expect(await indexed.candidates("default", selector)).toEqual([]);
+  test.each(refused)("not a candidate for %s", async (text) => {
+    const selector = checkSelector(parseSelector(text));
+    expect(await indexed.candidates("default", selector)).toEqual([]);
+  });
 });
 
 test.each<[string, unknown]>([
