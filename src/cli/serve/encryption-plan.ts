@@ -10,7 +10,7 @@ function defaultBundle(env: NodeJS.ProcessEnv): string | undefined {
   return directory && path.join(directory, "server.pem");
 }
 
-/** A server passes its bundle, which may also be the one in the default place. @throws UsageError */
+/** A server passes its bundle, which may also be the default one. @throws UsageError */
 export function encryptionPlan(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,

@@ -4,20 +4,18 @@
  * its tag. The last chunk is shorter, and may be empty. A chunk's nonce holds its number and
  * whether it is the last, so chunks cannot be reordered, repeated or dropped.
  */
-import type { KeyObject } from "node:crypto";
+import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
 import { ExactReads } from "../../bytes/exact-reads.ts";
 import { freeBytes } from "../../bytes/free-bytes.ts";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { Compression } from "./compression.ts";
 import {
-  associatedData,
   checkHeader,
   DataKeys,
-  decryptMessage,
-  encryptMessage,
   headerBytes,
   isCompressed,
+  keyIdAt,
   markCompressed,
   notAuthentic,
   tagBytes,
@@ -100,6 +98,44 @@ export class BodyCipher {
       throw error;
     }
   }
+}
+
+/**
+ * What is authenticated beside the ciphertext. The rest of the header needs no mention: with
+ * another key id or data key, nothing decrypts.
+ */
+function associatedData(header: Buffer, context: string): Buffer {
+  const data = Buffer.from(`....${context}`);
+  for (let at = 0; at < keyIdAt; at += 1) data[at] = header[at] ?? 0;
+  return data;
+}
+
+/** One message of AES-256-GCM. No two messages under a key may have the same nonce. */
+interface Message {
+  readonly key: KeyObject;
+  readonly nonce: Buffer;
+  readonly associated: Buffer;
+}
+
+function encryptMessage({ key, nonce, associated }: Message, plain: Uint8Array) {
+  const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associated);
+  const text = cipher.update(plain);
+  cipher.final();
+  return { text, tag: cipher.getAuthTag() };
+}
+
+/** Takes the ciphertext with its tag behind it. @throws StoreFailure "corrupt" */
+function decryptMessage(message: Message, context: string, bytes: Buffer): Buffer {
+  if (bytes.length < tagBytes) throw notAuthentic(context);
+  const decipher = createDecipheriv("aes-256-gcm", message.key, message.nonce);
+  decipher.setAAD(message.associated).setAuthTag(bytes.subarray(-tagBytes));
+  const plain = decipher.update(bytes.subarray(0, -tagBytes));
+  try {
+    decipher.final();
+  } catch {
+    throw notAuthentic(context);
+  }
+  return plain;
 }
 
 /** Gives the key, nonce and associated data of one chunk after the other. */

@@ -85,7 +85,7 @@ export class DataKeys {
 }
 
 /** Moves a key out of the JavaScript heap. */
-function secret(bytes: Buffer): KeyObject {
+export function secret(bytes: Buffer): KeyObject {
   const key = createSecretKey(bytes);
   bytes.fill(0);
   return key;
@@ -112,44 +112,6 @@ export function isCompressed(header: Buffer): boolean {
 
 export function markCompressed(header: Buffer): void {
   header[compressedAt] = 1;
-}
-
-/**
- * What is authenticated beside the ciphertext. The rest of the header needs no mention: with
- * another key id or data key, nothing decrypts.
- */
-export function associatedData(header: Buffer, context: string): Buffer {
-  const data = Buffer.from(`....${context}`);
-  for (let at = 0; at < keyIdAt; at += 1) data[at] = header[at] ?? 0;
-  return data;
-}
-
-/** One message of AES-256-GCM. No two messages under a key may have the same nonce. */
-interface Message {
-  readonly key: KeyObject;
-  readonly nonce: Buffer;
-  readonly associated: Buffer;
-}
-
-export function encryptMessage({ key, nonce, associated }: Message, plain: Uint8Array) {
-  const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associated);
-  const text = cipher.update(plain);
-  cipher.final();
-  return { text, tag: cipher.getAuthTag() };
-}
-
-/** Takes the ciphertext with its tag behind it. @throws StoreFailure "corrupt" */
-export function decryptMessage(message: Message, context: string, bytes: Buffer): Buffer {
-  if (bytes.length < tagBytes) throw notAuthentic(context);
-  const decipher = createDecipheriv("aes-256-gcm", message.key, message.nonce);
-  decipher.setAAD(message.associated).setAuthTag(bytes.subarray(-tagBytes));
-  const plain = decipher.update(bytes.subarray(0, -tagBytes));
-  try {
-    decipher.final();
-  } catch {
-    throw notAuthentic(context);
-  }
-  return plain;
 }
 
 export function notAuthentic(context: string): StoreFailure {

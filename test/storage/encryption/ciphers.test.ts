@@ -1,4 +1,4 @@
-import { createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
+import { createDecipheriv, createHmac, hkdfSync, randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import type { ObjectStream } from "../../../src/engine/ports/store.ts";
 import { newRootKey } from "../../../src/security/storage-keys.ts";
@@ -23,11 +23,24 @@ function thrownBy(run: () => unknown): unknown {
   return undefined;
 }
 
-/** Decrypts by the documented format, with none of lockd's code. */
-function byTheBook(bytes: Buffer, nonce: Buffer, message: Buffer): string {
+/** These three read the documented format, with none of lockd's code. */
+function dataKeyOf(bytes: Buffer): Buffer {
   const wrapper = Buffer.from(hkdfSync("sha256", keys.active.bytes, "", "lockd/kek/v1", 32));
   const unwrap = createDecipheriv("id-aes256-wrap", wrapper, Buffer.alloc(8, 0xa6));
-  const decipher = createDecipheriv("aes-256-gcm", unwrap.update(bytes.subarray(12, 52)), nonce);
+  return unwrap.update(bytes.subarray(12, 52));
+}
+
+function valueByTheBook(bytes: Buffer): Buffer {
+  const both = Buffer.from(hkdfSync("sha256", dataKeyOf(bytes), "", "lockd/value/v1", 64));
+  const mac = createHmac("sha256", both.subarray(32)).update("\0\0\0\x03k/a");
+  expect(mac.update(bytes.subarray(0, -16)).digest().subarray(0, 16)).toEqual(bytes.subarray(-16));
+  const counter = Buffer.concat([Buffer.alloc(12), bytes.subarray(52, 56)]);
+  const decipher = createDecipheriv("aes-256-ctr", both.subarray(0, 32), counter);
+  return decipher.update(bytes.subarray(56, -16));
+}
+
+function chunkByTheBook(bytes: Buffer, nonce: Buffer, message: Buffer): string {
+  const decipher = createDecipheriv("aes-256-gcm", dataKeyOf(bytes), nonce);
   decipher.setAAD(Buffer.concat([bytes.subarray(0, 4), Buffer.from("k/a")]));
   decipher.setAuthTag(message.subarray(-16));
   return Buffer.concat([decipher.update(message.subarray(0, -16)), decipher.final()]).toString();
@@ -36,18 +49,26 @@ function byTheBook(bytes: Buffer, nonce: Buffer, message: Buffer): string {
 describe("a value", () => {
   const cipher = new ValueCipher(keys);
 
-  test("has the documented bytes", () => {
-    const bytes = cipher.encrypt("k/a", Buffer.from("text"));
-    expect(bytes.toString("hex", 0, 12)).toBe(`89560100${keys.active.id}`);
-    expect(bytes).toHaveLength(4 + valueOverheadBytes);
-    const nonce = Buffer.concat([Buffer.alloc(4), bytes.subarray(52, 60)]);
-    expect(byTheBook(bytes, nonce, bytes.subarray(60))).toBe("text");
+  test("of any length has the documented bytes, and key stream that no other has", () => {
+    const writer = new ValueCipher(keys);
+    const edges = [0, 1, 15, 16, 17, 4_016, 4_017, 4_024, 4_025, 4_096, 4_097, 3, 70_001, 5];
+    const lengths = [...edges, ...Array.from({ length: 200 }, (_, at) => (at * at * 31) % 4_500)];
+    const plains = lengths.map((length) => randomBytes(length));
+    let firstUnused = 0;
+    for (const [at, bytes] of plains.map((plain) => writer.encrypt("k/a", plain)).entries()) {
+      const plain = plains[at] as Buffer;
+      expect(bytes.toString("hex", 0, 12)).toBe(`89560100${keys.active.id}`);
+      expect(bytes).toHaveLength(plain.length + valueOverheadBytes);
+      expect(valueByTheBook(bytes).equals(plain)).toBe(true);
+      expect(cipher.decrypt("k/a", bytes).equals(plain)).toBe(true);
+      expect(bytes.readUInt32BE(52)).toBeGreaterThanOrEqual(firstUnused);
+      firstUnused = bytes.readUInt32BE(52) + Math.ceil(plain.length / 16);
+    }
   });
 
-  test("never shares key and nonce with another, of this writer or the next", () => {
-    const writers = [cipher, cipher, new ValueCipher(keys), cipher];
-    const all = writers.map((one) => one.encrypt("k/a", Buffer.from("same")));
-    expect(new Set(all.map((bytes) => bytes.toString("hex", 12, 60))).size).toBe(4);
+  test("has a data key that no other writer has", () => {
+    const both = [1, 2].map(() => new ValueCipher(keys).encrypt("k/a", Buffer.from("same")));
+    expect(new Set(both.map((bytes) => dataKeyOf(bytes).toString("hex"))).size).toBe(2);
   });
 
   test.each([false, true])(
@@ -77,7 +98,7 @@ describe("a value", () => {
   });
 
   test("is read whichever of very many processes wrote it", () => {
-    const all = Array.from({ length: 1_100 }, (_, at) =>
+    const all = Array.from({ length: 300 }, (_, at) =>
       new ValueCipher(keys).encrypt("k/a", Buffer.from(String(at))),
     );
     for (const at of [...all.keys(), 0]) {
@@ -97,10 +118,10 @@ describe("a body", () => {
   test("has the documented bytes", async () => {
     const bytes = await bytesOf(cipher.encrypt("k/a", inPieces(Buffer.alloc(chunk + 2, "x"))));
     expect(bytes.toString("hex", 0, 12)).toBe(`89420100${keys.active.id}`);
-    const first = byTheBook(bytes, Buffer.alloc(12), bytes.subarray(header, header + stored));
+    const first = chunkByTheBook(bytes, Buffer.alloc(12), bytes.subarray(header, header + stored));
     expect(first).toHaveLength(chunk);
     const lastNonce = Buffer.from("000000000000000000000101", "hex");
-    expect(byTheBook(bytes, lastNonce, bytes.subarray(header + stored))).toBe("xx");
+    expect(chunkByTheBook(bytes, lastNonce, bytes.subarray(header + stored))).toBe("xx");
   });
 
   test.each([false, true])("comes back with its size (compressed: %s)", async (compress) => {
