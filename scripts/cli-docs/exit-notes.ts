@@ -7,7 +7,7 @@ import { exitMeanings } from "../error-docs.ts";
 const always = [0, 1, 2];
 
 /** Added for commands that use a store or a server, which is all but `offline`. */
-const reaching = [8, 9, 10, 12];
+const reaching = [7, 8, 9, 10, 12];
 
 /** Pages and commands that use neither. */
 const offline = new Set([
@@ -18,12 +18,15 @@ const offline = new Set([
   "completion",
   "txn:begin",
   "fence",
+  "auth",
+  "tc",
 ]);
 
 const busy = "somebody else holds the key, and the wait is over";
 const leaseGone = "the lease is gone; nothing was changed";
 const condition = "`--if-version` or `--if-etag` does not hold";
 const notThisDelivery = "this delivery is over: the message may belong to another consumer";
+const fileExists = "the file exists; `--force` replaces it";
 const interrupted = { 130: "interrupted by SIGINT", 143: "ended by SIGTERM" } as const;
 
 /** `lockd check` always exits with the codes of a monitoring plugin. */
@@ -90,7 +93,14 @@ const particular: Readonly<Record<string, Notes>> = {
   top: interrupted,
   tui: { 2: "no terminal (without `--once`), or a wrong flag or value", ...interrupted },
   serve: { 0: "ended by SIGTERM or SIGINT after draining", 8: "the store cannot be served" },
-  "config:gen": { 4: "the file exists; `--force` replaces it" },
+  ...Object.fromEntries(
+    ["ca", "server", "client", "tcclient"].map((kind) => [`auth:new:${kind}`, { 4: fileExists }]),
+  ),
+  "auth:revoke": { 1: "not every server bundle could be changed; or a failure", 4: fileExists },
+  "auth:verify": { 11: "a bundle would not work" },
+  "tc:trust:remove": { 3: "there is no such entry" },
+  encrypt: interrupted,
+  "config:gen": { 4: fileExists },
   "namespace:set:query": { 4: "`--if-match` does not hold" },
   "index:flush": { 4: "too many flushes are running" },
   "queue:dlq:show": { 3: "there is no such dead letter" },

@@ -27,6 +27,7 @@ export const purposes: readonly Purpose[] = [
       ...["config", "context", "verify", "doctor", "check", "bench", "version"],
     ],
   },
+  { title: "Certificates and encryption", pages: ["auth", "tc", "encrypt"] },
   { title: "In the shell", pages: ["completion", "autocomplete", "help"] },
 ];
 
