@@ -37,7 +37,7 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
     try {
       if (bare.keyNote === undefined) return bare;
       const { openEncrypted } = await import("./encryption/open-encrypted.ts");
-      return await openEncrypted(bare, bare.keyNote, encryption);
+      return await openEncrypted(bare, encryption);
     } catch (error) {
       await bare.close();
       if (!(error instanceof StoreFailure)) throw error;

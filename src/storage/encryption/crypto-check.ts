@@ -7,8 +7,7 @@ import { isCorrupt } from "./data-keys.ts";
 import { encryptedStore } from "./encrypted-store.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { keysOfStore } from "./find-keys.ts";
-import { decodeKeyNote } from "./key-note.ts";
-import { rootKeysToOpen } from "./open-encrypted.ts";
+import { unlock } from "./open-encrypted.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
 /** Milliseconds of reading records, and as many of reading bodies; a large store is sampled. */
@@ -30,8 +29,7 @@ interface Findings {
  * @returns a remark for the report @throws what is wrong
  */
 export async function checkCrypto(bare: LastingStore, options: EncryptionOptions): Promise<string> {
-  const note = decodeKeyNote(bare.keyNote ?? "", bare.label);
-  const rootKeys = rootKeysToOpen(bare.label, note, options);
+  const { note, rootKeys } = unlock(bare, options);
   const keys = keysOfStore(rootKeys, note);
   const probe = randomBytes(100);
   const encrypted = new ValueCipher(keys, options).encrypt("probe", probe);

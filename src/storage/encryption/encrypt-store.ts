@@ -16,6 +16,7 @@ import {
   encodeKeyNote,
   type KeyNote,
   newKeyNote,
+  refuseForgedNote,
   settled,
   withActiveKey,
 } from "./key-note.ts";
@@ -72,7 +73,7 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
         isLast = page.isLast;
       }
       const finished = settled(begun, { hasOldData: false });
-      if (erasesOldData) await store.replaceKeyNote(encodeKeyNote(finished));
+      if (erasesOldData) await store.replaceKeyNote(encodeKeyNote(finished, roots));
     } finally {
       await store.close();
     }
@@ -99,6 +100,8 @@ async function begin(store: LastingStore, roots: StorageKeys): Promise<KeyNote> 
   if (note.keyIds.some((id) => keyById(roots, id) === undefined)) {
     throw failure("store_encrypted", `${label} has just been encrypted with another key`);
   }
-  if (encodeKeyNote(note) !== keyNote) await store.replaceKeyNote(encodeKeyNote(note));
+  if (keyNote !== undefined) refuseForgedNote(keyNote, label, roots);
+  const text = encodeKeyNote(note, roots);
+  if (text !== keyNote) await store.replaceKeyNote(text);
   return note;
 }

@@ -1,7 +1,10 @@
 /** What an encrypted store says about itself, in plaintext. */
-import { randomUUID } from "node:crypto";
+import assert from "node:assert";
+import { createHmac, randomUUID } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { failure } from "../../api/errors.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { derivedKey } from "./data-keys.ts";
 
 const formatVersion = 1;
 
@@ -33,22 +36,45 @@ export function settled(note: KeyNote, { hasOldData }: Pick<KeyNote, "hasOldData
   return { ...note, keyIds: note.keyIds.slice(0, 1), isConverting: false, hasOldData };
 }
 
-/** With a checksum: under a damaged salt every record would look damaged instead. */
-export function encodeKeyNote({ salt, keyIds, isConverting, hasOldData }: KeyNote): string {
+/**
+ * Ends with a MAC under the active key, so that nobody else can declare a conversion and have
+ * plaintext of theirs encrypted, and with a checksum for readers that have no key.
+ */
+export function encodeKeyNote(note: KeyNote, roots: StorageKeys): string {
+  const { salt, keyIds, isConverting, hasOldData } = note;
+  const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
+  assert(root !== undefined, "the keys of a note were found before");
   const members = { v: formatVersion, salt, keyIds, isConverting, hasOldData };
+  const key = derivedKey(root.bytes, "lockd/note/v1", salt);
+  const mac = createHmac("sha256", key).update(JSON.stringify(members)).digest("hex");
+  return withChecksum({ ...members, mac });
+}
+
+function withChecksum(members: object): string {
   return JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) });
 }
 
-/** @throws store_version_unknown, store_unusable */
+/** Needs no key, and so cannot tell a forgery. @throws store_version_unknown, store_unusable */
 export function decodeKeyNote(text: string, label: string): KeyNote {
-  const { v, crc: _crc, ...note } = parsed(text);
+  const { crc: _crc, ...members } = parsed(text);
+  const { v, mac: _mac, ...note } = members;
   if (typeof v === "number" && v !== formatVersion) {
     const known = `this lockd knows format ${formatVersion}`;
     throw failure("store_version_unknown", `${label} is encrypted in format ${v}; ${known}`);
   }
-  if (encodeKeyNote(note as unknown as KeyNote) === text) return note as unknown as KeyNote;
-  const detail = `${label} is encrypted, and its note of keys is damaged; restore it from a backup`;
-  throw failure("store_unusable", detail);
+  const hasKeys = Array.isArray(note.keyIds) && /^[0-9a-f,]+$/.test(note.keyIds.join());
+  if (!hasKeys || withChecksum(members) !== text) throw damagedNote(label);
+  return note as unknown as KeyNote;
+}
+
+/** `roots` must hold the note's keys. @throws store_unusable */
+export function refuseForgedNote(text: string, label: string, roots: StorageKeys): void {
+  if (encodeKeyNote(decodeKeyNote(text, label), roots) !== text) throw damagedNote(label);
+}
+
+function damagedNote(label: string): Error {
+  const problem = "its note of keys is damaged or was changed; restore it from a backup";
+  return failure("store_unusable", `${label} is encrypted, and ${problem}`);
 }
 
 function parsed(text: string): Readonly<Record<string, unknown>> {

@@ -11,41 +11,39 @@ import {
   encodeKeyNote,
   type KeyNote,
   newKeyNote,
+  refuseForgedNote,
   settled,
   withActiveKey,
 } from "./key-note.ts";
 
 /** Undefined if no server bundle is named. @throws invalid_bundle */
 export async function foundingNote(options: EncryptionOptions): Promise<string | undefined> {
-  const keys = await foundingKeys(options);
-  return keys && encodeKeyNote(newKeyNote(keys.active.id, { isConverting: false }));
+  const roots = await foundingKeys(options);
+  return roots && encodeKeyNote(newKeyNote(roots.active.id, { isConverting: false }), roots);
 }
 
-/** @throws store_encrypted, encrypt_unfinished, invalid_bundle, StoreFailure */
+/** @throws what `unlock` throws, StoreFailure */
 export async function openEncrypted(
   bare: LastingStore,
-  keyNote: string,
   options: EncryptionOptions,
 ): Promise<Store> {
-  const { label } = bare;
-  const found = decodeKeyNote(keyNote, label);
-  const rootKeys = rootKeysToOpen(label, found, options);
-  const note = await withKeyOfBundle(bare, found, rootKeys.active.id);
-  const keys = keysOfStore(rootKeys, note);
+  const { note: found, rootKeys } = unlock(bare, options);
+  const note = await withKeyOfBundle(bare, found, rootKeys);
   return encryptedStore(bare, {
-    keys,
+    keys: keysOfStore(rootKeys, note),
     rootKeys,
     compress: options.compress,
-    onReencrypted: () => bare.replaceKeyNote(encodeKeyNote(settled(note, { hasOldData: true }))),
+    onReencrypted: () =>
+      bare.replaceKeyNote(encodeKeyNote(settled(note, { hasOldData: true }), rootKeys)),
   });
 }
 
-/** @throws encrypt_unfinished, store_encrypted, invalid_bundle */
-export function rootKeysToOpen(
-  label: string,
-  note: KeyNote,
-  options: EncryptionOptions,
-): StorageKeys {
+/**
+ * The note of an encrypted store that may be used, and the root keys for it.
+ * @throws encrypt_unfinished, store_encrypted, store_unusable, invalid_bundle
+ */
+export function unlock({ label, keyNote = "" }: LastingStore, options: EncryptionOptions) {
+  const note = decodeKeyNote(keyNote, label);
   if (note.isConverting) {
     const detail = `${label} is only partly encrypted; \`lockd encrypt\` has to finish first`;
     throw failure("encrypt_unfinished", detail);
@@ -54,18 +52,24 @@ export function rootKeysToOpen(
     const detail = `${label} was written with encryption (storage key ${note.keyIds[0]})`;
     throw failure("store_encrypted", `${detail}; leave out disable-storage-encryption`);
   }
-  return keysFor(label, note.keyIds, options);
+  const rootKeys = keysFor(label, note.keyIds, options);
+  refuseForgedNote(keyNote, label, rootKeys);
+  return { note, rootKeys };
 }
 
 /**
  * After a rotation the store moves on to the bundle's active key, which it lists before anything is
  * written with it. If that cannot be written now, the store keeps its key, so that reading works.
  */
-async function withKeyOfBundle(bare: LastingStore, note: KeyNote, keyId: string): Promise<KeyNote> {
-  if (note.keyIds[0] === keyId) return note;
-  const next = withActiveKey(note, keyId);
+async function withKeyOfBundle(
+  bare: LastingStore,
+  note: KeyNote,
+  roots: StorageKeys,
+): Promise<KeyNote> {
+  if (note.keyIds[0] === roots.active.id) return note;
+  const next = withActiveKey(note, roots.active.id);
   try {
-    await bare.replaceKeyNote(encodeKeyNote(next));
+    await bare.replaceKeyNote(encodeKeyNote(next, roots));
     return next;
   } catch (error) {
     if (error instanceof StoreFailure && ["owned", "full"].includes(error.kind)) return note;

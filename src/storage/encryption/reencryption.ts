@@ -92,7 +92,9 @@ export class Reencryption {
       if (keyIdIn(bytes) === this.#options.keys.active.id) return undefined;
     } catch (error) {
       if (!isCorrupt(error)) throw error;
-      if (this.#options.acceptsPlaintext !== true) {
+      const { keys, acceptsPlaintext = false } = this.#options;
+      const wasEncrypted = [keys.active, ...keys.retired].some(({ id }) => id === keyIdIn(bytes));
+      if (wasEncrypted || !acceptsPlaintext) {
         damage.push(error.message);
         return undefined;
       }

@@ -8,6 +8,7 @@ import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.
 import { failureFinding } from "../../../src/cli/doctor/server-findings.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
+import { keysFor } from "../../../src/storage/encryption/find-keys.ts";
 import { encodeKeyNote, newKeyNote } from "../../../src/storage/encryption/key-note.ts";
 import { openLastingStore, openStore } from "../../../src/storage/open.ts";
 import { TestCa } from "../../support/certificates.ts";
@@ -150,7 +151,8 @@ describe("a store", () => {
     await open(withKey());
     expect(await found(withKey())).toEqual(like(/^warn .*still needs the retired.*lockd encrypt/));
     const bare = await openLastingStore(url(), { gear: "exclusive" });
-    await bare.replaceKeyNote(encodeKeyNote(newKeyNote(id, { isConverting: true })));
+    const roots = keysFor(url(), [id], withKey());
+    await bare.replaceKeyNote(encodeKeyNote(newKeyNote(id, { isConverting: true }), roots));
     await bare.close();
     expect(await found(withKey())).toEqual(like(/^fail .*partly encrypted.*lockd encrypt/));
   });

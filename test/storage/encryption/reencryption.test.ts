@@ -1,12 +1,13 @@
 import path from "node:path";
+import { crc32 } from "node:zlib";
 import Database from "better-sqlite3";
 import { describe, expect, test } from "vitest";
-import { type Store, StoreFailure } from "../../../src/engine/ports/store.ts";
+import { type Store, type StoredObject, StoreFailure } from "../../../src/engine/ports/store.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { encryptStore } from "../../../src/storage/encryption/encrypt-store.ts";
 import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
 import { Reencryption } from "../../../src/storage/encryption/reencryption.ts";
-import { openStore, storeEncryption } from "../../../src/storage/open.ts";
+import { openLastingStore, openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -261,6 +262,27 @@ describe("converting a plaintext store", () => {
     await expect(encryptStore(place.url, other)).rejects.toMatchObject({ code: "store_encrypted" });
     await encryptStore(place.url, { encryption });
     await place.using(encryption, expectFilled);
+  });
+
+  test("cannot be declared without the key, to have planted plaintext encrypted", async () => {
+    const place = new EncryptedPlace();
+    const encryption = { bundle: place.bundle("old") };
+    await place.using(encryption, (lockd) => setState(lockd, "a"));
+    const bare = await openLastingStore(place.url, { gear: "shared" });
+    const { crc: _crc, ...members } = { ...JSON.parse(bare.keyNote ?? ""), isConverting: true };
+    await bare.replaceKeyNote(JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) }));
+    await bare.close();
+    expect(await storeEncryption(place.url)).toMatchObject({ isConverting: true });
+    await expect(encryptStore(place.url, { encryption })).rejects.toThrow("was changed");
+  });
+
+  test("reports a record that was damaged after it was converted", async () => {
+    const inner = new ScriptedStore();
+    await setState(engineOn(under(inner, renewed)), "a");
+    const { bytes, tag } = inner.objects.get("k/default/a") as StoredObject;
+    inner.objects.set("k/default/a", { bytes: flipped(bytes, 100), tag });
+    const work = new Reencryption(inner, { keys: renewed, acceptsPlaintext: true });
+    expect(await toItsEnd(work)).toEqual([expect.stringContaining("k/default/a: cannot be")]);
   });
 
   test("changes nothing while a server owns the store, or without a key", async () => {
