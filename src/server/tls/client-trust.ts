@@ -17,7 +17,7 @@ export interface TlsMaterial {
 /** What a client presented. */
 export interface Peer {
   readonly leaf: X509Certificate;
-  /** Further certificates, in any order, related or not. */
+  /** What it claims to be the chain; only the names have been compared. */
   readonly issuers: readonly X509Certificate[];
   /** The code of OpenSSL's objection to the chain, if it has one. */
   readonly chainError: string | undefined;

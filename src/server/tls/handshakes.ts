@@ -1,7 +1,7 @@
 /** Takes TCP connections through the TLS handshake, and tells the guard of those that fail. */
-import type { X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { createServer, type Server, type TLSSocket } from "node:tls";
+import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
 import type { Clock } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
@@ -135,13 +135,14 @@ export class Handshakes {
     return server;
   }
 
-  /** Notes what a client presents before Node's own check, after which the chain is gone. */
+  /** Notes what a client presents before Node's own check, which may close the socket. */
   #watch(socket: TLSSocket): void {
     if (this.#presented.has(socket)) return;
     const presented: Presented = { remote: socket.remoteAddress, certificates: [] };
     this.#presented.set(socket, presented);
     socket.prependOnceListener("secure", () => {
       presented.certificates = certificatesOf(socket);
+      spareTheChain(socket, presented.certificates[0]);
     });
   }
 
@@ -177,12 +178,22 @@ function reasonOf(error: Error & { code?: string; reason?: string }, socket: TLS
 
 function certificatesOf(socket: TLSSocket): X509Certificate[] {
   const certificates: X509Certificate[] = [];
-  // Despite its name, `issuerCertificate` is just the next one that the client sent.
-  let next = socket.getPeerX509Certificate();
-  for (; next !== undefined && certificates.length <= issuersMax; next = next.issuerCertificate) {
-    certificates.push(next);
+  let next: Partial<DetailedPeerCertificate> | undefined = socket.getPeerCertificate(true);
+  while (next?.raw !== undefined && certificates.length <= issuersMax) {
+    certificates.push(new X509Certificate(next.raw));
+    next = next.issuerCertificate === next ? undefined : next.issuerCertificate;
   }
   return certificates;
+}
+
+/**
+ * `getPeerX509Certificate` leaks every certificate behind the leaf, about 3 KB each, and Node 24.21
+ * calls it for each connection only to ask whether there is a leaf. This answers in its place;
+ * otherwise a command a second would cost the server 200 MB a day.
+ */
+function spareTheChain(socket: TLSSocket, leaf: X509Certificate | undefined): void {
+  const { _handle: handle } = socket as { _handle?: object | null };
+  if (handle) Object.assign(handle, { getPeerX509Certificate: () => leaf });
 }
 
 /** A chain may end in this CA, even if it is an intermediate one whose root is not trusted. */

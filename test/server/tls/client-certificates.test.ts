@@ -5,8 +5,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { ConnectionOptions, TLSSocket } from "node:tls";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { type ConnectionOptions, TLSSocket } from "node:tls";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Tracing } from "../../../src/engine/ports/tracing.ts";
 import { identityOf } from "../../../src/security/certificate.ts";
 import { type Issued, issueLeaf, keyBlock } from "../../../src/security/issue.ts";
@@ -165,10 +165,21 @@ describe("the trust directory", () => {
     const low = await authority("low", middle);
     const leaf = await leafOf(low);
     const story = await tlsStory({ trusted: [root.certificate] });
-    expect(await story.visit(as(leaf, middle, low))).toBe("served");
+    expect(await story.visit(as(leaf, low, middle))).toBe("served");
     story.reload({ trusted: [middle.certificate] });
     expect(await story.visit(as(leaf, low))).toBe("served");
     expect(await story.visit(as(await leafOf(root), middle))).toBe("");
+  });
+
+  test("Node is kept from taking a chain apart, which leaks it", async () => {
+    const root = await authority("root");
+    const middle = await authority("middle", root);
+    const story = await tlsStory({ trusted: [root.certificate] });
+    const secured = vi.spyOn(TLSSocket.prototype, "disableRenegotiation");
+    onTestFinished(() => secured.mockRestore());
+    await story.visit(as(await leafOf(middle), middle));
+    const socket = secured.mock.contexts[0] as TLSSocket;
+    expect(socket.getPeerCertificate(true).issuerCertificate.subject.CN).toBe("middle");
   });
 
   test("who may coordinate goes by signature, and changes on a kept connection", async () => {
