@@ -189,7 +189,11 @@ describe.concurrent("usage", () => {
     // Settings without a default are commented out in the file.
     const given = Object.entries(JSON.parse(stdout)).filter(([, value]) => value !== "");
     expect(Object.fromEntries(given)).toEqual(parse(readFileSync(file, "utf8")));
-    expect(JSON.parse(stdout)).toMatchObject({ store: "", "disable-mtls": false });
+    expect(JSON.parse(stdout)).toMatchObject({
+      store: "",
+      listen: "127.0.0.1:9341",
+      "disable-mtls": false,
+    });
     const shown = await place.run(["config", "show", "-c", file, "--json"]);
     expect(JSON.parse(shown.stdout).server["max-ttl"]).toEqual({ text: "30m", source: "file" });
   });

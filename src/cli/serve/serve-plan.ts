@@ -8,7 +8,7 @@ import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
 import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
-import { serverBundlePath, tlsPlan } from "./tls-plan.ts";
+import { serverBundlePath, tlsPlan, usualListen } from "./tls-plan.ts";
 
 export type ListenPlan =
   | { readonly proto: "unix"; readonly path: string }
@@ -127,7 +127,7 @@ function oneOf<const Word extends string>(
 
 function listenPlan(settings: SettingValues, hasTls: boolean): ListenPlan {
   const { text, isOn } = readers(settings);
-  const listen = text("listen") || (hasTls ? ":9341" : "127.0.0.1:9341");
+  const listen = text("listen") || usualListen(hasTls);
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;
   const proto = oneOf("listen-proto", settings["listen-proto"].text, protos);
   if (proto === "unix") {

@@ -254,8 +254,10 @@ export function typedSettings(
   return Object.fromEntries(given.map(([name]) => [name, String(flags[name])]));
 }
 
+type GivenSettings = Readonly<Partial<Record<SettingName, string>>>;
+
 /** The default configuration as YAML, with a comment on each key; a valid config file. */
-export function configText(given: Readonly<Partial<Record<SettingName, string>>> = {}): string {
+export function configText(given: GivenSettings = {}): string {
   const lines = ["# lockd configuration. Flags and environment variables win over this file."];
   for (const [name, [usual, help]] of serverSettings) {
     const value = given[name] ?? usual;
@@ -266,6 +268,6 @@ export function configText(given: Readonly<Partial<Record<SettingName, string>>>
 }
 
 /** The default configuration as JSON; also a valid config file, since JSON is YAML. */
-export function configJson(): Readonly<Record<string, string | number | boolean>> {
-  return Object.fromEntries(serverSettings.map(([name, [value]]) => [name, value]));
+export function configJson(given: GivenSettings): Readonly<Record<string, ServerSetting[0]>> {
+  return Object.fromEntries(serverSettings.map(([name, [usual]]) => [name, given[name] ?? usual]));
 }

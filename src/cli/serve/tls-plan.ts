@@ -46,3 +46,13 @@ export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv
   // A dangling link counts: it must be an error, not a server without TLS.
   return usual && orUndefined(() => lstatSync(usual)) !== undefined ? usual : undefined;
 }
+
+/** Only a server that asks for certificates is open to other machines by default. */
+export function usualListen(hasTls: boolean): string {
+  return hasTls ? ":9341" : "127.0.0.1:9341";
+}
+
+/** The address that a server started with these settings takes when none is given. */
+export function usualListenFor(settings: SettingValues, env: NodeJS.ProcessEnv): string {
+  return usualListen(orUndefined(() => tlsPlan(settings, env)) !== undefined);
+}

@@ -6,7 +6,8 @@ import { configDirectory, expandHome } from "../../cli/connection/config-file.ts
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { replaceFile, writing } from "../../cli/output/replace-file.ts";
-import { configJson, configText } from "../../cli/serve/settings.ts";
+import { configJson, configText, readSettings } from "../../cli/serve/settings.ts";
+import { usualListenFor } from "../../cli/serve/tls-plan.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ConfigGen extends BaseCommand {
@@ -32,14 +33,17 @@ export default class ConfigGen extends BaseCommand {
     if (flags.stdout && flags.out !== undefined) {
       throw new UsageError("--stdout and --out cannot be combined");
     }
+    const { env } = process;
+    const defaults = readSettings({ flags: {}, env, config: { path: undefined, values: {} } });
+    const here = { listen: usualListenFor(defaults, env) };
     if (flags.stdout) {
-      await writeResult(flags, configJson(), configText());
+      await writeResult(flags, configJson(here), configText(here));
       return;
     }
     const file = path.resolve(
       flags.out === undefined
-        ? path.join(configDirectory(process.env), "config.yaml")
-        : expandHome(flags.out, process.env),
+        ? path.join(configDirectory(env), "config.yaml")
+        : expandHome(flags.out, env),
     );
     if (existsSync(file) && !flags.force) throw failure("already_there", `${file} exists`);
     if (flags["dry-run"]) {
@@ -50,7 +54,7 @@ export default class ConfigGen extends BaseCommand {
     }
     const { makeDirectory } = await import("../../storage/make-directory.ts");
     await writing(file, () => makeDirectory(path.dirname(file), 0o755));
-    await replaceFile(file, configText());
+    await replaceFile(file, configText(here));
     await writeResult(flags, { wrote: file }, `wrote default config to ${file}\n`);
   }
 }

@@ -3,6 +3,7 @@ import { clientConfig, type Mode, selectMode } from "../../cli/connection/connec
 import { shownSetting } from "../../cli/connection/contexts.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { readSettings } from "../../cli/serve/settings.ts";
+import { usualListenFor } from "../../cli/serve/tls-plan.ts";
 
 export default class ConfigShow extends BaseCommand {
   static override summary = "Show the settings in effect and where each one comes from";
@@ -16,7 +17,9 @@ export default class ConfigShow extends BaseCommand {
     const { flags } = await this.parse(ConfigShow);
     const config = await clientConfig(this.input);
     const client = shownMode(selectMode(this.input, config));
-    const server = readSettings({ flags: {}, env: process.env, config });
+    const given = readSettings({ flags: {}, env: process.env, config });
+    const listen = given.listen.text || usualListenFor(given, process.env);
+    const server = { ...given, listen: { ...given.listen, text: listen } };
     if (flags.json) {
       const context = config.context?.name;
       await writeOut(jsonText({ config_file: config.path ?? null, context, client, server }));
