@@ -10,14 +10,23 @@ export interface Denylist {
   readonly ignoredLines: readonly number[];
 }
 
+/**
+ * A serial as people paste it: bare, as openssl prints it (`serial=2F1C9A`), or at the end of an
+ * owner or identity (`web-7/CN=worker-1#2f1c9a`). Any other `#` begins a comment.
+ */
+export function pastedSerial(text: string): string | undefined {
+  const entry = text.replace(/(^|\s)#.*/s, "").trim();
+  const [, ofIdentity] = /^[^#]*CN=.*#([^#]*)$/s.exec(entry) ?? [];
+  return normalSerial(ofIdentity ?? entry.replace(/^serial\s*=|#.*/gis, ""));
+}
+
 export function parseDenylist(text: string): Denylist {
   const serials: string[] = [];
   const ignoredLines: number[] = [];
   for (const [at, line] of text.split(/\r\n?|\n/).entries()) {
-    const entry = line.replace(/#.*/s, "").trim();
-    const serial = normalSerial(entry);
+    const serial = pastedSerial(line);
     if (serial !== undefined) serials.push(serial);
-    else if (entry !== "") ignoredLines.push(at + 1);
+    else if (/^\s*[^\s#]/.test(line)) ignoredLines.push(at + 1);
   }
   return { serials, ignoredLines };
 }
