@@ -9,7 +9,7 @@ import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { logLines } from "./protection/log-lines.ts";
 import { RawConnection } from "./raw-http.ts";
-import { guardLimits, health, tlsStory, user } from "./tls/tls-story.ts";
+import { ca, guardLimits, health, tlsStory, user } from "./tls/tls-story.ts";
 import { presenting } from "./tls-clients.ts";
 
 function guardEvents(lines: readonly { readonly event: string }[]): string[] {
@@ -49,12 +49,15 @@ describe("with TLS", () => {
     await until(() => expect(guardEvents(story.lines)).toEqual(["suspicious"]));
   });
 
-  test("a revoked certificate counts, but not the connections that a reload closes", async () => {
+  test("a revoked certificate counts, but not in the minute after a reload cut it off", async () => {
     const story = await tlsStory({ isGuarded: true });
     const open = story.http2();
     await open.ask("/healthz");
     story.reload({ denied: [user.serial] });
     await open.closed();
+    for (let tries = 0; tries < 6; tries += 1) await story.visit(presenting(user));
+    expect(await story.visit(presenting(await ca.client()))).toBe("served");
+    await story.clock.advance(60_000);
     await story.visit(presenting(user));
     await story.logged({ event: "lockd.connguard.suspicious" });
     await story.server.stop();

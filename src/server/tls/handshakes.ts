@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
-import type { Clock } from "../../engine/ports/clock.ts";
+import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
 import { identityOf } from "../../security/certificate.ts";
@@ -15,6 +15,9 @@ import { StallWatch } from "./stall-watch.ts";
 export const sys = "api.http.server";
 
 const handshakeMsMax = 10_000;
+
+/** How long clients get to find out that their certificate is no longer accepted. */
+const excuseMs = 60_000;
 
 /** Certificates looked at behind a leaf; real chains have one or two. */
 const issuersMax = 8;
@@ -49,6 +52,8 @@ export class Handshakes {
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, Presented>();
   readonly #stalls: StallWatch;
+  /** Addresses whose failures do not count, each with the timer that ends that. */
+  readonly #excused = new Map<string, ScheduledCall>();
   #server: Server;
 
   constructor(material: TlsMaterial, parts: HandshakeParts) {
@@ -72,7 +77,8 @@ export class Handshakes {
     });
     const failed = (): void => {
       settle();
-      if (!this.#stalls.hasStalled) guard?.suspect(remote, "tls_handshake");
+      if (this.#stalls.hasStalled || this.#excused.has(remote)) return;
+      guard?.suspect(remote, "tls_handshake");
     };
     const settle = (): void => {
       deadline.cancel();
@@ -83,6 +89,16 @@ export class Handshakes {
     socket.once("close", failed);
     socket.on("error", () => socket.destroy());
     socket.once("readable", () => this.#begin(socket));
+  }
+
+  /**
+   * For an address whose connection the server has cut. Every process there will try again, and
+   * together they would get the clients with other certificates blocked.
+   */
+  excuse(remote: string): void {
+    this.#excused.get(remote)?.cancel();
+    const over = (): void => void this.#excused.delete(remote);
+    this.#excused.set(remote, this.#parts.clock.schedule(excuseMs, over));
   }
 
   /** Drops the handshakes in progress, and holds that against nobody. */

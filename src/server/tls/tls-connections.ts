@@ -112,7 +112,9 @@ export class TlsConnections implements Connections {
       const key = `${chain} ${peer.chainError}`;
       const verdict = verdicts.get(key) ?? this.#verdictOn(peer);
       verdicts.set(key, verdict);
-      if (!this.#apply(verdict, socket, peer)) socket.destroy();
+      if (this.#apply(verdict, socket, peer)) continue;
+      this.#handshakes.excuse(socket.remoteAddress ?? "");
+      socket.destroy();
     }
   }
 
