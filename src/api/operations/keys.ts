@@ -146,6 +146,7 @@ const keepAlive: Operation<api.KeepAliveRequest, api.KeepAliveResult> = {
   ...leasing,
   name: "keepalive",
   path: "/v1/keepalive",
+  neverShed: true,
   access: "any",
   request: {
     ...leaseInBody,
@@ -164,6 +165,7 @@ const release: Operation<api.ReleaseRequest, api.ReleaseResult> = {
   ...leasing,
   name: "release",
   path: "/v1/release",
+  neverShed: true,
   access: "any",
   request: { ...leaseInBody, txnId: is.optionalText, rollback: is.optionalFlag },
   answer: { released: is.flag, lost: { kind: "true", optional: true } },

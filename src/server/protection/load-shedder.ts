@@ -70,6 +70,12 @@ export interface LoadSample {
   readonly queued: number;
 }
 
+/** What the operation table says about pacing a call. */
+export interface PacedKind {
+  readonly load: LoadClass;
+  readonly neverShed?: true | undefined;
+}
+
 export class LoadShedder {
   readonly #parts: ShedderParts;
   readonly #line = new WaitingLine();
@@ -120,11 +126,12 @@ export class LoadShedder {
    * What a call has to wait for; undefined if it may go on at once. The promise rejects with
    * `throttled` if the wait would be too long, and with the signal's reason if the caller leaves.
    */
-  pace(load: LoadClass, request: object, call: LockdCall | undefined): Promise<void> | undefined {
+  pace(kind: PacedKind, request: object, call: LockdCall | undefined): Promise<void> | undefined {
+    const { load } = kind;
     this.#arrivals += 1;
     if (this.#arrivals % callsPerLook === 0) this.#sampleIfOverdue();
     const { state } = this.#status;
-    const paced = state === "disengaged" ? undefined : this.#paceEngaged(load, request, call);
+    const paced = state === "disengaged" ? undefined : this.#paceEngaged(kind, request, call);
     if (paced === undefined) this.#line.overtake();
     this.#parts.measures?.count("lockd.qrf.decision", 1, {
       lockd_qrf_kind: load === "lock" || load === "query" ? load : `queue_${load}`,
@@ -134,7 +141,7 @@ export class LoadShedder {
     return paced;
   }
 
-  #paceEngaged(load: LoadClass, request: LeaseAddress, call: LockdCall | undefined) {
+  #paceEngaged({ load, neverShed }: PacedKind, request: LeaseAddress, call: LockdCall | undefined) {
     const [{ plan }, sample, { state }] = [this.#parts, this.#sample, this.#status];
     if (!this.#isPacing || sample === undefined) return undefined;
     const { reading } = sample;
@@ -144,7 +151,8 @@ export class LoadShedder {
       if (holdsLease || !isBackedUp(sample)) return undefined;
       if (!isPaced(load, state, reading, plan.limits)) return undefined;
     }
-    const delayMs = delayMsOf(load, this.#status, reading, plan);
+    const dueMs = delayMsOf(load, this.#status, reading, plan);
+    const delayMs = neverShed ? Math.min(dueMs, plan.waitMsMax) : dueMs;
     if (delayMs > plan.waitMsMax) {
       const details = { retryAfterMs: delayMs, qrfState: state };
       return Promise.reject(failure("throttled", "perimeter defence engaged", details));

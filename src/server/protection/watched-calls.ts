@@ -7,8 +7,8 @@ import { queryCalls } from "../../api/operations/queries.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { ServedQueues } from "../../api/queues.ts";
 import type { CallMeters, Meter } from "../metrics/metered-calls.ts";
-import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
-import type { LoadShedder } from "./load-shedder.ts";
+import type { CallsInFlight } from "./calls-in-flight.ts";
+import type { LoadShedder, PacedKind } from "./load-shedder.ts";
 
 export interface Watchers {
   readonly inFlight: CallsInFlight;
@@ -57,23 +57,26 @@ function watchedCalls(
   calls: Readonly<Record<string, AnyOperation>>,
   meters: Readonly<Record<string, Meter>> = {},
 ): Readonly<Record<string, Call>> {
-  const methods = Object.entries(calls).flatMap(([name, { load }]): [string, Call][] => {
+  const methods = Object.entries(calls).flatMap(([name, { load, neverShed }]): [string, Call][] => {
     const call: unknown = Reflect.get(target, name);
     // Some table entries, such as dequeueWithState, have no method of their own.
     if (load === undefined || typeof call !== "function") return [];
-    return [[name, watched(watchers, call.bind(target) as Call, load, meters[name])]];
+    return [
+      [name, watched(watchers, call.bind(target) as Call, { load, neverShed }, meters[name])],
+    ];
   });
   return Object.fromEntries(methods);
 }
 
 /** A call is not in flight while it is paced, or pacing would keep itself engaged. */
-function watched(watchers: Watchers, run: Call, load: LoadClass, meter: Meter | undefined): Call {
+function watched(watchers: Watchers, run: Call, kind: PacedKind, meter: Meter | undefined): Call {
   const { inFlight, shedder } = watchers;
+  const { load } = kind;
   return async (...args) => {
     const from = meter === undefined ? 0 : performance.now();
     let answer: unknown;
     try {
-      const paced = shedder?.pace(load, args[0] as object, args.at(-1) as LockdCall | undefined);
+      const paced = shedder?.pace(kind, args[0] as object, args.at(-1) as LockdCall | undefined);
       if (paced !== undefined) await paced;
       inFlight.enter(load);
       try {
@@ -92,7 +95,7 @@ function watched(watchers: Watchers, run: Call, load: LoadClass, meter: Meter | 
 function watchedSubscribe(watchers: Watchers, queues: ServedQueues): ServedQueues["subscribe"] {
   const { inFlight, shedder, meters } = watchers;
   return async (request, call) => {
-    const paced = shedder?.pace("consumer", request, call);
+    const paced = shedder?.pace({ load: "consumer" }, request, call);
     if (paced !== undefined) await paced;
     let isOpen = true;
     const end = (): void => {

@@ -13,10 +13,10 @@ async function engagedServer(flags: SettingFlags) {
   const acquire = (key: string) =>
     call(`${server.url}/v1/acquire`, { body: JSON.stringify({ key, owner: "me" }) });
   const shows = (line: string) => until(async () => expect(await server.scrape()).toContain(line));
-  await acquire("held");
+  const { json: lease } = await acquire("held");
   for (const _ of [1, 2]) acquire("held").catch(() => {});
   await shows("\nlockd_qrf_state 2\n");
-  return { server, acquire, shows };
+  return { server, acquire, shows, lease };
 }
 
 const paced = '_kind="lock",lockd_qrf_state="engaged",lockd_qrf_throttle="true"} 1\n';
@@ -38,6 +38,18 @@ test("a delay beyond the longest wait is a 429 that says when to come back", asy
   expect(page).toContain('lockd_http_errors_total{lockd_error_code="throttled"} 1\n');
   expect(page).toMatch(/_from="disengaged",.*_to="engaged",.*_reason="lock_inflight_hard"\} 1\n/);
   expect(page).toMatch(/^lockd_lsf_sample_total [1-9]/m);
+});
+
+test("those who wait for a key cannot make its holder lose it, or keep it", async () => {
+  const { server, lease } = await engagedServer({
+    "qrf-engaged-delay": "1h",
+    "qrf-max-wait": "10ms",
+  });
+  const headers = { "x-fencing-token": String(lease.fencing_token) };
+  const body = JSON.stringify({ key: "held", lease_id: lease.lease_id, txn_id: lease.txn_id });
+  for (const verb of ["keepalive", "release"]) {
+    expect((await call(`${server.url}/v1/${verb}`, { headers, body })).status).toBe(200);
+  }
 });
 
 test("a shorter delay is served, and the answer says nothing of it", async () => {
