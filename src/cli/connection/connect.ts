@@ -7,6 +7,7 @@ import type { HttpLockdOptions } from "../../http/http-options.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
+import { plainText } from "../output/plain-text.ts";
 import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSwitch, parseTimeLimit, parseWhole } from "../values.ts";
@@ -85,6 +86,19 @@ function noteServersMemory(input: ConnectInput, config: LoadedConfig, storeUrl: 
   );
 }
 
+/**
+ * Whoever types a client bundle and chooses no store has forgotten the server, and would get a lock
+ * that excludes nobody there. @throws UsageError
+ */
+function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: string): void {
+  const what = `${plainText(file)} is a client bundle`;
+  if (input.flags.inline !== true && ownStoreUrl(input, config) === undefined) {
+    const wayOut = "name it with --server, or say --inline to work on this machine's store";
+    throw new UsageError(`${what}, but no server is named; ${wayOut}`);
+  }
+  note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
+}
+
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
   readonly endpoints: string;
   readonly variables: Variables;
@@ -142,9 +156,10 @@ async function openInline(
   config: LoadedConfig,
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
-  noteServersMemory(input, config, mode.storeUrl);
   const { inlineKeys } = await import("./inline-keys.ts");
-  const { encryption, variables } = await inlineKeys(input, config);
+  const { encryption, variables, ignored } = await inlineKeys(input, config);
+  if (ignored !== undefined && input.typed.has("bundle")) noteClientBundle(input, config, ignored);
+  noteServersMemory(input, config, mode.storeUrl);
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   let inline = true;
@@ -293,6 +308,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   }
   const opened = await Promise.allSettled(
     targets.map(async ([flag, label]) => {
+      if (flag === "store") return { ...(await connect(input)), label };
       // The target replaces any `--server` or `--island` on the command line.
       const others = [...input.typed].filter((name) => name !== "server" && name !== "island");
       const typed = new Set([...others, flag]);

@@ -7,6 +7,13 @@ import { expandHome, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput } from "./connect.ts";
 import type { Variables } from "./hand-off.ts";
 
+interface InlineKeys {
+  readonly encryption: EncryptionOptions;
+  readonly variables: Variables;
+  /** The bundle that was named, if it is a client's and so of no use here. */
+  readonly ignored: string | undefined;
+}
+
 /**
  * `LOCKD_CLIENT_BUNDLE` and `client.bundle` are for servers and are not looked at.
  * @throws UsageError, invalid_bundle
@@ -14,7 +21,7 @@ import type { Variables } from "./hand-off.ts";
 export async function inlineKeys(
   { flags, env }: ConnectInput,
   config: LoadedConfig,
-): Promise<{ readonly encryption: EncryptionOptions; readonly variables: Variables }> {
+): Promise<InlineKeys> {
   const { store, bundle: ofContext } = config.context?.settings ?? {};
   const given = firstGiven(flags.bundle, store === undefined ? undefined : ofContext);
   const file = given === undefined ? undefined : path.resolve(expandHome(given, env));
@@ -22,10 +29,11 @@ export async function inlineKeys(
   const disabled = flags["disable-storage-encryption"];
   const encryption = commandEncryption({ bundle, disabled, env, config });
   const [named] = [encryption.bundle ?? []].flat();
-  if (named === undefined || encryption.disabled === true) return { encryption, variables: {} };
+  const keys = { encryption, ignored: bundle === undefined ? file : undefined };
+  if (named === undefined || encryption.disabled === true) return { ...keys, variables: {} };
   // Whoever reads the variable expands `~` and `$VAR`.
   const anywhere = /^[~$]/.test(named) ? named : path.resolve(named);
-  return { encryption, variables: { LOCKD_BUNDLE: anywhere } };
+  return { ...keys, variables: { LOCKD_BUNDLE: anywhere } };
 }
 
 /** A client bundle, as in a shell alias, must not hide the server bundle of the settings. */

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeEach, expect, test, vi } from "vitest";
-import { type ConnectFlags, connect } from "../../../src/cli/connection/connect.ts";
+import { type ConnectFlags, connect, connectEach } from "../../../src/cli/connection/connect.ts";
 import { releaseLines } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { note } from "../../../src/cli/output/output.ts";
@@ -161,4 +161,27 @@ test("only the server's memory store in the config file is warned of", async () 
   expect(note).not.toHaveBeenCalled();
   await connected({});
   expect(note).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("excludes nobody"));
+});
+
+test("a typed client bundle needs a server; with a chosen store it is noted", async () => {
+  put({ "client.pem": user, "server.pem": server, "config.yaml": "store: mem://" });
+  const bundle = at("client.pem");
+  expect(await refusal({ bundle })).toMatchObject({
+    exitCode: 2,
+    text: expect.stringContaining("--server"),
+  });
+  const env = { LOCKD_CONFIG_DIR: directory };
+  const input = { flags: { bundle }, typed: new Set(["bundle"]), env };
+  const each = connectEach(input, { each: false, allIslands: false, max: 1 });
+  await expect(each).rejects.toThrow("--server");
+  const isNoted = async (...given: Parameters<typeof connected>) => {
+    vi.mocked(note).mockClear();
+    await connected(...given);
+    return vi.mocked(note).mock.calls.join().includes("is ignored");
+  };
+  expect(await isNoted({ bundle, store: "mem://" })).toBe(true);
+  expect(await isNoted({ bundle, inline: true })).toBe(true);
+  expect(await isNoted({ bundle }, { LOCKD_STORE: "mem://" })).toBe(true);
+  expect(await isNoted({}, { LOCKD_CLIENT_BUNDLE: bundle })).toBe(false);
+  expect(await isNoted({ bundle: at("server.pem") })).toBe(false);
 });
