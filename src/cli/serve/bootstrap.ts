@@ -10,15 +10,18 @@ import { placeOf } from "../auth/bundle-places.ts";
 import { bundleProblems } from "../auth/bundle-problems.ts";
 import { familyOf, readCa } from "../auth/read-bundle.ts";
 import { changeBundlesIn } from "../auth/save-bundle.ts";
-import { expandHome, expandStoreUrl } from "../connection/config-file.ts";
+import { expandHome, expandStoreUrl, loadConfig, serverValue } from "../connection/config-file.ts";
 import { replaceFile, writing } from "../output/replace-file.ts";
-import { configText } from "./settings.ts";
+import { UsageError } from "../usage-error.ts";
+import { listenPlan } from "./serve-plan.ts";
+import { configText, readers, type SettingValues } from "./settings.ts";
 
 export interface BootstrapInput {
   readonly directory: string;
   /** Named by flag or environment. */
   readonly config: string | undefined;
-  readonly store: string | undefined;
+  /** From flags and environment, without a config file. */
+  readonly given: SettingValues;
   /** Gets `LOCKD_CONFIG_DIR`, unless it has one. */
   readonly env: NodeJS.ProcessEnv;
   readonly nowMs: number;
@@ -53,7 +56,9 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
   const directory = path.dirname(files.ca);
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   // A mistyped store must not end up in the file.
-  if (input.store !== undefined) parseStoreUrl(expandStoreUrl(input.store, env));
+  const store = input.given.store.text.trim() || undefined;
+  if (store !== undefined) parseStoreUrl(expandStoreUrl(store, env));
+  if (missing(files).includes("ca")) await refuseEncrypted(files, store, env);
   // With nothing to make, the directory may be read-only.
   if (missing(files).length > 0) {
     const makers = await makersOf(files, input);
@@ -83,7 +88,38 @@ function missing(files: BootstrapFiles): (keyof BootstrapFiles)[] {
   return ([...bundles, "denylist", "config"] as const).filter((name) => !existsSync(files[name]));
 }
 
-async function makersOf(files: BootstrapFiles, { store = "mem://", nowMs }: BootstrapInput) {
+/** A new CA comes with a new storage key, and would pass for the one that is lost. */
+async function refuseEncrypted(
+  files: BootstrapFiles,
+  given: string | undefined,
+  env: NodeJS.ProcessEnv,
+): Promise<void> {
+  const config = existsSync(files.config) ? await loadConfig(files.config, env) : undefined;
+  const store = given ?? (config && serverValue(config, "store"));
+  if (store === undefined) return;
+  const { storeEncryption } = await import("../../storage/open.ts");
+  const keyIds = (await storeEncryption(expandStoreUrl(store, env)))?.keyIds;
+  // Another server that starts at the same time may have made both the CA and the store.
+  if (keyIds === undefined || existsSync(files.ca)) return;
+  throw new UsageError(
+    `${store} is encrypted with the storage key ${keyIds.join(" and ")}, which a new CA would ` +
+      `not have, so none is made; put ${files.ca} back from your backup, or serve another store`,
+  );
+}
+
+/** How to reach the server, so that a later start without flags opens no other address. */
+function addressOf(given: SettingValues) {
+  const { text, isOn } = readers(given);
+  const listen = listenPlan(given, true);
+  const usual = {
+    "listen-proto": listen.proto,
+    ...(isOn("disable-mtls") && { "disable-mtls": "true" }),
+  };
+  if (listen.proto === "unix") return { ...usual, listen: path.resolve(listen.path) };
+  return listen.port === 0 ? usual : { ...usual, listen: text("listen") };
+}
+
+async function makersOf(files: BootstrapFiles, { given, nowMs }: BootstrapInput) {
   const { writeCa, writeClient, writeServer } = await import("../auth/new-bundles.ts");
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   const terms = (commonName: string, years: number) => ({
@@ -93,7 +129,12 @@ async function makersOf(files: BootstrapFiles, { store = "mem://", nowMs }: Boot
   });
   const claims = claimsFrom([["default", "rw"]]);
   const ca = () => readCa(files.ca);
-  const settings = { store, bundle: files.server, "denylist-path": files.denylist };
+  const settings = {
+    store: given.store.text.trim() || "mem://",
+    ...(existsSync(files.config) ? {} : addressOf(given)),
+    bundle: files.server,
+    "denylist-path": files.denylist,
+  };
   // For the coordinator; this version accepts the key and has no use for it.
   const tcClient = `\ntc-client-bundle: ${JSON.stringify(files.tcClient)}\n`;
   return {

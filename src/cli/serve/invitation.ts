@@ -7,6 +7,7 @@ import { admissionOf, bundleProblems } from "../auth/bundle-problems.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { plainLines } from "../output/plain-text.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";
+import type { Override } from "./overrides.ts";
 import type { SettingValues } from "./settings.ts";
 
 export interface Invitation {
@@ -17,18 +18,22 @@ export interface Invitation {
   readonly store: string;
   /** What to do first, if the server would not accept the client bundle. */
   readonly obstacle: string | undefined;
+  readonly overrides: readonly Override[];
 }
 
 export function invitationText(invitation: Invitation): string {
-  const { files, store } = invitation;
+  const { files, store, overrides } = invitation;
   const keyFile = existsSync(files.ca) ? files.ca : files.server;
   const keeping = /^\s*mem(ory)?:/i.test(store)
     ? [
         "Nothing is kept: the store is mem://, and is gone when this server stops.",
-        `To keep it, start with --store disk:///var/lib/lockd, or set store in ${files.config}.`,
+        `To keep it, set store in ${files.config} to a directory, such as disk:///var/lib/lockd.`,
       ]
     : [`Back up ${keyFile}: without its key an encrypted store cannot be read.`];
-  return plainLines(["", ...connecting(invitation), "", ...keeping, "", ""].join("\n"));
+  const warnings = overrides.map(({ problem, fix }) => `Warning: ${problem}\n  fix: ${fix}\n`);
+  return plainLines(
+    ["", ...connecting(invitation), "", ...keeping, "", ...warnings, ""].join("\n"),
+  );
 }
 
 function connecting({ endpoint, machine, files, obstacle }: Invitation): string[] {
@@ -58,7 +63,12 @@ function connecting({ endpoint, machine, files, obstacle }: Invitation): string[
 }
 
 /** The text for this machine, with the client bundle checked against the running server's. */
-export function invite(files: BootstrapFiles, settings: SettingValues, endpoint: string): string {
+export function invite(
+  files: BootstrapFiles,
+  settings: SettingValues,
+  endpoint: string,
+  overrides: readonly Override[] = [],
+): string {
   const places = placesIn(settings, process.env);
   const admission = orUndefined(() => admissionOf(places.bundle(), places));
   const problems = bundleProblems(files.client, "client", { nowMs: Date.now(), admission });
@@ -71,6 +81,7 @@ export function invite(files: BootstrapFiles, settings: SettingValues, endpoint:
     machine: { name: hostname(), address: outward?.address },
     files,
     store: settings.store.text,
+    overrides,
     obstacle: failed && `${failed.text}\n  fix: ${failed.fix}`,
   });
 }

@@ -125,7 +125,7 @@ function oneOf<const Word extends string>(
   throw new UsageError(`${name} "${text}" must be one of ${words.join(", ")}`);
 }
 
-function listenPlan(settings: SettingValues, hasTls: boolean): ListenPlan {
+export function listenPlan(settings: SettingValues, hasTls: boolean): ListenPlan {
   const { text, isOn } = readers(settings);
   const listen = text("listen") || usualListen(hasTls);
   const protos = ["tcp", "tcp4", "tcp6", "unix"] as const;

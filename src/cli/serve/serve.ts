@@ -3,8 +3,9 @@ import { openTelemetry, parseLogLevel } from "../../host/telemetry.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";
-import { runServer, type Served } from "./run-server.ts";
-import { servePlan } from "./serve-plan.ts";
+import { type Override, overridesOf } from "./overrides.ts";
+import { runServer } from "./run-server.ts";
+import { type ServePlan, servePlan } from "./serve-plan.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
 
 export interface ServeInput {
@@ -25,13 +26,18 @@ export async function serve(input: ServeInput): Promise<number> {
     files === undefined || given.bundle.text !== ""
       ? given
       : { ...given, bundle: { text: files.server, source: "file" as const } };
+  const plan = servePlan(settings, env);
+  const overrides = await overridesOf(settings, config, env);
+  for (const override of overrides) {
+    logAt(plan.logLevel).warn("cli.root", "config.overridden", { ...override });
+  }
   return await runServer({
-    plan: servePlan(settings, env),
+    plan,
     version: input.version,
     ...logForm(env),
     configPath: config.path,
     unknownKeys: unknownKeys(config),
-    beside: files && ((served) => announce(files, settings, served)),
+    beside: files && (({ endpoints }) => announce(files, settings, endpoints[0] ?? "", overrides)),
   });
 }
 
@@ -42,27 +48,35 @@ function logForm(env: NodeJS.ProcessEnv) {
   } as const;
 }
 
+function logAt(level: ServePlan["logLevel"]) {
+  const { logMode: mode, verboseFields } = logForm(process.env);
+  return openTelemetry({ level, mode, verboseFields });
+}
+
 async function prepare(directory: string, { config, typed }: ServeInput): Promise<BootstrapFiles> {
   const { env } = process;
   const { bootstrap } = await import("./bootstrap.ts");
   const early = readSettings({ flags: typed, env, config: { path: undefined, values: {} } });
-  const level = parseLogLevel(early["log-level"].text) ?? "info";
-  const { logMode: mode, verboseFields } = logForm(env);
   return await bootstrap({
     directory,
     config: config || undefined,
-    store: early.store.text.trim() || undefined,
+    given: early,
     env,
     nowMs: Date.now(),
-    telemetry: openTelemetry({ level, mode, verboseFields }),
+    telemetry: logAt(parseLogLevel(early["log-level"].text) ?? "info"),
   });
 }
 
 /** Never resolves, because that would stop the server. */
-async function announce(files: BootstrapFiles, settings: SettingValues, { endpoints }: Served) {
+async function announce(
+  files: BootstrapFiles,
+  settings: SettingValues,
+  endpoint: string,
+  overrides: readonly Override[],
+) {
   const { invite } = await import("./invitation.ts");
   // A closed pipe ends other commands; a server goes on without a reader.
   process.stdout.removeAllListeners("error").on("error", () => {});
-  await writeOut(invite(files, settings, endpoints[0] ?? "")).catch(() => {});
+  await writeOut(invite(files, settings, endpoint, overrides)).catch(() => {});
   return await new Promise<never>(() => {});
 }

@@ -11,9 +11,11 @@ import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
 import { type Invitation, invitationText, invite } from "../../../src/cli/serve/invitation.ts";
+import { overridesOf } from "../../../src/cli/serve/overrides.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
 import { openTelemetry } from "../../../src/host/telemetry.ts";
+import { openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-place.ts";
 
 useAuthPlace();
@@ -28,12 +30,15 @@ const inOrder = [
 ];
 const dayMs = 24 * 3_600_000;
 
-async function boot(given: Partial<BootstrapInput> = {}) {
+type Flags = Parameters<typeof readSettings>[0]["flags"];
+
+async function boot(more: Partial<BootstrapInput> = {}, flags: Flags = {}) {
   const logs: Record<string, string>[] = [];
   const write = (line: string) => void logs.push(JSON.parse(line));
   const telemetry = openTelemetry({ level: "info", mode: "json", write });
-  const usual = { directory: at(""), config: undefined, store: undefined, nowMs: Date.now() };
-  const input = { ...usual, env: {} as NodeJS.ProcessEnv, telemetry, ...given };
+  const given = readSettings({ flags, env: {}, config: { path: undefined, values: {} } });
+  const usual = { directory: at(""), config: undefined, given, nowMs: Date.now() };
+  const input = { ...usual, env: {} as NodeJS.ProcessEnv, telemetry, ...more };
   const files = await bootstrap(input);
   const config = await loadConfig(files.config, {});
   const settings = readSettings({ flags: {}, env: {}, config });
@@ -56,15 +61,59 @@ test("a fresh directory gets private files for a server with mTLS on every addre
 });
 
 test("a store that is given goes into the config file; a mistyped one makes nothing", async () => {
-  await expect(boot({ store: "disc:///x" })).rejects.toMatchObject({ code: "invalid_store" });
+  await expect(boot({}, { store: "disc:///x" })).rejects.toMatchObject({ code: "invalid_store" });
   expect(existsSync(at(""))).toBe(false);
-  expect((await boot({ store: "disk:///srv/l" })).settings.store.text).toBe("disk:///srv/l");
+  expect((await boot({}, { store: "disk:///srv/l" })).settings.store.text).toBe("disk:///srv/l");
+});
+
+test.each<[Flags, object]>([
+  [{ listen: "127.0.0.1:4711" }, { listen: { host: "127.0.0.1", port: 4711 }, tls: {} }],
+  [{ listen: "127.0.0.1:0" }, { listen: { port: 9341 } }],
+  [{ listen: "s", "listen-proto": "unix" }, { listen: { path: `${process.cwd()}/s` } }],
+  [{ "disable-mtls": "true" }, { listen: { host: "127.0.0.1" }, tls: undefined }],
+])("after a first start with %j, one without flags has %j", async (flags, plan) => {
+  expect(servePlan((await boot({}, flags)).settings, {})).toMatchObject(plan);
+});
+
+test("a mistyped address makes nothing", async () => {
+  await expect(boot({}, { listen: "4711" })).rejects.toThrow("must be host:port");
+  expect(existsSync(at(""))).toBe(false);
+});
+
+test("flags that contradict the config file are warned of, with the line to change", async () => {
+  const first = { store: "disk:///st1", listen: "127.0.0.1:1", "disable-mtls": "true" };
+  const { files, config } = await boot({}, first);
+  const textWith = async (flags: Flags) => {
+    const settings = readSettings({ flags, env: {}, config });
+    return invite(files, settings, "http://[::]:1", await overridesOf(settings, config, {}));
+  };
+  expect(await textWith({ store: "disk://st1/", listen: first.listen })).not.toContain("Warning");
+  expect(await textWith({ store: "disk:///st2" })).toMatch(
+    /use disk:\S+st1.*\n.* store: "disk:\S+st2"/,
+  );
+  expect(await textWith({ listen: ":1" })).toContain("disable-mtls: false");
+});
+
+test("an encrypted store gets no new CA; with the old one put back, all is made", async () => {
+  const store = `disk://${at("../store")}`;
+  await boot({}, { store });
+  const encryption = { bundle: at("server.pem") };
+  await (await openStore(store, { gear: "shared", encryption })).close();
+  const ca = textAt("ca.pem");
+  for (const name of ["ca.pem", "server.pem"]) rmSync(at(name));
+  const wanted = new RegExp(`${(await storeEncryption(store))?.keyIds[0]}.* put \\S+ca.pem back`);
+  await expect(boot()).rejects.toThrow(wanted);
+  await expect(boot({ directory: at("../new") }, { store })).rejects.toThrow(wanted);
+  expect([existsSync(at("ca.pem")), existsSync(at("../new"))]).toEqual([false, false]);
+  writeFileSync(at("ca.pem"), ca);
+  await boot();
+  await (await openStore(store, { gear: "shared", encryption })).close();
 });
 
 test("a second run changes nothing, and warns of bundles that are about to expire", async () => {
   await boot();
   const before = inOrder.map(textAt);
-  expect((await boot({ store: "disk:///other" })).logs).toEqual([]);
+  expect((await boot({}, { store: "disk:///other" })).logs).toEqual([]);
   const { logs } = await boot({ nowMs: Date.now() + 340 * dayMs });
   const paths = [at("client.pem"), at("tc-client.pem")];
   expect(logs).toMatchObject(paths.map((path) => ({ lvl: "warn", path })));
@@ -121,6 +170,7 @@ describe("the invitation", () => {
       files: { ca: "/d/ca.pem", server: "/d/server.pem", client: "/d/client.pem", config: "/d/c" },
       store: "disk:///l",
       obstacle: undefined,
+      overrides: [],
       ...given,
     });
 

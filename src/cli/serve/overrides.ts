@@ -1,0 +1,53 @@
+/** Where a server's flags and its config file disagree in a way that the user may not expect. */
+import { realpathSync } from "node:fs";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { expandStoreUrl, type LoadedConfig, serverValue } from "../connection/config-file.ts";
+import { readers, type SettingValues } from "./settings.ts";
+
+export interface Override {
+  readonly problem: string;
+  readonly fix: string;
+}
+
+export async function overridesOf(
+  settings: SettingValues,
+  config: LoadedConfig,
+  env: NodeJS.ProcessEnv,
+): Promise<Override[]> {
+  const { text, isOn } = readers(settings);
+  const found: Override[] = [];
+  const stores = [text("store"), serverValue(config, "store") ?? ""];
+  const [served, inFile] = await Promise.all(
+    stores.map((url) => placeOfStore(url, env).catch(() => undefined)),
+  );
+  if (served !== undefined && inFile !== undefined && served !== inFile) {
+    found.push({
+      problem:
+        `this server serves ${stores[0]}, but local commands use ${stores[1]}, the store in ` +
+        `${config.path}; two holders can get the same lock`,
+      fix: `serve that store, or change its line there to: store: ${JSON.stringify(stores[0])}`,
+    });
+  }
+  const isNewAddress = ["flag", "env"].includes(settings.listen.source);
+  const isSame = text("listen") === serverValue(config, "listen");
+  if (
+    isNewAddress &&
+    !isSame &&
+    settings["disable-mtls"].source === "file" &&
+    isOn("disable-mtls")
+  ) {
+    found.push({
+      problem: `${text("listen")} asks for no certificate, because ${config.path} turns mTLS off`,
+      fix: "if that is not meant, change its line there to: disable-mtls: false",
+    });
+  }
+  return found;
+}
+
+/** The same for every way to write one store. @throws invalid_store, UsageError */
+async function placeOfStore(url: string, env: NodeJS.ProcessEnv): Promise<string> {
+  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  const store = parseStoreUrl(expandStoreUrl(url, env));
+  if (store.kind === "memory") return "";
+  return orUndefined(() => realpathSync(store.directory)) ?? store.directory;
+}
