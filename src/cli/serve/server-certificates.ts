@@ -32,7 +32,7 @@ export class ServerCertificates {
     this.#plan = plan;
     this.#telemetry = telemetry;
     this.#bundle = this.#readBundle();
-    this.#listed = this.#readDenylist();
+    this.#listed = this.#readDenylist(undefined);
     this.#trustFiles = this.#readTrust();
   }
 
@@ -79,7 +79,7 @@ export class ServerCertificates {
       }
     };
     this.#bundle = orKept(() => this.#readBundle(), this.#bundle);
-    this.#listed = orKept(() => this.#readDenylist(), this.#listed);
+    this.#listed = orKept(() => this.#readDenylist(this.#listed), this.#listed);
     this.#trustFiles = orKept(() => this.#readTrust(), this.#trustFiles);
     const material = this.#material;
     this.#server?.useTls(material);
@@ -128,15 +128,19 @@ export class ServerCertificates {
     return bundle;
   }
 
-  #readDenylist(): readonly string[] {
+  /** A damaged line may have been any of the `former` serials, so a reload then lifts none. */
+  #readDenylist(former: readonly string[] | undefined): readonly string[] {
     const path = this.#plan.denylistPath;
     if (path === undefined) return [];
     const { serials, ignoredLines } = readDenylist(path);
-    if (ignoredLines.length > 0) {
-      const [line, count] = [ignoredLines[0], ignoredLines.length];
+    if (ignoredLines.length === 0) return serials;
+    const [line, count] = [ignoredLines[0], ignoredLines.length];
+    if (former === undefined) {
       this.#telemetry.warn(sys, "denylist.not_a_serial", { path, line, count });
+      return serials;
     }
-    return serials;
+    this.#logKept(`denylist ${path}: line ${line} is not a serial; mend it before a restart`);
+    return [...new Set([...former, ...serials])];
   }
 
   #readTrust(): readonly TrustFile[] {

@@ -85,6 +85,21 @@ test("a reload takes what has changed", async () => {
   expect(certificates.summary().deniedSerials).toBe(2);
 });
 
+test("a reload lifts no revocation while a line is damaged", () => {
+  const pasted = "web-7/CN=a b#1#a1 # CN=x#f\nserial=0B2\nc3#d\n# CN=y#e";
+  const { write, open, logged } = place({ denylist: pasted });
+  const { certificates, inUse } = open();
+  write({ denylist: "a1O\nb2\nd4" });
+  certificates.reload();
+  expect(inUse().denied).toEqual(["a1", "b2", "c3", "d4"]);
+  expect(logged("mtls.reload.failed")).toMatchObject([
+    { level: "error", error: expect.stringContaining("line 1 is not a serial") },
+  ]);
+  write({ denylist: "a1" });
+  certificates.reload();
+  expect(inUse().denied).toEqual(["a1"]);
+});
+
 test("a broken file keeps what it said, and does not hold up the others", async () => {
   const first = await ca.server({ denylist: ["a"] });
   const { at, write, open, logged } = place({
