@@ -15,8 +15,8 @@ import {
   denylistLabel,
 } from "../../security/bundle.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
-import { altNamesOf, rolesOf, subjectOf } from "../../security/certificate.ts";
-import { type Claims, claimsFrom, wildcard } from "../../security/claims.ts";
+import { altNamesOf, commonNameOf, rolesOf, subjectOf } from "../../security/certificate.ts";
+import { type Claims, claimsFrom, readClaims, wildcard } from "../../security/claims.ts";
 import {
   certificateBlock,
   issueCa,
@@ -38,10 +38,11 @@ import {
   storageBlocks,
   storageLabels,
 } from "../../security/storage-keys.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { endOf } from "./bundle-facts.ts";
 import { readCa } from "./read-bundle.ts";
 import { blocksAt, saveBundle } from "./save-bundle.ts";
+import { claimsText } from "./terms.ts";
 
 export interface Written {
   readonly file: string;
@@ -68,9 +69,13 @@ export async function rotateStorageKey(file: string): Promise<Written> {
   return { file, notes: [`servers go on with the old storage key until you ${next}`] };
 }
 
-/** Makes `active` the CA's storage key, and keeps everything else in its file. */
-async function saveStorageKey(ca: CaBundle, active: RootKey): Promise<CaBundle> {
-  const keys = activate(active, rootKeysIn(ca.blocks, ca.source));
+/** Makes `active` the CA's storage key, adds `retired`, and keeps everything else in its file. */
+async function saveStorageKey(
+  ca: CaBundle,
+  active: RootKey,
+  retired: readonly RootKey[] = [],
+): Promise<CaBundle> {
+  const keys = activate(active, [...rootKeysIn(ca.blocks, ca.source), ...retired]);
   const storage = storageBlocks(keys, descriptorOf(ca) ?? newDescriptor(ca.certificate));
   await saveBundle(ca.source, [...ca.blocks.filter((block) => !isStorageBlock(block)), ...storage]);
   return readCa(ca.source);
@@ -84,7 +89,7 @@ function descriptorOf({ blocks }: CaBundle): PemBlock | undefined {
 async function storageOf(ca: CaBundle, offered: RootKey | undefined) {
   const descriptor = descriptorOf(ca);
   if (ca.storageKeys !== undefined && descriptor !== undefined) {
-    return { keys: ca.storageKeys, descriptor };
+    return { ca, keys: ca.storageKeys, descriptor };
   }
   const active = ca.storageKeys?.active ?? offered ?? newRootKey();
   return await storageOf(await saveStorageKey(ca, active), active);
@@ -120,18 +125,38 @@ export async function writeServer(
     ...cas.kept.map(certificateBlock),
     ...old.filter(isUnknown),
   ]);
-  const known = new Set([storage.keys.active, ...storage.keys.retired].map(({ id }) => id));
   const lostHosts = [...(oldNames?.dns ?? []), ...(oldNames?.ips ?? [])].filter(
     (host) => host !== "*" && !terms.hosts.includes(host),
   );
   const notes = [
     ...leaf.notes,
-    ...keptNotes(oldKeys.filter(({ id }) => !known.has(id))),
+    ...(await shareKeys(storage.ca, keys)),
+    ...(oldLeaf === undefined ? [] : [loadingNote(oldKeys[0], keys.active)]),
     ...cas.kept.map((one) => `the bundle goes on trusting its other CA, ${subjectOf(one)}`),
     ...cas.dropped.map((one) => `clients of the old CA, ${subjectOf(one)}, need new bundles`),
     ...(lostHosts.length === 0 ? [] : [`it no longer names ${lostHosts.join(", ")}; see --hosts`]),
   ];
   return { file, notes };
+}
+
+/** The CA file is what people back up, so it gets every key that one of its bundles has. */
+async function shareKeys(ca: CaBundle, { active, retired }: StorageKeys): Promise<string[]> {
+  const known = rootKeysIn(ca.blocks, ca.source).map(({ id }) => id);
+  const lacking = [active, ...retired].map(({ id }) => id).filter((id) => !known.includes(id));
+  if (lacking.length === 0) return [];
+  const keys = `the storage key ${lacking.join(" and ")} of the old bundle`;
+  try {
+    await saveStorageKey(ca, active, retired);
+    return [`added ${keys} to ${ca.source}; back that file up again`];
+  } catch (error) {
+    return [`the CA lacks ${keys}, so back up the new bundle too: ${reasonOf(error)}`];
+  }
+}
+
+function loadingNote(former: RootKey | undefined, { id }: RootKey): string {
+  if (former === undefined || former.id === id) return "a running server loads it at SIGHUP";
+  const change = `the storage key changes from ${former.id} to ${id}`;
+  return `${change}: restart the server, since SIGHUP loads only the certificate`;
 }
 
 /** The CA's key becomes active, unless the server has retired it: then the CA file is outdated. */
@@ -172,10 +197,21 @@ export async function writeClient(
   const uris = urisFor(claims === undefined ? "tc" : "sdk", commonName, claims ?? everything);
   const leaf = await leafBlocks(file, ca, { ...terms, uris, usages: ["clientAuth"], hosts: [] });
   const old = blocksAt(file);
-  const { kept } = furtherCas(orUndefined(() => certificatesIn(old, file)) ?? [], ca.certificate);
+  const oldCertificates = orUndefined(() => certificatesIn(old, file)) ?? [];
+  const { kept } = furtherCas(oldCertificates, ca.certificate);
   await saveBundle(file, [...leaf.blocks, ...kept.map(certificateBlock), ...old.filter(isUnknown)]);
   const replaced = "copies of the replaced bundle stay valid; see 'lockd auth revoke --help'";
-  return { file, notes: [...leaf.notes, ...(old.length === 0 ? [] : [replaced])] };
+  const oldLeaf = oldCertificates.find((certificate) => !certificate.ca);
+  const [was, is] = [oldLeaf && holderOf(oldLeaf), holderOf(leaf.certificate)];
+  const changed =
+    was === undefined || was === is ? [] : [`it was for ${was}, and is now for ${is}`];
+  return { file, notes: [...leaf.notes, ...changed, ...(old.length === 0 ? [] : [replaced])] };
+}
+
+/** Name and rights, as the flags that give them. */
+function holderOf(leaf: X509Certificate): string {
+  const claims = orUndefined(() => readClaims(altNamesOf(leaf).uris)) ?? new Map();
+  return `--cn ${commonNameOf(leaf)} -n ${claimsText(claims)}`;
 }
 
 /** The blocks with which every bundle for `file` begins. @throws UsageError */
@@ -190,6 +226,7 @@ async function leafBlocks(file: string, ca: CaBundle, terms: LeafTerms) {
   const { certificate, key } = await issueLeaf(ca, terms);
   const outlives = `it works only until ${endOf(ca.certificate)}, when its CA ends`;
   return {
+    certificate,
     blocks: [certificateBlock(ca.certificate), certificateBlock(certificate), keyBlock(key)],
     notes: caEndsAtMs < terms.nowMs + terms.validForMs ? [outlives] : [],
   };

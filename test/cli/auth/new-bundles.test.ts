@@ -1,4 +1,5 @@
 /** `auth new`: what it issues, where it writes, and what it never loses. */
+import { execFileSync, spawn } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import {
   appendFileSync,
@@ -8,7 +9,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { writeCa, writeClient } from "../../../src/cli/auth/new-bundles.ts";
 import { readCa, readClient, readServer } from "../../../src/cli/auth/read-bundle.ts";
 import { usages } from "../../../src/security/certificate.ts";
@@ -164,6 +165,16 @@ describe("a bundle that is issued again", () => {
     }
   });
 
+  test("for a client says so if its name or rights change", async () => {
+    await issue("ca");
+    const terms = ["--cn", "ann", "-n", "orders=w"];
+    await issue("client", ...terms);
+    expect((await issue("client", "--force", ...terms)).stderr).not.toContain("it was for");
+    expect((await issue("client", "--force")).stderr).toMatch(
+      /it was for --cn ann -n orders=w, and is now for --cn \S+ -n default=rw/,
+    );
+  });
+
   const kinds = ["server", "client"];
 
   test.each(kinds)("a %s trusts the old CA only during a planned change-over", async (kind) => {
@@ -209,7 +220,23 @@ describe("storage keys", () => {
     const other = await issue("ca", "--out", at("other.pem"));
     const moved = await issue("server", "--force", "--ca-in", at("other.pem"));
     expect(keysOf(moved)).toEqual([other.storage_key, own.storage_key]);
-    expect(moved.stderr).toContain(`kept the storage key ${own.storage_key}`);
+    expect(keysOf(await inspect("other.pem"))).toEqual(keysOf(moved));
+    expect(moved.stderr).toContain(`added the storage key ${own.storage_key}`);
+    expect(moved.stderr).toContain(`to ${other.storage_key}: restart the server`);
+    expect((await issue("server", "--force", "--ca-in", at("other.pem"))).stderr).toBe(
+      "note: a running server loads it at SIGHUP\n",
+    );
+  });
+
+  test("a CA from a pipe cannot take the bundle's key, which is pointed out", async () => {
+    const own = await issue("ca");
+    await issue("server");
+    await issue("ca", "--out", at("other.pem"));
+    execFileSync("mkfifo", [at("pipe")]);
+    const writer = spawn("cp", [at("other.pem"), at("pipe")]);
+    onTestFinished(() => void writer.kill());
+    const { stderr } = await issue("server", "--force", "--ca-in", at("pipe"));
+    expect(stderr).toContain(`the CA lacks the storage key ${own.storage_key}`);
   });
 
   test("an outdated copy of the CA does not undo a rotation", async () => {
@@ -219,6 +246,7 @@ describe("storage keys", () => {
     await issue("server");
     const again = await issue("server", "--force", "--ca-in", at("copy.pem"));
     expect(keysOf(again)).toEqual(keysOf(rotated));
+    expect(keysOf(await inspect("copy.pem"))).toEqual(keysOf(rotated));
   });
 
   test("a CA without one gets that of the server bundle, else a new one", async () => {
