@@ -1,4 +1,5 @@
 /** Encryption at rest with the built program: a server, `kill -9`, backups and `lockd encrypt`. */
+import { chmodSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
@@ -34,7 +35,13 @@ async function serve(...words: readonly string[]) {
 test("a killed server leaves no plaintext, nor does a backup by a keyless client", async () => {
   const keys = new EncryptedPlace();
   const bundle = keys.bundle("old");
+  chmodSync(bundle, 0o644);
   const server = await serve("--bundle", bundle, "--storage-encryption-snappy");
+  expect(server.stderr()).toContain("bundle.readable");
+  keys.bundle("rotated", "old.pem");
+  server.child.kill("SIGHUP");
+  await expect.poll(server.stderr, { timeout: 10_000 }).toContain("storage.key.restart_needed");
+  keys.bundle("old");
   await fill(server.lockd);
   const [found, backup, refused] = await Promise.all([
     place.run(["query", `/text=${marker}`, "--refresh", "wait_for"]),
@@ -44,6 +51,7 @@ test("a killed server leaves no plaintext, nor does a backup by a keyless client
   expect(JSON.parse(found.stdout)).toEqual(["large", "small"]);
   expect(backup.stdout).toContain(`encrypted with storage key ${oldKey.id}`);
   expect(refused.stderr).toContain("stop it, then run `lockd encrypt` again");
+  expect(refused.stderr).not.toContain("next:");
   await server.lockd.acquire({ key: "only-in-the-journal", owner: marker });
   await server.kill();
   expect(filesWith(place.directory)).toEqual([]);

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
+import { readDenylist } from "../../security/denylist.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { bundleFacts } from "../auth/bundle-facts.ts";
@@ -11,6 +12,7 @@ import {
   type Admission,
   admissionOf,
   bundleProblems,
+  issuerAmong,
   type Problem,
   refusalProblems,
   renewal,
@@ -58,8 +60,9 @@ export function credentialFindings(setup: Setup): Finding[] {
     ...[...new Set(elsewhere.map(path.dirname))]
       .filter(isReplaceable)
       .flatMap(openDirectoryFindings),
-    ...files.flatMap((file) => bundleFindings(file, admission, nowMs)),
+    ...files.flatMap((file) => bundleFindings(file, admission, setup)),
     ...trouble,
+    ...denylistFindings(places),
     ...(hasServer ? trustFindings(places, nowMs) : []),
   ];
 }
@@ -97,7 +100,18 @@ function admissionFindings(server: string, places: ServerPlaces) {
   }
 }
 
-function bundleFindings(file: string, admission: Admission | undefined, nowMs: number): Finding[] {
+function denylistFindings(places: ServerPlaces): Finding[] {
+  const file = orUndefined(places.denylist);
+  const lines =
+    file === undefined ? [] : (orUndefined(() => readDenylist(file))?.ignoredLines ?? []);
+  if (lines.length === 0) return [];
+  const more = lines.length === 1 ? "" : ` (and ${lines.length - 1} more)`;
+  const text = `${file}: line ${lines[0]}${more} is not a serial, and revokes nothing`;
+  return [warned("denylist", text, "write one serial a line, in hex; # begins a comment")];
+}
+
+function bundleFindings(file: string, admission: Admission | undefined, setup: Setup): Finding[] {
+  const { nowMs, directory } = setup;
   const family = familyOf(file);
   const own = bundleProblems(file, family, { nowMs });
   if (own.some(({ level }) => level === "fail")) return own.map(findingOf);
@@ -107,7 +121,7 @@ function bundleFindings(file: string, admission: Admission | undefined, nowMs: n
   const problems = [
     ...own.map(findingOf),
     ...refusals.map(({ text, fix }) => warned(name, `${file}: ${text}`, fix)),
-    ...(family === "server" ? rotationFindings(file) : []),
+    ...(family === "server" ? keyFindings(file, directory) : []),
   ];
   const facts = bundleFacts(file, readBlocks(file, family));
   const good = fine(name, `${file}: ${facts.subject}, valid until ${facts.not_after}`);
@@ -123,13 +137,27 @@ function findingOf(problem: Problem): Finding {
   return { name, ...problem };
 }
 
-/** The CA beside a server bundle has retired the key with which that server still encrypts. */
-function rotationFindings(file: string): Finding[] {
+/** Compares the storage keys of a server bundle with those of the nearest `ca.pem`. */
+function keyFindings(file: string, directory: string | undefined): Finding[] {
   const server = readServer(file);
-  const ca = orUndefined(() => readCa(caBeside(file)));
-  const active = server.storageKeys?.active.id;
-  const [, ...retired] = ca === undefined ? [] : rootKeysIn(ca.blocks, ca.source);
-  if (ca === undefined || !retired.some(({ id }) => id === active)) return [];
+  const caFile = [caBeside(file), path.join(directory ?? path.dirname(file), "ca.pem")].find(
+    existsSync,
+  );
+  const ca = caFile === undefined ? undefined : orUndefined(() => readCa(caFile));
+  if (ca === undefined) return [];
+  const ofCa = rootKeysIn(ca.blocks, ca.source).map(({ id }) => id);
+  const own = rootKeysIn(server.blocks, file).map(({ id }) => id);
+  const lacking = own.filter((id) => !ofCa.includes(id));
+  if (lacking.length > 0) {
+    const text = `${ca.source} lacks the storage key ${lacking.join(" and ")} of ${file}`;
+    const fix =
+      issuerAmong([ca.certificate], server.leaf) === undefined
+        ? `back up ${file} or the CA that issued it; after a change-over, make that one ca.pem`
+        : `${renewal(server)}, then back up ${ca.source} again`;
+    return [warned("encryption", text, fix)];
+  }
+  const [active] = own;
+  if (active === undefined || active === ofCa[0]) return [];
   const text = `${file} still encrypts with the storage key ${active}, which ${ca.source} retired`;
   return [warned("encryption", text, `${renewal(server)}, then restart its server`)];
 }

@@ -6,10 +6,19 @@ import { shellWord } from "../output/eval-output.ts";
 import { storeIsMade } from "../store/verified-store.ts";
 import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
+import { storeSocket } from "./store-socket.ts";
 
 const name = "encryption";
 
-/** A failure means that the store does not open. Nothing for a store that is not there yet. */
+/** The name of the finding that only the store's server has the key. */
+const keyless = "storage key";
+
+/** True if the finding says that this process cannot open the store. */
+export function isLockedOut(finding: Finding): boolean {
+  return finding.level === "fail" || finding.name === keyless;
+}
+
+/** Nothing for a store that is not there yet. */
 export async function encryptionFindings(
   storeUrl: string,
   options: EncryptionOptions,
@@ -21,11 +30,15 @@ export async function encryptionFindings(
   if (note === null) return [];
   const { keysFor, searchKeys } = await import("../../storage/encryption/find-keys.ts");
   const encrypt = ["lockd encrypt --store", shellWord(storeUrl), ...bundleWords(options)].join(" ");
+  const search = orUndefined(() => searchKeys(options));
   if (note === undefined) {
-    const hasKey = orUndefined(() => searchKeys(options).keys) !== undefined;
-    if (!hasKey || options.disabled === true) return [];
+    if (search?.keys === undefined || options.disabled === true) return [];
     const text = `${storeUrl} is plaintext, although there is a server bundle with a storage key`;
     return [warned(name, text, `stop its server, then ${encrypt}`)];
+  }
+  if (search !== undefined && !search.keys && (await storeSocket(storeUrl))?.listens) {
+    const text = `${storeUrl} is served, but not checked without its key: ${search.report}`;
+    return [warned(keyless, text, "name its server's bundle with --bundle")];
   }
   try {
     keysFor(storeUrl, note.keyIds, options);
@@ -44,12 +57,14 @@ export async function encryptionFindings(
     const text = `${storeUrl} is encrypted, and does not open with storage encryption disabled`;
     return [failed(name, text, "take disable-storage-encryption out of the configuration")];
   }
-  const [active, ...retired] = note.keyIds;
+  // The bundle says which key is active: a server that was not restarted still writes with its own.
+  const active = search?.keys?.active.id;
+  const retired = note.keyIds.filter((id) => id !== active);
   if (retired.length === 0) return [fine(name, `${storeUrl}, with the storage key ${active}`)];
   const text = `${storeUrl} still needs the retired storage key ${retired.join(" and ")}`;
-  return [
-    warned(name, text, `keep that key until an idle server has rewritten it all, or ${encrypt}`),
-  ];
+  const restart = note.keyIds[0] === active ? "" : "restart its server (SIGHUP is not enough); ";
+  const fix = `${restart}keep that key until an idle server has rewritten it all, or ${encrypt}`;
+  return [warned(name, text, fix)];
 }
 
 function bundleWords({ bundle = [], defaultBundle }: EncryptionOptions): string[] {

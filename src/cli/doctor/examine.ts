@@ -1,8 +1,6 @@
 /** Runs all checks of `lockd doctor`, in the order they are printed. */
 
 import { existsSync } from "node:fs";
-import net from "node:net";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expandPath } from "../../security/bundle-file.ts";
 import { namedBundle } from "../connection/client-bundle.ts";
@@ -26,7 +24,7 @@ import { shellWord } from "../output/eval-output.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
 import { readSettings } from "../serve/settings.ts";
 import { reasonOf } from "../usage-error.ts";
-import { configFindings, statOf } from "./config-findings.ts";
+import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failed, warned } from "./finding.ts";
@@ -41,11 +39,9 @@ import {
 } from "./machine-findings.ts";
 import { serverFindings } from "./server-findings.ts";
 import { storeFindings } from "./store-findings.ts";
+import { storeSocket } from "./store-socket.ts";
 
 const serversMax = 16;
-
-/** Timeout for connecting to the socket in the store directory. */
-const socketMsMax = 2_000;
 
 /** Problems are returned as findings, not thrown. */
 export async function examine(input: ConnectInput, version: string): Promise<Diagnosis> {
@@ -128,12 +124,10 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
 
 /** Checks the server that owns the store directory, or reports its stale socket. */
 async function ownerFindings(storeUrl: string, version: string): Promise<Finding[]> {
-  const { parseStoreUrl } = await import("../../storage/store-url.ts");
-  const parsed = parseStoreUrl(storeUrl);
-  if (parsed.kind === "memory") return [];
-  const socketPath = path.join(parsed.directory, "lockd.sock");
-  if (statOf(socketPath)?.isSocket() !== true) return [];
-  if (!(await listens(socketPath))) {
+  const found = await storeSocket(storeUrl);
+  if (found === undefined) return [];
+  const { socketPath, listens } = found;
+  if (!listens) {
     const text = `nobody listens on ${socketPath}; harmless, the next server replaces it`;
     return [warned("socket", text, `rm ${shellWord(socketPath)}`)];
   }
@@ -144,15 +138,4 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
   } finally {
     await lockd.close();
   }
-}
-
-function listens(socketPath: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = net.connect({ path: socketPath, timeout: socketMsMax });
-    const end = (result: boolean) => (): void => {
-      socket.destroy();
-      resolve(result);
-    };
-    socket.on("connect", end(true)).on("error", end(false)).on("timeout", end(true));
-  });
 }

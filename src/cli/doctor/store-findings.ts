@@ -9,7 +9,7 @@ import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { existingAbove, storeIsMade, verifiedStore } from "../store/verified-store.ts";
 import { reasonOf } from "../usage-error.ts";
 import { modeText, namesIn, statOf } from "./config-findings.ts";
-import { encryptionFindings } from "./encryption-findings.ts";
+import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
@@ -56,7 +56,7 @@ export async function storeFindings(
   const system = await fileSystemOf(directory);
   const keys = await encryptionFindings(storeUrl, encryption);
   // Without its keys, every check of what is stored would only repeat that.
-  const opens = keys.every(({ level }) => level !== "fail");
+  const opens = !keys.some(isLockedOut);
   return [
     fileSystemFinding(directory, system),
     spaceFinding(directory, system),

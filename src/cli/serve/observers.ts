@@ -23,7 +23,10 @@ export interface ObserversInput {
   readonly clock: Clock;
 }
 
-type Scraped = Pick<MetricsOptions, "lockd" | "indexBacklog" | "ready" | "certificates">;
+type Scraped = Pick<
+  MetricsOptions,
+  "lockd" | "indexBacklog" | "ready" | "certificates" | "encryption"
+>;
 
 export type Observers = Awaited<ReturnType<typeof openObservers>>;
 
@@ -35,7 +38,6 @@ export async function openObservers(input: ObserversInput) {
   let requests: RequestObserver | undefined;
   const aroundStore: AroundStoreCall[] = [];
   let { telemetry } = input;
-  let encryption: Store["encryption"];
   let listening: RunningMetrics | undefined;
   if (tracing !== undefined) {
     const { tracedRequests } = await import("../../server/observe/traced-requests.ts");
@@ -61,7 +63,6 @@ export async function openObservers(input: ObserversInput) {
     qrfState: () => load?.shedder?.state ?? "disengaged",
     /** Instruments a store; returns it unchanged when metrics and tracing are off. */
     async store(inner: Store): Promise<Store> {
-      ({ encryption } = inner);
       if (aroundStore.length === 0) return inner;
       const { observedStore } = await import("../../storage/decorators/observed-store.ts");
       return aroundStore.reduce((store, around) => observedStore(store, around), inner);
@@ -73,7 +74,7 @@ export async function openObservers(input: ObserversInput) {
       load?.shedder?.start();
       if (load === undefined || measures === undefined || listener === undefined) return;
       const { startMetrics } = await import("../../server/metrics/metrics-server.ts");
-      const parts = { metrics: measures, listener, telemetry, encryption };
+      const parts = { metrics: measures, listener, telemetry };
       listening = await startMetrics({ ...scraped, ...load, ...parts });
     },
     /** Stops the metrics listener; call before closing the engine that it reads. */

@@ -1,7 +1,9 @@
 /** Life cycle of `lockd serve`: open, listen, wait for a signal, drain, close. */
 import { AssertionError } from "node:assert";
+import { statSync } from "node:fs";
 import { isatty } from "node:tty";
 import type { Lockd } from "../../api/lockd.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { SweepBudget } from "../../engine/sweep/sweeper.ts";
@@ -12,6 +14,7 @@ import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, RunningServer } from "../../server/server.ts";
 import { SignalWatch } from "../run/signals.ts";
+import type { KeyWatch } from "./key-watch.ts";
 import { openObservers } from "./observers.ts";
 import type { ListenPlan, ServePlan } from "./serve-plan.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
@@ -47,7 +50,8 @@ export async function runServer(options: RunServerOptions): Promise<number> {
   const plain = openTelemetry({ level: plan.logLevel, mode, verboseFields });
   welcome(options, plain);
   const certificates = await openCertificates(plan, plain);
-  if (options.endsAtHangUp !== true) onHangUp(() => reload(certificates, plain));
+  let keys: KeyWatch | undefined;
+  if (options.endsAtHangUp !== true) onHangUp(() => reload(certificates, keys, plain));
   const [{ openServedEngine }, { startServer }, names] = await Promise.all([
     import("./served-engine.ts"),
     import("../../server/server.ts"),
@@ -60,16 +64,17 @@ export async function runServer(options: RunServerOptions): Promise<number> {
   const { telemetry, measures } = observers;
   const served = await openServedEngine({ ...shared, observers, random });
   const { engine, indexBacklog } = served;
+  keys = served.keys;
   const bug = Promise.withResolvers<number>();
   const ending = new AbortController();
   let ready = false;
   try {
-    const summary = certificates && (() => certificates.summary());
     await observers.listen({
       lockd: engine,
       indexBacklog,
       ready: () => ready,
-      certificates: summary,
+      certificates: certificates && (() => certificates.summary()),
+      encryption: keys,
     });
     const server = await startServer({
       ...plan,
@@ -117,6 +122,11 @@ function welcome(options: RunServerOptions, telemetry: Telemetry): void {
   }
   telemetry.info("server.lifecycle.init", "json compaction configured", { impl: "lockd" });
   for (const key of options.unknownKeys) telemetry.warn("cli.root", "config.unknown_key", { key });
+  for (const path of [options.plan.encryption.bundle ?? []].flat()) {
+    if (((orUndefined(() => statSync(path).mode) ?? 0) & 0o044) === 0) continue;
+    const advice = "others may read the server's private key and the storage key; chmod 600 it";
+    telemetry.warn("server.lifecycle.init", "bundle.readable", { path, advice });
+  }
 }
 
 /** Read before the store is opened, so that a bad file fails the start at once. */
@@ -126,9 +136,14 @@ async function openCertificates({ tls }: ServePlan, telemetry: Telemetry) {
   return new ServerCertificates(tls, telemetry);
 }
 
-function reload(certificates: ServerCertificates | undefined, telemetry: Telemetry): void {
+function reload(
+  certificates: ServerCertificates | undefined,
+  keys: KeyWatch | undefined,
+  telemetry: Telemetry,
+): void {
   if (certificates !== undefined) certificates.reload();
   else telemetry.info("server.lifecycle.core", "mtls.reload.skipped", { mtls: false });
+  keys?.logChanges(telemetry);
 }
 
 async function openGuard({ guard: limits }: ServePlan, parts: Omit<GuardParts, "limits">) {

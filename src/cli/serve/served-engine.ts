@@ -11,6 +11,7 @@ import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import { watchKeys } from "./key-watch.ts";
 import type { Observers } from "./observers.ts";
 import type { ServePlan } from "./serve-plan.ts";
 
@@ -101,6 +102,7 @@ export async function openServedEngine(parts: EngineParts) {
   let isRestoring = false;
   let open = await newEngine(parts, place, restore);
   let lockd = await served();
+  const keys = store.encryption && (await watchKeys(store.encryption, parts.plan.encryption));
 
   /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
   async function served(): Promise<ServedLockd> {
@@ -144,6 +146,8 @@ export async function openServedEngine(parts: EngineParts) {
     /** The current target of requests. */
     lockd: () => lockd,
     indexBacklog: () => open.indexBacklog(),
+    /** Undefined for a plaintext store. */
+    keys,
     /** True while only the restore may touch the store. */
     isRestoring: () => isRestoring,
     async close(): Promise<void> {

@@ -1,11 +1,13 @@
 /** The doctor's findings about bundles and storage keys. */
 import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { beforeEach, describe, expect, test } from "vitest";
+import { createServer } from "node:net";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { configFindings } from "../../../src/cli/doctor/config-findings.ts";
 import { credentialFindings, type Setup } from "../../../src/cli/doctor/credential-findings.ts";
 import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.ts";
 import { failureFinding } from "../../../src/cli/doctor/server-findings.ts";
+import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { keysFor } from "../../../src/storage/encryption/find-keys.ts";
@@ -107,6 +109,22 @@ test("a rotation that has not reached the server bundle is named", async () => {
   expect(trouble()).toEqual(like(/^warn server.pem still encrypts .* lockd auth new server/));
 });
 
+test("a ca.pem that lacks a key of the server bundle is named until it is replaced", async () => {
+  await issue("ca", "--out", at("next.pem"));
+  const { storage_key: id } = await issue("server", "--force", "--ca-in", at("next.pem"));
+  const ofKeys = () => trouble().filter((line) => line.includes("storage key"));
+  expect(ofKeys()).toEqual(like(new RegExp(`^warn ca.pem lacks the storage key ${id}`)));
+  renameSync(at("next.pem"), at("ca.pem"));
+  expect(ofKeys()).toEqual([]);
+});
+
+test("lines of the denylist that revoke nothing are named", () => {
+  writeFileSync(at("denied"), "# lost\na1O\nb2\ngarbage\n");
+  expect(trouble({ "denylist-path": at("denied") })).toEqual(
+    like(/^warn denied: line 2 \(and 1 more\) is not a serial/),
+  );
+});
+
 test("a server that refuses the bundle is told from one that is down", () => {
   const of = (code: Parameters<typeof failure>[0]) => failureFinding("s", failure(code, "no"));
   expect(of("namespace_forbidden").level).toBe("ok");
@@ -144,10 +162,23 @@ describe("a store", () => {
     expect(await found(withKey())).toEqual(missing);
   });
 
+  test("that is served does not fail for lack of a key, but does with a wrong one", async () => {
+    await open(withKey());
+    const owner = createServer((socket) => socket.destroy()).listen(at("store/lockd.sock"));
+    onTestFinished(() => void owner.close());
+    const keyless = await storeFindings(url(), { defaultBundle: at("none.pem") });
+    expect(keyless.filter(({ name }) => /key|encryption|verify/.test(name))).toMatchObject([
+      { level: "warn", text: expect.stringContaining("not checked without its key") },
+    ]);
+    await issue("ca", "--out", at("other.pem"));
+    expect(await found({ bundle: at("other.pem") })).toEqual(like(/^fail .*needs storage key/));
+  });
+
   test("in the middle of a rotation or a conversion says how to finish", async () => {
     await open(withKey());
     await issue("ca", "--rotate-storage-key");
     const { storage_key: id = "" } = await issue("server", "--force");
+    expect(await found(withKey())).toEqual(like(/^warn .*needs the retired.*restart its server/));
     await open(withKey());
     expect(await found(withKey())).toEqual(like(/^warn .*still needs the retired.*lockd encrypt/));
     const bare = await openLastingStore(url(), { gear: "exclusive" });

@@ -1,0 +1,27 @@
+/** The socket of the server that owns a store directory. */
+import net from "node:net";
+import path from "node:path";
+import { statOf } from "./config-findings.ts";
+
+const connectMsMax = 2_000;
+
+/** Undefined if there is none; one that a killed server left does not listen. */
+export async function storeSocket(storeUrl: string) {
+  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  const parsed = parseStoreUrl(storeUrl);
+  if (parsed.kind === "memory") return undefined;
+  const socketPath = path.join(parsed.directory, "lockd.sock");
+  if (statOf(socketPath)?.isSocket() !== true) return undefined;
+  return { socketPath, listens: await listens(socketPath) };
+}
+
+function listens(socketPath: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = net.connect({ path: socketPath, timeout: connectMsMax });
+    const end = (result: boolean) => (): void => {
+      socket.destroy();
+      resolve(result);
+    };
+    socket.on("connect", end(true)).on("error", end(false)).on("timeout", end(true));
+  });
+}

@@ -1,0 +1,47 @@
+/** A server keeps the storage keys of its start, whatever becomes of its bundle; this compares. */
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { StoreEncryption } from "../../engine/ports/store.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+
+const sys = "storage.backend.core";
+
+export type KeyWatch = Awaited<ReturnType<typeof watchKeys>>;
+
+export async function watchKeys(
+  store: Pick<StoreEncryption, "keys" | "retiredKeysInUse">,
+  options: EncryptionOptions,
+) {
+  const { keyById, searchKeys } = await import("../../storage/encryption/find-keys.ts");
+  const { active, retired } = store.keys;
+  const needed = () => [active, ...(store.retiredKeysInUse() > 0 ? retired : [])];
+  /** What the next start would find; undefined while the bundle cannot be read. */
+  const search = () => orUndefined(() => searchKeys(options));
+  return {
+    /** Counts the key in use as well, once the bundle has another. */
+    retiredKeysInUse(): number {
+      const { keys } = search() ?? store;
+      return needed().filter(({ id }) => id !== keys?.active.id).length;
+    },
+    logChanges(telemetry: Telemetry): void {
+      const found = search();
+      if (found === undefined) return;
+      const { keys, report } = found;
+      const missing = needed().filter(({ id }) => keys === undefined || !keyById(keys, id));
+      if (missing.length > 0) {
+        telemetry.error(sys, "storage.key.missing", {
+          key_id: missing.map(({ id }) => id).join(),
+          error: report,
+          advice: "put the key back into the bundle; without it the store will not open again",
+        });
+      } else if (keys?.active.id !== active.id) {
+        telemetry.warn(sys, "storage.key.restart_needed", {
+          key_id: active.id,
+          new_key_id: keys?.active.id,
+          advice:
+            "restart the server to use the new storage key; the store still needs the old one",
+        });
+      }
+    },
+  };
+}
