@@ -50,20 +50,20 @@ export async function restoreInline(
   }
 }
 
-/** @throws store_encrypted, invalid_bundle */
-async function backupCipher(keyId: string, encryption: EncryptionOptions): Promise<Cipher> {
+/** @throws store_encrypted, also if encryption is turned off; invalid_bundle */
+export async function backupCipher(keyId: string, encryption: EncryptionOptions): Promise<Cipher> {
+  if (encryption.disabled === true && encryption.decryptsBackups !== true) {
+    const detail = "the backup was written with encryption, which the settings turn off";
+    const wayOut = "to restore it in plaintext, say --disable-storage-encryption";
+    throw failure("store_encrypted", `${detail}; ${wayOut}`);
+  }
   const { keysFor } = await import("../storage/encryption/find-keys.ts");
   const { ValueCipher } = await import("../storage/encryption/value-cipher.ts");
   return new ValueCipher(keysFor("the backup", [keyId], encryption));
 }
 
-/** @throws store_encrypted if encryption is turned off, store errors */
+/** @throws store errors */
 async function encryptEmpty(storeUrl: string, encryption: EncryptionOptions): Promise<void> {
-  if (encryption.disabled === true) {
-    const detail = "the backup was written with encryption, which the settings turn off";
-    const wayOut = "to restore it in plaintext, say --disable-storage-encryption";
-    throw failure("store_encrypted", `${detail}; ${wayOut}`);
-  }
   const { encryptStore } = await import("../storage/encryption/encrypt-store.ts");
   const { callStore } = await import("../engine/store-failure.ts");
   await callStore(() => encryptStore(storeUrl, { encryption }));

@@ -73,22 +73,42 @@ export interface RestoreFile {
   readonly source: string;
   readonly progress: ProgressMode;
   readonly call: LockdCall;
+  /** May refuse the backup before the store is touched. */
+  readonly admit?: ((header: BackupHeader) => Promise<void>) | undefined;
 }
 
 /** A file is verified in full before the store is touched; piped input cannot be. */
 export async function restoreFile(
   backups: Backups,
-  { source, progress: mode, call }: RestoreFile,
+  { source, progress: mode, call, admit }: RestoreFile,
 ): Promise<RestoreResult> {
   const { body, size, close } = await openFileBody(source);
   const shown = (label: string): AsyncIterable<Uint8Array> =>
     new Progress({ label, total: size }, mode).of(body);
   try {
-    if (isReplayable(body)) await readBackup(shown("checking"), call.signal);
-    return await backups.restore({}, shown("restoring"), call);
+    const { header, whole = shown("restoring") } = isReplayable(body)
+      ? { ...(await readBackup(shown("checking"), call.signal)), whole: undefined }
+      : await peekHeader(untilAborted(shown("restoring"), call.signal));
+    await admit?.(header);
+    return await backups.restore({}, whole, call);
   } finally {
     await close();
   }
+}
+
+/** The header of a backup that can be read only once, and still all its bytes. */
+async function peekHeader(source: AsyncIterable<Uint8Array>) {
+  const { FrameReader, readHeader } = await import("../../engine/backup/backup-format.ts");
+  const chunks = source[Symbol.asyncIterator]();
+  const rest = { [Symbol.asyncIterator]: () => chunks };
+  const seen: Uint8Array[] = [];
+  const keep = async (chunk: Uint8Array): Promise<void> => void seen.push(Buffer.from(chunk));
+  const header = await readHeader(new FrameReader(passedOn(rest, keep)));
+  async function* whole(): AsyncGenerator<Uint8Array> {
+    yield* seen;
+    yield* rest;
+  }
+  return { header, whole: whole() };
 }
 
 export interface ReadBackup {

@@ -8,11 +8,15 @@ import { refuseDamage } from "./backup.ts";
 import type { StorePlace } from "./store-place.ts";
 import { storeIsMade } from "./verified-store.ts";
 
-/** @throws invalid_store, invalid_bundle, store_encrypted, store_owned, store errors */
+/** @throws invalid_store, invalid_bundle, store_encrypted, UsageError, store errors */
 export async function encryptPlace(
-  { store, encryption }: StorePlace,
+  { store, encryption: settings }: StorePlace,
   options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
 ): Promise<Encrypted> {
+  // Whoever names a bundle must not find the store encrypted with the key of another.
+  const [bundle] = [settings.bundle ?? []].flat();
+  const encryption =
+    bundle === undefined ? settings : { ...settings, bundle, defaultBundle: undefined };
   if (encryption.disabled === true) {
     throw new UsageError("storage encryption is turned off; remove disable-storage-encryption");
   }
@@ -33,7 +37,7 @@ export async function encryptPlace(
     return await callStore(() => encryptStore(store, { ...options, encryption, onProgress }));
   } catch (error) {
     if (!(error instanceof LockdApiError) || error.code !== "store_owned") throw error;
-    throw failure("store_unusable", `${error.detail}; stop it, then run \`lockd encrypt\` again`);
+    throw new UsageError(`${error.detail}; stop it, then run \`lockd encrypt\` again`, error);
   } finally {
     progress.stop();
   }

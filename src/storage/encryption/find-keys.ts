@@ -1,7 +1,9 @@
 /** Finds storage keys in the bundles that the options name. */
 import assert from "node:assert";
 import { existsSync } from "node:fs";
+import path from "node:path";
 import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
@@ -28,12 +30,14 @@ function fromFile(source: string): ReadBundle {
 }
 
 /**
- * The keys of the first server bundle that is named; undefined if only client bundles are.
+ * The keys of the first server or CA bundle that is named; undefined if only client bundles are.
  * @throws invalid_bundle, also for a server bundle without a storage key
  */
 export async function foundingKeys(options: EncryptionOptions): Promise<StorageKeys | undefined> {
-  const { parseServerBundle } = await import("../../security/bundle.ts");
+  const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   for (const { source, content } of namedBundles(options)) {
+    const ofCa = orUndefined(() => parseCaBundle(content, source))?.storageKeys;
+    if (ofCa !== undefined) return ofCa;
     const { storageKeys, leaf } = parseServerBundle(content, source);
     if (storageKeys !== undefined) return storageKeys;
     if (leaf.keyUsage?.includes(serverAuth) !== true) continue;
@@ -46,6 +50,7 @@ export async function foundingKeys(options: EncryptionOptions): Promise<StorageK
 interface Search {
   /** Of the first bundle that has any. */
   readonly keys: StorageKeys | undefined;
+  readonly source?: string;
   /** What was found where, for a message. */
   readonly report: string;
 }
@@ -64,7 +69,7 @@ export function searchKeys(options: EncryptionOptions): Search {
     const keys = storageKeysIn(parsePem(content, source), source);
     const ids = keys && rootKeys(keys).map(({ id }) => id);
     findings.push(`bundle ${source} has ${ids ? `only ${keysText(ids)}` : "no storage key"}`);
-    if (keys !== undefined) return { keys, report: findings.join(", ") };
+    if (keys !== undefined) return { keys, source, report: findings.join(", ") };
   }
   return { keys: undefined, report: findings.join(", ") || "no bundle was named" };
 }
@@ -78,11 +83,31 @@ export function keysFor(
   keyIds: readonly string[],
   options: EncryptionOptions,
 ): StorageKeys {
-  const { keys, report } = searchKeys(options);
+  const { keys, source, report } = searchKeys(options);
   const missing = keyIds.filter((id) => keys === undefined || keyById(keys, id) === undefined);
   if (keys !== undefined && missing.length === 0) return keys;
   const needs = `${what} was written with encryption and needs ${keysText(missing)}`;
-  throw failure("store_encrypted", `${needs}; ${report}`);
+  throw failure("store_encrypted", `${needs}; ${report}${wayOut(missing, source, options)}`);
+}
+
+/** Names the command that mends the bundle, if a `ca.pem` nearby has the missing keys. */
+function wayOut(
+  missing: readonly string[],
+  source: string | undefined,
+  options: EncryptionOptions,
+): string {
+  const { defaultBundle } = options;
+  const bundle = source ?? defaultBundle;
+  if (bundle === undefined || !path.isAbsolute(bundle)) return "";
+  const beside = (file: string) => path.join(path.dirname(file), "ca.pem");
+  const ca = [bundle, defaultBundle ?? bundle].map(beside).find((file) => {
+    const keys = orUndefined(() => storageKeysIn(parsePem(fromFile(file).content, file), file));
+    return keys !== undefined && missing.every((id) => keyById(keys, id) !== undefined);
+  });
+  if (ca === undefined) return "";
+  const places = bundle === defaultBundle ? "" : ` --ca-in ${ca} --out ${bundle}`;
+  const force = existsSync(bundle) ? " --force" : "";
+  return `; ${ca} has it: run 'lockd auth new server${places}${force}'`;
 }
 
 /** A store's own keys, derived from the root keys that its note lists; all must be there. */
