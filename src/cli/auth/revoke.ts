@@ -1,15 +1,19 @@
 /** `auth revoke`: adds serials to the denylists of server bundles. */
 
 import { createPrivateKey } from "node:crypto";
+import { statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { denylistBlocks, denylistLabel, type ServerBundle } from "../../security/bundle.ts";
-import { mayBeUsedFor, normalSerial } from "../../security/certificate.ts";
+import { bundleFilesIn } from "../../security/bundle-file.ts";
+import { mayBeUsedFor, serialOf } from "../../security/certificate.ts";
+import { pastedSerial } from "../../security/denylist.ts";
 import { formatPem, type PemBlock } from "../../security/pem.ts";
 import { isStorageBlock } from "../../security/storage-keys.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
+import { mainCertificate } from "./bundle-facts.ts";
 import { fileFor, type Target } from "./bundle-places.ts";
-import { bundlesIn, readCa, readServer } from "./read-bundle.ts";
+import { bundlesIn, readBlocks, readCa, readServer } from "./read-bundle.ts";
 import { changeBundlesIn, saveBundle } from "./save-bundle.ts";
 
 export interface Revocation {
@@ -26,9 +30,35 @@ export function serialsOf(words: readonly string[]): string[] {
   const where = "lockd auth inspect client shows serials";
   if (given.length === 0) throw new UsageError(`SERIAL is missing; ${where}`);
   return given.map((word) => {
-    const serial = normalSerial(word);
+    const serial = pastedSerial(word);
     if (serial === undefined) throw new UsageError(`"${word}" is no serial in hex; ${where}`);
     return serial;
+  });
+}
+
+/** The length of the serials that lockd issues. */
+const ownDigits = 16;
+
+/** Other CAs issue short serials, but more often one is only the beginning of what was meant. */
+export function shortSerialNotes(serials: readonly string[], directory: string): string[] {
+  const short = serials.filter((serial) => serial.length < ownDigits);
+  if (short.length === 0) return [];
+  // A pipe or a device with such a name would block the read.
+  const files = bundleFilesIn(directory, "").filter((file) =>
+    orUndefined(() => statSync(file).isFile()),
+  );
+  const known = files.flatMap((file) => {
+    const serial = orUndefined(() => serialOf(mainCertificate(readBlocks(file, "client"), file)));
+    return serial === undefined ? [] : [{ file, serial }];
+  });
+  return short.flatMap((given) => {
+    if (known.some(({ serial }) => serial === given)) return [];
+    const meant = known
+      .filter(({ serial }) => serial.startsWith(given))
+      .map(({ file, serial }) => `; to revoke ${file}, run: lockd auth revoke ${serial}`);
+    const why = `lockd's serials have ${ownDigits} digits, and only a whole one counts`;
+    const doubt = `${given} matches no bundle in ${directory} and may revoke nobody`;
+    return `${doubt}: ${why}${meant.join("")}`;
   });
 }
 

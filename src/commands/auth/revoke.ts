@@ -1,5 +1,6 @@
+import path from "node:path";
 import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
-import { revoke, serialsOf } from "../../cli/auth/revoke.ts";
+import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Args, Flags, outputIn } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
@@ -14,11 +15,15 @@ export default class AuthRevoke extends BaseCommand {
   static override usage = "auth revoke SERIAL... [FLAGS]";
   static override examples = [
     "lockd auth revoke 1d956cf1f7e56e24",
-    "lockd auth revoke 0A:0B 0x2f1c9a --server-in /etc/lockd/server.pem --no-propagate",
+    "lockd auth revoke web-7/CN=worker-1#2f1c9a40d37be815",
+    "lockd auth revoke 2F:1C:9A:40:D3:7B:E8:15 --server-in /etc/lockd/server.pem --no-propagate",
   ];
   static override strict = false;
   static override args = {
-    serial: Args.string({ description: "in hex, as lockd auth inspect shows", ignoreStdin: true }),
+    serial: Args.string({
+      description: "whole, in hex, as lockd auth inspect shows; or an owner that ends with it",
+      ignoreStdin: true,
+    }),
   };
   static override flags = {
     "server-in": Flags.string({
@@ -46,6 +51,9 @@ export default class AuthRevoke extends BaseCommand {
     const text = `bundle updated: ${done.updated}\n${flags.propagate ? spread : ""}`;
     await writeResult(flags, done, plainLines(text));
     for (const reason of done.failures) note(`not changed: ${plainText(reason)}`);
+    for (const line of shortSerialNotes(serials, path.dirname(source))) {
+      note(`note: ${plainText(line)}`);
+    }
     note("note: a running server applies this on SIGHUP");
     if (done.failures.length > 0) process.exitCode = 1;
   }

@@ -87,3 +87,15 @@ test("a bundle keeps its owner, so that the server can still read it", async () 
   await run("auth:revoke", "a");
   expect(statSync(at("server.pem")).uid).toBe(owner);
 });
+
+test("the beginning of a serial is noted, with the whole one; a pasted owner works", async () => {
+  const { serial } = await issue("client", "--out", at("worker.pem"));
+  const short = await run("auth:revoke", serial.slice(0, 6), "a0b");
+  expect(short.code).toBe(0);
+  expect(short.stderr).toContain(`${at("worker.pem")}, run: lockd auth revoke ${serial}\n`);
+  expect(short.stderr).toContain("a0b matches no bundle");
+  const other = "1d956cf1f7e56e24";
+  const pasted = await run("auth:revoke", `vm/CN=cr#${serial}`, `serial=${other.toUpperCase()}`);
+  expect(pasted.stderr).not.toContain("matches no bundle");
+  expect(lists()[0]).toEqual(expect.arrayContaining([serial, other]));
+});
