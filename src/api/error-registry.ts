@@ -600,7 +600,8 @@ export const errorRegistry = {
   // Certificates and encryption.
   namespace_forbidden: denied(
     "the client's certificate does not allow this in this namespace",
-    "use a bundle that does: `lockd auth new client -n NAMESPACE=rw`",
+    "use a bundle that does: `lockd auth new client -n NAMESPACE=rw`, or for all namespaces " +
+      "`--read-all`, `--write-all` or `--rw-all`",
   ),
   invalid_namespace_claims: denied(
     "the client's certificate has a malformed claim",

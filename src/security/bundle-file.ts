@@ -9,6 +9,11 @@ import { invalidBundle } from "./pem.ts";
 /** Room for half a million revoked serials; a larger file was named by mistake. */
 const bundleBytesMax = 16 * 1024 ** 2;
 
+/** A server would not trust the clients of a second CA. */
+const caElsewhere =
+  " first, unless there is a CA already: set LOCKD_CONFIG_DIR to its directory, or issue with " +
+  "--ca-in";
+
 /** The absolute path, with a leading `~`, `$VAR` and `${VAR}` expanded. @throws invalid_bundle */
 export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
   const expanded = text
@@ -28,8 +33,8 @@ export function readBundleFile(file: string, kind: "ca" | "server" | "client"): 
     return readFileSync(file);
   } catch (cause) {
     const { code, message } = cause as NodeJS.ErrnoException;
-    const problem =
-      code === "ENOENT" ? `not found (run 'lockd auth new ${kind}')` : `cannot be read: ${message}`;
+    const advice = `run 'lockd auth new ${kind}'${kind === "ca" ? caElsewhere : ""}`;
+    const problem = code === "ENOENT" ? `not found (${advice})` : `cannot be read: ${message}`;
     throw new LockdConfigError("invalid_bundle", `bundle ${file} ${problem}`, { cause });
   }
 }

@@ -1,4 +1,5 @@
 /** Base of the `lockd check` probes: thresholds, one line on stdout, monitoring exit codes. */
+import type { Credentials } from "../../api/credentials.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { BaseCommand } from "../base-command.ts";
@@ -69,7 +70,11 @@ function rangesOf(
 export interface Probe {
   readonly flags: ConnectFlags & ThresholdFlags & { readonly json?: boolean | undefined };
   readonly metrics: readonly string[];
-  readonly collect: (lockd: Lockd, call: LockdCall) => Promise<CheckFacts>;
+  readonly collect: (
+    lockd: Lockd,
+    call: LockdCall,
+    credentials?: Credentials,
+  ) => Promise<CheckFacts>;
 }
 
 /**
@@ -89,14 +94,19 @@ export abstract class CheckCommand extends BaseCommand {
     const retries = flags.retries ?? retriesDefault;
     const limitMs = parseTimeLimit(timeout, "--timeout");
     const call = { correlationId: this.correlationId, timeoutMs: limitMs || undefined };
-    const { lockd } = await this.connect({ ...this.input, flags: { ...flags, timeout, retries } });
-    const result = judge(this.#name, await collect(lockd, call), thresholds);
+    const { lockd, credentials } = await this.connect({
+      ...this.input,
+      flags: { ...flags, timeout, retries },
+    });
+    const result = judge(this.#name, await collect(lockd, call, credentials), thresholds);
     await print(result, flags.json === true);
   }
 
   protected override async reportFailure(error: unknown): Promise<void> {
     const report = failureReport(parseFailure(error, this.context.id));
-    const status = report.exitCode === exitCodes.usage ? "UNKNOWN" : this.unreachable;
+    // A missing right says nothing about the server; a failed handshake may be its fault.
+    const lacksRight = report.exitCode === exitCodes.denied && report.json.error !== "tls_fatal";
+    const status = lacksRight || report.exitCode === exitCodes.usage ? "UNKNOWN" : this.unreachable;
     const [line = ""] = report.text.replace(/^lockd: /, "").split("\n");
     const result: CheckResult = { check: this.#name, status, text: line, metrics: [] };
     await print(result, this.argv.includes("--json")).catch(() => {});

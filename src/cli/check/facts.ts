@@ -105,22 +105,27 @@ export async function serverFacts(
     readonly namespace: string | undefined;
     /** Also acquire and release a lease, to detect a store that cannot be written. */
     readonly write: boolean;
+    /** The namespaces that our certificate names for reading; undefined if it may read all. */
+    readonly readable?: readonly string[] | undefined;
   },
   call: LockdCall,
 ): Promise<CheckFacts> {
-  const { namespace, write } = probe;
+  const { write, readable } = probe;
+  const namespace = probe.namespace ?? readable?.find((one) => one === "default") ?? readable?.[0];
   const host = hostname()
     .toLowerCase()
     .replace(/[^a-z0-9._-]/g, "-")
     .slice(0, 64);
   const address = { namespace, key: `lockd-check/${host || "host"}` };
   // Warm-up: opening the connection or the store is not part of the latency.
-  await lockd.status(address, call);
+  const first = await lockd.status(address, call);
   const startedAt = performance.now();
   if (write) await takeAndGiveBack(lockd, address, call);
   else await lockd.status(address, call);
   const latencyMs = performance.now() - startedAt;
-  const overview = await lockd.observation.overview({ limit: 0 }, call);
+  // A certificate that may read all but some namespaces cannot name them.
+  const namespaces = readable?.length === 0 ? [first.namespace] : undefined;
+  const overview = await lockd.observation.overview({ limit: 0, namespaces }, call);
   const { mode, draining, version, uptimeMs, counts, trouble } = overview;
   const warnings = trouble.map(({ part, code }) => `${part}: ${code}`);
   if (draining) warnings.push("it is shutting down");

@@ -14,6 +14,8 @@ const clockOffsetMsWarn = 2_000;
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
 const latencyMsWarn = 250;
 
+const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
+
 export interface ServerToExamine {
   readonly label: string;
   readonly lockd: Lockd;
@@ -49,6 +51,16 @@ export function failureFinding(label: string, error: unknown): Finding {
     const verify = "lockd auth verify client --in BUNDLE, here and on the server";
     const fix = code === "tls_fatal" ? verify : entry.next;
     return failed("server", `${label} cannot be used: ${reasonOf(error)}`, fix);
+  }
+  // Something listens there, so there is nothing to start.
+  if (
+    error instanceof LockdError &&
+    hangUpCodes.has((error.cause as NodeJS.ErrnoException | undefined)?.code ?? "")
+  ) {
+    const fix =
+      "see the server's log; if it blocks this address, stop the client here whose handshakes " +
+      "fail, and wait (5 minutes by default)";
+    return failed("server", `${label} hangs up: ${reasonOf(error)}`, fix);
   }
   const fix = "start it (lockd serve), or correct the address; lockd config show says its source";
   return failed("server", `${label} gives no answer: ${reasonOf(error)}`, fix);

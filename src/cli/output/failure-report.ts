@@ -49,7 +49,7 @@ export function failureReport(error: unknown): FailureReport {
       json: { error: "internal", detail, exit_code: exitCode },
     };
   }
-  const next = errorEntry(error.code)?.next;
+  const next = nextStep(error);
   const api = error instanceof LockdApiError ? error : undefined;
   // `detail` is the message without its code prefix.
   const detail = api === undefined ? error.message : api.detail || "no detail";
@@ -79,6 +79,12 @@ export function failureReport(error: unknown): FailureReport {
       outcome_unknown: error.outcomeUnknown ? true : undefined,
     },
   };
+}
+
+/** What the registry advises for the code, unless the cause shows that it cannot help. */
+function nextStep({ code, cause }: LockdError): string | undefined {
+  const isMissing = (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
+  return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
 }
 
 /** The error's code and detail, for places with no room for a full report. */

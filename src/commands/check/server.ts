@@ -25,7 +25,8 @@ export default class CheckServer extends CheckCommand {
     const { flags } = await this.parse(CheckServer);
     const { serverFacts, serverMetrics } = await import("../../cli/check/facts.ts");
     const probe = { namespace: firstGiven(flags.namespace), write: flags.write };
-    const collect: Probe["collect"] = (lockd, call) => serverFacts(lockd, probe, call);
+    const collect: Probe["collect"] = (lockd, call, credentials) =>
+      serverFacts(lockd, { ...probe, readable: credentials?.readable }, call);
     return { flags, metrics: serverMetrics, collect };
   }
 }

@@ -1,0 +1,59 @@
+/** The way out that a failure names must be one that helps. */
+import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
+import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
+import { TestCa } from "../../support/certificates.ts";
+import { startRealServer } from "../../support/real-server.ts";
+import { at, run, useAuthPlace } from "../auth/auth-place.ts";
+
+const ca = await TestCa.make();
+const server = await startRealServer({ tls: { server: await ca.server() } });
+afterAll(() => server.stop());
+
+useAuthPlace();
+beforeEach(() => void mkdirSync(at("")));
+
+async function holding(...claims: Parameters<TestCa["client"]>): Promise<string[]> {
+  writeFileSync(at("client.pem"), (await ca.client(...claims)).pem);
+  return ["-s", server.url];
+}
+
+test("who lacks a right to all namespaces is told the flags that grant it", async () => {
+  const { code, stderr } = await run("txn:list", ...(await holding()));
+  expect([code, stderr]).toEqual([7, expect.stringMatching(/next: .*--read-all/)]);
+});
+
+test("a bundle that is not there is not to be inspected; a damaged one is", async () => {
+  const next = async () => (await run("status", "k", "-s", server.url, "-b", at("b.pem"))).stderr;
+  expect(await next()).toContain("next: check the path");
+  writeFileSync(at("b.pem"), "junk");
+  expect(await next()).toContain("auth inspect");
+});
+
+test("a missing CA may lie elsewhere", async () => {
+  const { stderr } = await run("auth:new:client");
+  expect(stderr).toMatch(/run 'lockd auth new ca' first.*LOCKD_CONFIG_DIR.*--ca-in/);
+});
+
+test.each(["https", "http"])(
+  "doctor would not start an %s server that hangs up",
+  async (scheme) => {
+    const closing = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+    onTestFinished(() => void closing.close());
+    await once(closing, "listening");
+    await holding();
+    const url = `${scheme}://127.0.0.1:${(closing.address() as AddressInfo).port}`;
+    const { stdout } = await run("doctor", "-s", url, "--retries", "-1");
+    expect(stdout).toContain("if it blocks this address, stop");
+  },
+);
+
+test("the probe of a server uses a namespace that it may read, or is UNKNOWN", async () => {
+  const codeOf = async (...words: string[]) => (await run("check:server", ...words)).code;
+  const orders = await holding({ orders: "r" });
+  expect([await codeOf(...orders), await codeOf(...orders, "--write")]).toEqual([0, 0]);
+  expect(await codeOf(...orders, "-n", "other")).toBe(3);
+  expect(await codeOf(...(await holding({ ALL: "r", inbox: "w" })))).toBe(0);
+  expect(await codeOf(...(await holding({ orders: "w" })))).toBe(3);
+});
