@@ -12,7 +12,7 @@ import type { Delivery } from "../../src/api/queues.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
 import type { KillStorm } from "./kill-storm.ts";
 import { QueueLedger } from "./queue-ledger.ts";
-import { freePort, startServer, untilServing } from "./storm-server.ts";
+import { encrypting, freePort, startServer, untilServing } from "./storm-server.ts";
 
 const producers = 4;
 const consumers = 4;
@@ -116,11 +116,13 @@ async function lane(work: (lockd: HttpLockd) => Promise<void>, lockd: HttpLockd)
 /** @throws when a message was lost, or came after its ack, or a token came twice */
 export async function queueStorm({ cycles, say }: KillStorm): Promise<string> {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-queue-storm-"));
+  // One of the storms runs on an encrypted store.
+  const flags = await encrypting();
   const port = await freePort();
   const storm = new Storm();
   const { ledger } = storm;
   for (let cycle = 0; cycle <= cycles; cycle += 1) {
-    const server = startServer(directory, port);
+    const server = startServer(directory, port, flags);
     const lockd = new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0 });
     await untilServing(lockd);
     if (cycle === cycles) {
