@@ -1,5 +1,6 @@
 /** Where a command that opens a store itself looks for the store's key. */
 import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
@@ -38,9 +39,12 @@ export async function inlineKeys(
 
 /** A client bundle, as in a shell alias, must not hide the server bundle of the settings. */
 async function isServerBundle(file: string): Promise<boolean> {
-  const { parseServerBundle } = await import("../../security/bundle.ts");
+  const { parseCaBundle, parseServerBundle } = await import("../../security/bundle.ts");
   const { readBundleFile } = await import("../../security/bundle-file.ts");
   const { mayBeUsedFor } = await import("../../security/certificate.ts");
-  const { storageKeys, leaf } = parseServerBundle(readBundleFile(file, "server"), file);
+  const content = readBundleFile(file, "server");
+  // A CA's file holds the storage keys too, and may be all that is left on a new machine.
+  if (orUndefined(() => parseCaBundle(content, file).storageKeys) !== undefined) return true;
+  const { storageKeys, leaf } = parseServerBundle(content, file);
   return storageKeys !== undefined || mayBeUsedFor(leaf, "serverAuth");
 }
