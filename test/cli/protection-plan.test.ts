@@ -25,7 +25,7 @@ test("the defaults, of which none counts as chosen", () => {
 });
 
 test("a generated config file changes nothing, on any listener", () => {
-  const file = configJson();
+  const file = configJson({});
   expect(protectionOf({}, { file })).toEqual(protectionOf());
   expect(protectionOf({}, { file, isPlainLoopback: true }).guard).toBeUndefined();
   expect(protectionOf({ "listen-proto": "unix" }, { file }).guard).toBeUndefined();

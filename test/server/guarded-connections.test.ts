@@ -49,7 +49,7 @@ describe("with TLS", () => {
     await until(() => expect(guardEvents(story.lines)).toEqual(["suspicious"]));
   });
 
-  test("a revoked certificate counts, but not in the minute after a reload cut it off", async () => {
+  test("a revoked certificate counts, except for a minute after it was cut off", async () => {
     const story = await tlsStory({ isGuarded: true });
     const open = story.http2();
     await open.ask("/healthz");
