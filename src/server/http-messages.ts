@@ -1,6 +1,6 @@
 /**
  * What the endpoints use of a request and a response. `node:http` has all of it, and its behaviour
- * is the contract; the classes in `http2/` give an HTTP/2 stream the same.
+ * is the model; the classes in `http2/` give an HTTP/2 stream the same.
  */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";

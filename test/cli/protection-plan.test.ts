@@ -11,15 +11,24 @@ test("the defaults, of which none counts as chosen", () => {
   expect(plan.guard).toEqual(guard);
   expect(plan.shedding).toMatchObject({
     limits: {
-      ...{ queue: off, lock: off, query: off, rssBytes: off, swapBytes: off, swapPercent: off },
+      queue: off,
+      lock: off,
+      query: off,
+      rssBytes: off,
+      swapBytes: off,
+      swapPercent: off,
       consumer: { soft: 96, hard: 128 },
       memoryPercent: { soft: 75, hard: 85 },
       cpuPercent: { soft: 70, hard: 85 },
       loadMultiplier: { soft: 4, hard: 8 },
     },
     delaysMs: { soft_arm: 50, engaged: 250, recovery: 200 },
-    ...{ hasChosenDelays: false, waitMsMax: 5_000, recoverySamples: 5, headroomPercent: 15 },
-    ...{ sampleMs: 200, logMs: 15_000 },
+    hasChosenDelays: false,
+    waitMsMax: 5_000,
+    recoverySamples: 5,
+    headroomPercent: 15,
+    sampleMs: 200,
+    logMs: 15_000,
   });
   expect(Object.values(plan.shedding?.chosenLimits ?? {})).toEqual(Array(10).fill(off));
 });

@@ -11,8 +11,12 @@ import { testEngine } from "../../support/test-engine.ts";
 import { logLines } from "./log-lines.ts";
 
 const idle: MachineSample = {
-  ...{ memoryPercent: 10, includesReclaimable: true, rssBytes: 1e8, cpuPercent: 5 },
-  ...{ swapBytes: 0, swapPercent: 0 },
+  memoryPercent: 10,
+  includesReclaimable: true,
+  rssBytes: 1e8,
+  cpuPercent: 5,
+  swapBytes: 0,
+  swapPercent: 0,
   windows: [{ minutes: "1", load: 1, baseline: 1, multiplier: 1 }],
 };
 
