@@ -22,6 +22,7 @@ for (const name of [
   "lql",
   "index",
   "index-writers",
+  "sealed-index",
   "peers",
   "queue-http",
 ]) {

@@ -1,6 +1,7 @@
 /**
  * What mutual TLS and encryption at rest cost, each against a plain server in the same run: the
- * lock cycle on kept connections, and the memory that a body of 1 GiB takes. Argument: rounds.
+ * lock cycle on kept connections, and the memory that a body of 1 GiB takes. Arguments: rounds,
+ * connections.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -12,7 +13,8 @@ import type { LoadResult } from "./support/load.ts";
 import { loadApart } from "./support/load-apart.ts";
 import { median } from "./support/median.ts";
 
-const rounds = Number(process.argv[2] ?? 5);
+const rounds = Number(process.argv[2] ?? 15);
+const connections = Number(process.argv[3] ?? 64);
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
 for (const kind of ["ca", "server", "client"]) {
   const env = { ...process.env, LOCKD_CONFIG_DIR: directory };
@@ -27,11 +29,12 @@ const servers = {
 };
 
 function cycles(): void {
-  const results = Array.from({ length: rounds }, () =>
-    Object.values(servers).map((server) =>
-      loadApart(server, { connections: 64, seconds: 3, cycle: "threeCalls" }),
-    ),
-  );
+  // Many short rounds, forwards and backwards in turn: the machine's speed drifts within seconds.
+  const results = Array.from({ length: rounds }, (_, round) => {
+    const inTurn = <Item>(items: Item[]): Item[] => (round % 2 === 0 ? items : items.toReversed());
+    const options = { connections, seconds: 1.5, cycle: "threeCalls" } as const;
+    return inTurn(inTurn(Object.values(servers)).map((server) => loadApart(server, options)));
+  });
   for (const [at, name] of Object.keys(servers).entries()) {
     const of = (figure: (own: LoadResult, plain: LoadResult) => number): number =>
       median(results.map((round) => figure(round[at] as LoadResult, round[0] as LoadResult)));
