@@ -270,9 +270,18 @@ export function openApiText(): string {
       description: "Exclusive leases with fencing tokens, JSON state, attachments and queues.",
       license: { name: license, identifier: license },
     },
-    servers: [{ url: "http://127.0.0.1:9341" }],
+    servers: [{ url: "http://127.0.0.1:9341" }, { url: "https://127.0.0.1:9341" }],
+    security: [{}, { bundle: [] }],
     paths: paths(),
     components: {
+      securitySchemes: {
+        bundle: {
+          type: "mutualTLS",
+          description:
+            "A server with certificates answers 403 `namespace_forbidden` to any call that the " +
+            "client's certificate does not allow; docs/security.md has the rights.",
+        },
+      },
       schemas: { Error: errorSchema },
       parameters: { CorrelationId: { name: "X-Correlation-Id", in: "header", ...correlationId } },
       headers: { CorrelationId: correlationId },
