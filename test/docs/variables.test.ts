@@ -2,7 +2,8 @@
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { serverSettings, variableOf } from "../../src/cli/serve/settings.ts";
+import { variableOf } from "../../src/cli/connection/config-file.ts";
+import { serverSettings } from "../../src/cli/serve/settings.ts";
 import { pages } from "./pages.ts";
 
 const root = path.join(import.meta.dirname, "../..");

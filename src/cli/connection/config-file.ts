@@ -27,6 +27,12 @@ export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined
   return home === undefined ? undefined : path.join(home, ".lockd");
 }
 
+/** Where the server bundle lies unless one is named; undefined without a home. */
+export function defaultServerBundle(env: NodeJS.ProcessEnv): string | undefined {
+  const directory = knownConfigDirectory(env);
+  return directory && path.join(directory, "server.pem");
+}
+
 /** @throws UsageError when the user has no home directory */
 export function configDirectory(env: NodeJS.ProcessEnv): string {
   return needed(knownConfigDirectory(env));
@@ -116,6 +122,11 @@ export function clientValue(config: LoadedConfig, dotted: string): string | unde
     at = (at as Record<string, unknown>)[name];
   }
   return textOf(at);
+}
+
+/** The environment variable of a server key. */
+export function variableOf(key: string): string {
+  return `LOCKD_${key.toUpperCase().replaceAll("-", "_")}`;
 }
 
 /** A server key at the top level. */

@@ -1,14 +1,13 @@
 /** Where a server or a command looks for storage keys, by the same settings. */
-import path from "node:path";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import { knownConfigDirectory, type LoadedConfig, serverValue } from "../connection/config-file.ts";
+import {
+  defaultServerBundle,
+  type LoadedConfig,
+  serverValue,
+  variableOf,
+} from "../connection/config-file.ts";
 import { parseSwitch } from "../values.ts";
 import type { SettingValues } from "./settings.ts";
-
-function defaultBundle(env: NodeJS.ProcessEnv): string | undefined {
-  const directory = knownConfigDirectory(env);
-  return directory && path.join(directory, "server.pem");
-}
 
 /** A server passes its bundle, which may also be the default one. @throws UsageError */
 export function encryptionPlan(
@@ -19,7 +18,7 @@ export function encryptionPlan(
   const isOn = (name: keyof SettingValues): boolean => parseSwitch(settings[name].text, name);
   return {
     bundle,
-    defaultBundle: defaultBundle(env),
+    defaultBundle: defaultServerBundle(env),
     disabled: isOn("disable-storage-encryption"),
     compress: isOn("storage-encryption-snappy"),
   };
@@ -37,7 +36,7 @@ export function commandEncryption(given: {
   readonly config: LoadedConfig;
 }): EncryptionOptions {
   const { env, config } = given;
-  const fromEnv = (key: string) => env[`LOCKD_${key.toUpperCase().replaceAll("-", "_")}`];
+  const fromEnv = (key: string) => env[variableOf(key)];
   const fromFile = (key: string) => serverValue(config, key);
   const switchIn = (from: typeof fromEnv, key: string): boolean | undefined => {
     const text = from(key);
@@ -50,7 +49,7 @@ export function commandEncryption(given: {
   const snappy = "storage-encryption-snappy";
   return {
     bundle: [given.bundle, fromEnv("bundle") || fromFile("bundle")].flatMap((one) => one || []),
-    defaultBundle: defaultBundle(env),
+    defaultBundle: defaultServerBundle(env),
     disabled: given.disabled === true || (disabledIn(fromEnv) ?? disabledIn(fromFile)),
     // Only the flag says it: a setting may be long forgotten.
     decryptsBackups: given.disabled,

@@ -8,6 +8,7 @@ import {
   type LoadedConfig,
   loadConfig,
   serverValue,
+  variableOf,
 } from "../connection/config-file.ts";
 import { Flags } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
@@ -151,10 +152,6 @@ const opposites: Readonly<Partial<Record<SettingName, string>>> = {
   "disable-mtls": "mtls",
   "disable-storage-encryption": "storage-encryption",
 };
-
-export function variableOf(name: string): string {
-  return `LOCKD_${name.toUpperCase().replaceAll("-", "_")}`;
-}
 
 export interface SettingValue {
   readonly text: string;

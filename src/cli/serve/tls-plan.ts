@@ -3,7 +3,7 @@ import { lstatSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
-import { knownConfigDirectory } from "../connection/config-file.ts";
+import { defaultServerBundle, knownConfigDirectory } from "../connection/config-file.ts";
 import { readers, type SettingName, type SettingValues } from "./settings.ts";
 
 export type TlsPlan = NonNullable<ReturnType<typeof tlsPlan>>;
@@ -41,8 +41,7 @@ export function serverBundlePath(settings: SettingValues, env: NodeJS.ProcessEnv
     readBundleFile(file, "server");
     return file;
   }
-  const directory = knownConfigDirectory(env);
-  const usual = directory && path.join(directory, "server.pem");
+  const usual = defaultServerBundle(env);
   // A dangling link counts: it must be an error, not a server without TLS.
   return usual && orUndefined(() => lstatSync(usual)) !== undefined ? usual : undefined;
 }

@@ -5,13 +5,12 @@ import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { expandPath, readBundleFile } from "../../security/bundle-file.ts";
+import { usages } from "../../security/certificate.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import type { KeyNote } from "./key-note.ts";
-
-const serverAuth = "1.3.6.1.5.5.7.3.1";
 
 interface ReadBundle {
   readonly source: string;
@@ -40,7 +39,7 @@ export async function foundingKeys(options: EncryptionOptions): Promise<StorageK
     if (ofCa !== undefined) return ofCa;
     const { storageKeys, leaf } = parseServerBundle(content, source);
     if (storageKeys !== undefined) return storageKeys;
-    if (leaf.keyUsage?.includes(serverAuth) !== true) continue;
+    if (leaf.keyUsage?.includes(usages.serverAuth) !== true) continue;
     const wayOut = "reissue with 'lockd auth new server', or say --disable-storage-encryption";
     throw invalidBundle(source, `it has no storage key; ${wayOut}`);
   }
