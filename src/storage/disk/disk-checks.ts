@@ -7,6 +7,7 @@ import { mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { programFile } from "../asked-thread.ts";
+import { tagOf } from "../frames/entry-frame.ts";
 import type { StoreCheck } from "../verify.ts";
 import { syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
@@ -15,7 +16,7 @@ import type { ContenderAnswer, ContenderRequest, ContenderValue } from "./lock-c
 import { OwnerLock } from "./ownership.ts";
 import { checkVersion } from "./rows-schema.ts";
 import { storeFailureOf, whenFree } from "./sqlite-failure.ts";
-import { SqliteRows, tagOf } from "./sqlite-rows.ts";
+import { SqliteRows } from "./sqlite-rows.ts";
 
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;

@@ -18,9 +18,9 @@ import {
   type VersionTag,
 } from "../../engine/ports/store.ts";
 import { firstFailingStep } from "../check-plan.ts";
+import { type JournalEntry, tagOf } from "../frames/entry-frame.ts";
 import { scanPage } from "../pages.ts";
 import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
-import type { JournalEntry } from "./journal/segment-format.ts";
 import { openPrivate } from "./private-database.ts";
 import {
   changeToEncrypted,
@@ -333,10 +333,6 @@ export class CommitOutcomeUnknown extends Error {
     super(failure.message, { cause: failure });
     this.failure = failure;
   }
-}
-
-export function tagOf(seq: number): VersionTag {
-  return String(seq) as VersionTag;
 }
 
 /** Parameters of a page query. One extra row shows whether more follow. */

@@ -2,8 +2,6 @@ import {
   type ApplyResult,
   type BodyStream,
   type ChangePage,
-  changesPrefix,
-  type NamedObject,
   type NamePage,
   type ObjectPage,
   type ObjectStream,
@@ -19,23 +17,15 @@ import {
   type VersionTag,
 } from "../../engine/ports/store.ts";
 import { firstFailingStep } from "../check-plan.ts";
-import { changePage, scanPage, sequenceOf } from "../pages.ts";
-import { OrderedNames } from "./ordered-names.ts";
+import { tagAfter } from "../frames/entry-frame.ts";
+import { MemoryRecords } from "./memory-records.ts";
 
 /** The data of a memory store. Several stores can share it, like servers on one remote store. */
-export class MemoryBackend {
-  readonly objects: Map<string, StoredObject>;
-  /** Names of `objects` in byte order. */
-  readonly names: OrderedNames;
+export class MemoryBackend extends MemoryRecords {
   readonly streams: Map<string, readonly Uint8Array[]>;
-  /** The last sequence of each name under `changesPrefix`, oldest first. */
-  readonly changes = new Map<string, number>();
-  sequence = 0;
 
-  /** Starts empty or as a copy of `other`; the bytes are immutable and therefore shared. */
   constructor(other?: MemoryBackend) {
-    this.objects = new Map(other?.objects);
-    this.names = new OrderedNames(other?.names);
+    super(other);
     this.streams = new Map(other?.streams);
   }
 }
@@ -86,19 +76,10 @@ export class MemoryStore implements Store {
   }
 
   #perform(step: Step): VersionTag | undefined {
-    if (step.kind === "delete") {
-      if (this.#backend.objects.delete(step.name)) this.#backend.names.delete(step.name);
-      return undefined;
-    }
-    this.#backend.sequence += 1;
-    const tag = String(this.#backend.sequence) as VersionTag;
-    if (!this.#backend.objects.has(step.name)) this.#backend.names.add(step.name);
-    this.#backend.objects.set(step.name, { bytes: step.bytes, tag });
-    if (step.name.startsWith(changesPrefix)) {
-      this.#backend.changes.delete(step.name);
-      this.#backend.changes.set(step.name, this.#backend.sequence);
-    }
-    return tag;
+    const bytes = step.kind === "put" ? step.bytes : undefined;
+    const entry = { name: step.name, bytes, seq: this.#backend.sequence + (bytes ? 1 : 0) };
+    this.#backend.write(entry);
+    return tagAfter(entry);
   }
 
   async putStream(
@@ -125,30 +106,17 @@ export class MemoryStore implements Store {
 
   async list(prefix: string, options: PageOptions): Promise<NamePage> {
     this.#refuseWhenClosed();
-    return this.#backend.names.page(prefix, options);
+    return this.#backend.list(prefix, options);
   }
 
   async scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
     this.#refuseWhenClosed();
-    const { names, more } = this.#backend.names.page(prefix, options);
-    const objects = names.flatMap((name) => {
-      const object = this.#backend.objects.get(name);
-      return object === undefined ? [] : [{ name, ...object }];
-    });
-    return scanPage(objects, options.limit, more);
+    return this.#backend.scan(prefix, options);
   }
 
   async changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
     this.#refuseWhenClosed();
-    const { changes, sequence } = this.#backend;
-    const since = sequenceOf(cursor, sequence, this.label);
-    const found: NamedObject[] = [];
-    for (const [name, changed] of changes) {
-      const object = changed > since ? this.#backend.objects.get(name) : undefined;
-      if (object !== undefined) found.push({ name, ...object });
-      if (found.length > limit) break;
-    }
-    return changePage(scanPage(found, limit), sequence);
+    return this.#backend.changesSince(cursor, limit, this.label);
   }
 
   async listStreams(prefix: string, { after, limit }: PageOptions): Promise<StreamPage> {

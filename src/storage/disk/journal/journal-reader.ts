@@ -5,8 +5,9 @@
  */
 import { statSync } from "node:fs";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import type { JournalEntry } from "../../frames/entry-frame.ts";
 import { Overlay } from "./overlay.ts";
-import { type JournalEntry, readSegment, segmentsIn } from "./segment-format.ts";
+import { readSegment, segmentsIn } from "./segment-format.ts";
 
 /** Attempts to read segments that keep changing, before an error counts as damage. */
 const looksMax = 10;

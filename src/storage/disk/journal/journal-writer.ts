@@ -14,8 +14,15 @@ import {
   type VersionTag,
 } from "../../../engine/ports/store.ts";
 import { firstFailingStep } from "../../check-plan.ts";
+import {
+  bytesOfPlan,
+  encodeFrame,
+  FrameEncoder,
+  type JournalEntry,
+  tagAfter,
+} from "../../frames/entry-frame.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
-import { type SqliteRows, tagOf } from "../sqlite-rows.ts";
+import type { SqliteRows } from "../sqlite-rows.ts";
 import { Overlay } from "./overlay.ts";
 import { moveSegment } from "./recover-journal.ts";
 import { isTransient, Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
@@ -28,13 +35,6 @@ import {
   segmentBytesDefault,
   systemFiles,
 } from "./segment-file.ts";
-import {
-  encodeFrame,
-  entryLengthMax,
-  FrameEncoder,
-  frameHeaderBytes,
-  type JournalEntry,
-} from "./segment-format.ts";
 
 /** Bytes of one frame at most, one plan excepted; bounds the time a sync takes. */
 const frameBytesMax = 1024 * 1024;
@@ -108,7 +108,7 @@ export class JournalWriter {
     if (failed !== undefined) throw failed;
     // A frame without entries would seal the segment, and there is nothing to make durable.
     if (plan.length === 0) return { kind: "applied", tags: [] };
-    const bytes = bytesOf(plan);
+    const bytes = bytesOfPlan(plan);
     assert(bytes <= frameBytesLimit(this.#place), "a plan fits into a segment");
     if (this.#queuedBytes + bytes > queuedBytesMax) {
       throw new StoreFailure("unavailable", `${this.#place.directory}: too many waiting writes`);
@@ -310,18 +310,6 @@ export class JournalWriter {
     this.#segmentNames = new Set();
     await full.close();
   }
-}
-
-function bytesOf(plan: Plan): number {
-  let bytes = frameHeaderBytes;
-  for (const step of plan) {
-    bytes += entryLengthMax(step.name, step.kind === "put" ? step.bytes.length : 0);
-  }
-  return bytes;
-}
-
-function tagAfter({ bytes, seq }: JournalEntry): VersionTag | undefined {
-  return bytes === undefined ? undefined : tagOf(seq);
 }
 
 /** Never 0, so that the zeros of a fresh segment are no frame. */

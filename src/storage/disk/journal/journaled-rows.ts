@@ -13,10 +13,10 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../../engine/ports/store.ts";
+import { type JournalEntry, tagOf } from "../../frames/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../pages.ts";
-import { type SqliteRows, tagOf } from "../sqlite-rows.ts";
+import type { SqliteRows } from "../sqlite-rows.ts";
 import type { Overlay } from "./overlay.ts";
-import type { JournalEntry } from "./segment-format.ts";
 
 /** A page of named items in byte order. */
 interface PageOf<T extends { readonly name: string }> {

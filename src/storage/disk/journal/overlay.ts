@@ -1,6 +1,6 @@
 import { byBytes } from "../../../bytes/byte-order.ts";
 import { changesPrefix, type NamePage, type PageOptions } from "../../../engine/ports/store.ts";
-import type { JournalEntry } from "./segment-format.ts";
+import type { JournalEntry } from "../../frames/entry-frame.ts";
 
 /**
  * The writes that only the journal has: the newest one of each name, until its segment is moved

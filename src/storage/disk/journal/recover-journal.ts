@@ -2,10 +2,11 @@ import { unlinkSync } from "node:fs";
 import path from "node:path";
 import { freeBytes } from "../../../bytes/free-bytes.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import type { JournalEntry } from "../../frames/entry-frame.ts";
 import { syncDirectory } from "../content-files.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
-import { type JournalEntry, journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
+import { journalDirectory, readSegment, segmentsIn } from "./segment-format.ts";
 
 /**
  * Brings everything a dead owner acknowledged into SQLite and leaves an empty journal. Idempotent,

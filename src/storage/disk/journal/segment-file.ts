@@ -2,12 +2,11 @@
 import { constants, readFileSync } from "node:fs";
 import { type FileHandle, mkdir, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
+import { decodeFrame, frameHeaderBytes } from "../../frames/entry-frame.ts";
 import { syncDirectory } from "../content-files.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import {
-  decodeFrame,
   encodeSegmentHeader,
-  frameHeaderBytes,
   journalDirectory,
   type SegmentHeader,
   segmentHeaderBytes,

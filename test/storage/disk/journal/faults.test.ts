@@ -6,11 +6,11 @@ import type { Store } from "../../../../src/engine/ports/store.ts";
 import { recoverJournal } from "../../../../src/storage/disk/journal/recover-journal.ts";
 import { systemFiles } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
-  encodeFrame,
   encodeSegmentHeader,
   segmentPath,
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
+import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
 import { until } from "../../../support/until.ts";
 import { type Fault, faultyFiles } from "./faulty-files.ts";
 import {

@@ -19,11 +19,11 @@ import {
 } from "../../../../src/storage/disk/journal/sealed-segments.ts";
 import { segmentBytesDefault } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
-  encodeFrame,
   encodeSegmentHeader,
   segmentsIn,
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
+import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
 import { until } from "../../../support/until.ts";
 import { any, CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";
 
