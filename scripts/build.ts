@@ -19,6 +19,9 @@ const root = path.join(import.meta.dirname, "..");
 
 /** Loaded from node_modules as they are: native code, worker files, or large and rarely needed. */
 const external = [
+  "@aws-sdk/*",
+  "@smithy/*",
+  "@azure/*",
   "better-sqlite3",
   "prom-client",
   "@peculiar/x509",

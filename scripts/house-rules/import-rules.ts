@@ -11,7 +11,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   multipart: [],
   security: ["api", "bytes"],
   engine: ["api", "bytes", "lql"],
-  storage: ["engine/ports", "api", "bytes", "security"],
+  storage: ["engine/ports", "api", "bytes", "security", "~host"],
   indexing: ["engine", "storage", "security", "lql", "api", "bytes", "host"],
   host: ["engine/ports", "ids", "api"],
   server: ["api", "bytes", "lql", "multipart", "security", "engine/ports"],

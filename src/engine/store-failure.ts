@@ -18,6 +18,8 @@ const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   failed: "store_failed",
   corrupt: "store_corrupt",
   rekeyed: "store_unavailable",
+  outdated: "store_unavailable",
+  passive: "node_passive",
   closed: "store_unavailable",
 };
 

@@ -19,7 +19,7 @@ interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
 export function openIndex(options: OpenIndexOptions): StoreIndex {
   const url = parseStoreUrl(options.storeUrl);
   // A memory store needs no background publishing: an explicit flush does all the work.
-  if (url.kind === "memory") {
+  if (url.kind !== "disk" || options.store.log !== undefined) {
     return new StoreIndex({ ...options, publishes: false, terms: new EveryKey() });
   }
   const index = indexOnDisk(options, url.directory, () => index.noteDamage());

@@ -21,7 +21,7 @@ export interface InlineOptions {
 export async function openInlineEngine(store: string, options: InlineOptions): Promise<Engine> {
   const [
     engine,
-    { StoreClock },
+    { openClock },
     limits,
     { openStore, backendHash },
     { systemRandom },
@@ -38,7 +38,7 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
   ]);
   const { encryption } = options;
   const opened = await openStore(store, { gear: "shared", encryption });
-  const clock = await StoreClock.open({ store: opened, machine: new SystemClock() });
+  const clock = await openClock({ store: opened, machine: new SystemClock() });
   const random = systemRandom();
   const island = await backendHash({ store: opened, storeUrl: store, random });
   // The index is updated only on demand, as most inline processes are short-lived.

@@ -14,7 +14,7 @@ export async function restoreInline(
   { signal }: LockdCall,
 ): Promise<RestoreResult> {
   const { storeUrl, encryption = {} } = place;
-  const [{ parseStoreUrl }, { openStore }, restore, format, { StoreClock }] = await Promise.all([
+  const [{ parseStoreUrl }, { openStore }, restore, format, { openClock }] = await Promise.all([
     import("../storage/store-url.ts"),
     import("../storage/open.ts"),
     import("../engine/backup/restore-backup.ts"),
@@ -41,7 +41,7 @@ export async function restoreInline(
       store = await open();
       await restore.refuseFilled(store);
     }
-    const clock = await StoreClock.open({ store, machine: new SystemClock() });
+    const clock = await openClock({ store, machine: new SystemClock() });
     const ports = { store, clock, random: systemRandom() };
     return await restore.restoreParts(ports, { frames, header }, signal);
   } finally {

@@ -1,14 +1,28 @@
 /** What an adapter whose data outlives the process adds to the store port, for encryption. */
 import type { Store } from "../engine/ports/store.ts";
+import type { BlobSettings } from "./blobs/blob-settings.ts";
+import type { LogPorts } from "./log/log-ports.ts";
 
 /**
- * How a disk store is used: `shared` by several short-lived processes, or `exclusive` by one server
+ * How a store is used: `shared` by several short-lived processes, or `exclusive` by one server
  * that owns it. A memory store is always exclusive.
  */
 export type Gear = "shared" | "exclusive";
 
+/** What only a shared log goes by. */
+export interface LogOptions {
+  readonly settings?: BlobSettings | undefined;
+  /** Replace those of this machine. */
+  readonly ports?: Partial<LogPorts> | undefined;
+  /** Shared gear: fails at once if the newest checkpoint names an owner, to call it instead. */
+  readonly stopsAtOwner?: boolean | undefined;
+  /** Shared gear: the user awaits `log.catchUp` before each call, so reads need no request each. */
+  readonly catchesUp?: boolean | undefined;
+}
+
 export interface OpenLastingOptions {
   readonly gear: Gear;
+  readonly log?: LogOptions | undefined;
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
   readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;
   /**

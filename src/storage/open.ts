@@ -4,12 +4,13 @@ import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type { KeyNote } from "./encryption/key-note.ts";
-import type { LastingStore, OpenLastingOptions } from "./lasting-store.ts";
-import { parseStoreUrl } from "./store-url.ts";
+import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
+import { placeOf } from "./store-place.ts";
+import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { Gear } from "./lasting-store.ts";
 
-export interface OpenStoreOptions extends Pick<OpenLastingOptions, "gear" | "onNotice"> {
+export interface OpenStoreOptions extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
 
@@ -42,7 +43,9 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
       await bare.close();
       if (!(error instanceof StoreFailure)) throw error;
       if (error.kind === "rekeyed" && attempt < openAttemptsMax) continue;
-      throw failure("store_unusable", `${url} cannot be used: ${error.message}`, { cause: error });
+      throw failure("store_unusable", `${bare.label} cannot be used: ${error.message}`, {
+        cause: error,
+      });
     }
   }
 }
@@ -55,8 +58,12 @@ export async function openLastingStore(
   url: string,
   options: OpenLastingOptions,
 ): Promise<LastingStore> {
-  const parsed = parseStoreUrl(url);
+  const parsed = await placeOf(url);
   if (parsed.kind === "memory") throw failure("invalid_store", `${url} is never encrypted`);
+  if (parsed.kind === "log") {
+    const { openLogStore, unopened } = await import("./log/open-log.ts");
+    return openLogStore(parsed.url, options).catch((error) => Promise.reject(unopened(error)));
+  }
   const { openDiskStore } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
   return openDiskStore({ directory: parsed.directory, ...options });
 }
@@ -65,13 +72,21 @@ export async function openLastingStore(
  * Which keys a store needs; undefined if it is plaintext or does not exist. Needs no key, changes
  * nothing, and works beside a server. @throws invalid_store, store_unusable, store_version_unknown
  */
-export async function storeEncryption(url: string): Promise<KeyNote | undefined> {
-  const parsed = parseStoreUrl(url);
-  if (parsed.kind === "memory") return undefined;
-  const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
-  const note = await readKeyNote(parsed.directory);
+export async function storeEncryption(url: string, log?: LogOptions): Promise<KeyNote | undefined> {
+  const note = await storedKeyNote(url, log);
   if (note === undefined) return undefined;
-  return (await import("./encryption/key-note.ts")).decodeKeyNote(note, url);
+  return (await import("./encryption/key-note.ts")).decodeKeyNote(note, storeLabel(url));
+}
+
+async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
+  const place = await placeOf(url);
+  if (place.kind === "memory") return undefined;
+  if (place.kind === "log") {
+    const { readLogKeyNote, unopened } = await import("./log/open-log.ts");
+    return readLogKeyNote(place.url, log).catch((error) => Promise.reject(unopened(error)));
+  }
+  const { readKeyNote } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
+  return readKeyNote(place.directory);
 }
 
 /** better-sqlite3 has native code, which bundlers leave out. @throws store_unusable */

@@ -1,48 +1,166 @@
 import { failure } from "../api/errors.ts";
 
-export type StoreUrl =
-  | { readonly kind: "memory" }
-  | { readonly kind: "disk"; readonly directory: string };
+export interface DiskUrl {
+  readonly kind: "disk";
+  readonly directory: string;
+}
 
-const examples = "for example disk:///var/lib/lockd or mem://";
-const later = new Set(["s3", "aws", "azure"]);
+/** Every `prefix` is empty or ends in `/`. */
+export interface S3Url {
+  readonly kind: "s3" | "aws";
+  /** Host and port; undefined for the endpoint of the AWS region. */
+  readonly host: string | undefined;
+  readonly isSecure: boolean;
+  readonly bucket: string;
+  readonly prefix: string;
+  readonly pathStyle: boolean | undefined;
+  readonly region: string | undefined;
+  readonly kmsKeyId: string | undefined;
+}
+
+export interface AzureUrl {
+  readonly kind: "azure";
+  /** Undefined if the environment has to name it. */
+  readonly account: string | undefined;
+  readonly container: string;
+  readonly prefix: string;
+  readonly endpoint: string | undefined;
+  readonly sas: string | undefined;
+}
+
+/** The URLs whose store is, or may be, a shared log. */
+export type LogUrl = DiskUrl | S3Url | AzureUrl;
+
+export type StoreUrl = { readonly kind: "memory" } | LogUrl;
+
+type Refuse = (why: string) => Error;
+
+const examples = "for example disk:///var/lib/lockd, aws://bucket/prefix or mem://";
+
+const optionsOf: Readonly<Record<string, readonly string[]>> = {
+  mem: [],
+  memory: [],
+  disk: [],
+  s3: ["insecure", "scheme", "tls", "secure", "path-style", "kms-key-id", "region"],
+  aws: ["region", "endpoint", "insecure", "path-style", "kms-key-id"],
+  azure: ["endpoint", "sas"],
+};
+
+/** A store's URL for messages and logs: without options and user, which may hold secrets. */
+export function storeLabel(text: string): string {
+  const bare = text.trim().replace(/[?#].*$/s, "");
+  return /^disk:/i.test(bare) ? bare : bare.replace(/:\/\/.*@/s, "://");
+}
 
 /**
  * @throws invalid_store with an example of a valid URL
  * @example parseStoreUrl("disk:///var/lib/lockd") // { kind: "disk", directory: "/var/lib/lockd" }
  */
 export function parseStoreUrl(text: string): StoreUrl {
-  const trimmed = text.trim();
-  const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(trimmed);
+  const match = /^([a-z0-9+.-]+):\/\/([^?#]*)([?#].*)?$/i.exec(text.trim());
   if (match === null) {
-    throw failure("invalid_store", `"${trimmed}" is not a store URL; write ${examples}`);
+    throw failure("invalid_store", `"${storeLabel(text)}" is not a store URL; write ${examples}`);
   }
-  const [, written = "", rest = "", options] = match;
+  const [, written = "", rest = "", query] = match;
   const scheme = written.toLowerCase();
-  const refuse = (why: string): Error => failure("invalid_store", `"${trimmed}": ${why}`);
-  if (options !== undefined) throw refuse(`${scheme}:// takes no options in this version`);
-  if (scheme === "mem" || scheme === "memory") {
-    if (rest === "" || rest === "/") return { kind: "memory" };
-    throw refuse("a memory store has no path; write mem://");
+  const refuse: Refuse = (why) => failure("invalid_store", `"${storeLabel(text)}": ${why}`);
+  const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
+  if (known === undefined) throw refuse(`the scheme ${scheme}:// is unknown; write ${examples}`);
+  if (query !== undefined && known.length === 0) throw refuse(`${scheme}:// takes no options`);
+  const options = new URLSearchParams(query);
+  if (scheme === "azure") return azureUrl(rest, query ?? "", refuse);
+  for (const name of options.keys()) {
+    if (!known.includes(name)) throw refuse(`it has no option "${name}", only ${known.join(", ")}`);
   }
+  if (scheme === "s3" || scheme === "aws") return s3Url(scheme, { rest, options }, refuse);
   if (scheme === "disk") return { kind: "disk", directory: diskDirectory(rest, refuse) };
-  const known = later.has(scheme) ? "is not in this version of lockd yet" : "is unknown";
-  throw refuse(`the scheme ${scheme}:// ${known}; write ${examples}`);
+  if (rest === "" || rest === "/") return { kind: "memory" };
+  throw refuse("a memory store has no path; write mem://");
 }
 
-/** `disk://a/b` means `/a/b`; relative paths are impossible. */
-function diskDirectory(rest: string, refuse: (why: string) => Error): string {
-  let decoded: string;
+function s3Url(
+  kind: S3Url["kind"],
+  { rest, options }: { readonly rest: string; readonly options: URLSearchParams },
+  refuse: Refuse,
+): S3Url {
+  const flag = (name: string): boolean | undefined => {
+    const value = options.get(name)?.toLowerCase();
+    if (value === undefined) return undefined;
+    if (/^(1|t|true|yes|on|0|f|false|no|off)$/.test(value)) return /^(1|t|y|on)/.test(value);
+    throw refuse(`${name} must be true or false, not "${value}"`);
+  };
+  const parts = partsOf(rest, refuse);
+  const endpoint = kind === "s3" ? parts.shift() : (options.get("endpoint") ?? undefined);
+  const [bucket, ...prefix] = parts;
+  if (!bucket || endpoint === "") {
+    const forms = "s3://host[:port]/bucket[/prefix], or aws://bucket[/prefix] for AWS";
+    throw refuse(`name ${kind === "s3" ? "a host and " : ""}a bucket: ${forms}`);
+  }
+  const scheme = options.get("scheme") ?? /^(https?):\/\//.exec(endpoint ?? "")?.[1] ?? "https";
+  if (scheme !== "http" && scheme !== "https") throw refuse("scheme must be http or https");
+  const isSecure = flag("secure") ?? flag("tls") ?? scheme === "https";
+  return {
+    kind,
+    host: endpoint?.replace(/^https?:\/\//, "").replace(/\/+$/, ""),
+    isSecure: flag("insecure") === true ? false : isSecure,
+    bucket,
+    prefix: prefix.map((part) => `${part}/`).join(""),
+    pathStyle: flag("path-style"),
+    region: options.get("region") || undefined,
+    kmsKeyId: options.get("kms-key-id") || undefined,
+  };
+}
+
+/** A SAS token that was pasted as it is continues through the options that follow it. */
+function azureUrl(rest: string, query: string, refuse: Refuse): AzureUrl {
+  const [account, container, ...prefix] = partsOf(rest, refuse);
+  if (!container) throw refuse("name a container: azure://account/container[/prefix]");
+  const pairs = query.slice(1).split("&");
+  const others = pairs.filter((pair) => pair !== "" && !pair.startsWith("endpoint="));
+  const [first, ...pasted] = others;
+  if (first !== undefined && !first.startsWith("sas=")) {
+    throw refuse(`it has no option "${first.split("=")[0]}", only endpoint, sas`);
+  }
+  const options = new URLSearchParams(query);
+  return {
+    kind: "azure",
+    account: account || undefined,
+    container,
+    prefix: prefix.map((part) => `${part}/`).join(""),
+    endpoint: options.get("endpoint") || undefined,
+    sas:
+      pasted.length > 0 ? others.join("&").slice("sas=".length) : options.get("sas") || undefined,
+  };
+}
+
+/** The first part may be empty; empty ones after it are dropped. */
+function partsOf(rest: string, refuse: Refuse): string[] {
+  if (rest.includes("@")) throw refuse("credentials belong in the environment, not in the URL");
+  const parts = decoded(rest, refuse).split("/");
+  if (parts.some((part) => part === "." || part === "..")) {
+    throw refuse("the path must not contain . or ..");
+  }
+  return parts.filter((part, at) => at === 0 || part !== "");
+}
+
+function decoded(rest: string, refuse: Refuse): string {
+  let text: string;
   try {
-    decoded = decodeURIComponent(rest);
+    text = decodeURIComponent(rest);
   } catch {
     throw refuse("the path has a broken percent escape");
   }
-  if (/^(~|\$[A-Za-z_{])/.test(decoded)) {
-    throw refuse(`no shell has expanded ${decoded.split("/")[0]}; write the whole path`);
+  if (/^(~|\$[A-Za-z_{])/.test(text)) {
+    throw refuse(`no shell has expanded ${text.split("/")[0]}; write the whole path`);
   }
-  const path = `/${decoded.replace(/^\/+/, "").replace(/\/+$/, "")}`;
-  if (path === "/" || decoded.includes("\0")) throw refuse(`name a directory, ${examples}`);
+  return text;
+}
+
+/** `disk://a/b` means `/a/b`; relative paths are impossible. */
+function diskDirectory(rest: string, refuse: Refuse): string {
+  const text = decoded(rest, refuse);
+  const path = `/${text.replace(/^\/+/, "").replace(/\/+$/, "")}`;
+  if (path === "/" || text.includes("\0")) throw refuse(`name a directory, ${examples}`);
   if (path.split("/").some((part) => part === "." || part === "..")) {
     throw refuse("the path must not contain . or ..");
   }

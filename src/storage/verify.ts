@@ -27,7 +27,7 @@ export async function verifyStore(
   encryption: EncryptionOptions = {},
 ): Promise<StoreReport> {
   const parsed = parseStoreUrl(url);
-  if (parsed.kind === "memory") return { store: url, provider: "mem", checks: [], passed: true };
+  if (parsed.kind !== "disk") return { store: url, provider: "mem", checks: [], passed: true };
   const { diskChecks } = await import("./disk/disk-checks.ts");
   const checks = await diskChecks(parsed.directory);
   const isReadable = checks.some(({ name, ok }) => name === "StoredData" && ok);

@@ -3,6 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { newRootKey } from "../../src/security/storage-keys.ts";
+import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
 import { observedStore } from "../../src/storage/decorators/observed-store.ts";
 import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
 import type { EncryptionOptions } from "../../src/storage/encryption/encryption-options.ts";
@@ -28,6 +29,20 @@ async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<Opene
   };
 }
 
+async function onLog(gear: Gear, encryption?: EncryptionOptions): Promise<OpenedStore> {
+  const log = { ports: { blobs: new MemoryBlobs(Date.now) } };
+  let store = await openStore("aws://unused", { gear, encryption, log });
+  return {
+    store,
+    reopen: async () => {
+      await store.close();
+      store = await openStore("aws://unused", { gear, encryption, log });
+      return store;
+    },
+    close: () => store.close(),
+  };
+}
+
 function inMemory(store: MemoryStore): OpenedStore {
   return { store, close: () => store.close() };
 }
@@ -45,6 +60,12 @@ describeStore("disk://, exclusive gear", () => onDisk("exclusive"));
 describeStore("disk://, encrypted", async () => {
   const { pem } = await (await TestCa.make()).server();
   return onDisk("exclusive", { bundle: pem });
+});
+describeStore("a shared log, as a command", () => onLog("shared"));
+describeStore("a shared log, as its owner", () => onLog("exclusive"));
+describeStore("a shared log, encrypted", async () => {
+  const { pem } = await (await TestCa.make()).server();
+  return onLog("exclusive", { bundle: pem });
 });
 describeStore("mem://, compressed and encrypted during a rotation", async () => {
   const keys = { active: newRootKey(), retired: [newRootKey()] };

@@ -136,7 +136,7 @@ describe.concurrent("usage", () => {
     [["get", "k"], /"\$\(lockd acquire k\)", or read what everybody sees with --public/],
     [["update", "-k", "k"], /take it first with eval "\$\(lockd acquire k\)"\n/],
     [["run", "k", "--ttl", "1s", "--", "true"], /no room to renew/],
-    [["serve", "--store", "s3://h/b"], /not in this version/],
+    [["serve", "--store", "s3://bucket"], /name a host and a bucket/],
     [["serve", "--store", "mem://", "--listen", "0.0.0.0:0"], /--disable-mtls/],
     [["serve", "--store", "mem://", "--max-ttl", "1s"], /below default-ttl/],
     [["serve"], /--store is required .*such as disk:/],

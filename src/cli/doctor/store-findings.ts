@@ -38,7 +38,7 @@ export async function storeFindings(
   let directory: string;
   try {
     const parsed = parseStoreUrl(storeUrl);
-    if (parsed.kind === "memory") {
+    if (parsed.kind !== "disk") {
       return [
         warned("store", "mem:// forgets everything when its process ends", "use disk:///path"),
       ];

@@ -9,7 +9,7 @@ const connectMsMax = 2_000;
 export async function storeSocket(storeUrl: string) {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const parsed = parseStoreUrl(storeUrl);
-  if (parsed.kind === "memory") return undefined;
+  if (parsed.kind !== "disk") return undefined;
   const socketPath = path.join(parsed.directory, "lockd.sock");
   if (statOf(socketPath)?.isSocket() !== true) return undefined;
   return { socketPath, listens: await listens(socketPath) };

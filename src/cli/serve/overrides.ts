@@ -49,5 +49,6 @@ async function placeOfStore(url: string, env: NodeJS.ProcessEnv): Promise<string
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const store = parseStoreUrl(expandStoreUrl(url, env));
   if (store.kind === "memory") return "";
+  if (store.kind !== "disk") return JSON.stringify({ ...store, sas: undefined });
   return orUndefined(() => realpathSync(store.directory)) ?? store.directory;
 }

@@ -27,7 +27,7 @@ export interface EngineParts {
 /** Opens the store and its clock. @throws when the store is invalid, read-only or owned already */
 async function openPlace({ plan, observers, clock: machine, random }: EngineParts) {
   const { telemetry } = observers;
-  const { StoreClock } = await import("../../engine/time/store-clock.ts");
+  const { openClock } = await import("../../engine/time/store-clock.ts");
   const { openStore, backendHash } = await import("../../storage/open.ts");
   const onNotice = (event: string, fields: Readonly<Record<string, string | number>>): void =>
     telemetry.warn("storage.backend.core", event, fields);
@@ -38,7 +38,7 @@ async function openPlace({ plan, observers, clock: machine, random }: EnginePart
   const store = await observers.store(bare);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
-  const clock = await StoreClock.open({ store, machine, onStep });
+  const clock = await openClock({ store, machine, onStep });
   const island = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
   return { store, clock, island };
 }

@@ -4,6 +4,7 @@
  *
  * Names are non-empty UTF-8 strings of at most {@link nameBytesMax} bytes, compared byte by byte.
  */
+import type { LogOwner, SharedLog } from "./shared-log.ts";
 
 /** Longest object name in bytes: namespace and key, plus room for a prefix and an id. */
 export const nameBytesMax = 512;
@@ -213,6 +214,8 @@ export interface Store {
   readonly capabilities: StoreCapabilities;
   /** Undefined for a plaintext store. */
   readonly encryption?: StoreEncryption | undefined;
+  /** Present if the store is a log that several machines share. */
+  readonly log?: SharedLog | undefined;
 
   /**
    * Reads an object whole; undefined when absent. Read-your-writes.
@@ -326,6 +329,10 @@ export type StoreFailureKind =
   | "corrupt"
   /** The store was encrypted, or got other keys, after this instance opened it: open it again. */
   | "rekeyed"
+  /** This instance has lost track of a shared log: open the store again. */
+  | "outdated"
+  /** This server no longer owns the store, or cannot confirm that it does. */
+  | "passive"
   /** The instance was closed. */
   | "closed";
 
@@ -337,5 +344,22 @@ export class StoreFailure extends Error {
   constructor(kind: StoreFailureKind, message: string, options?: { readonly cause?: unknown }) {
     super(message, options);
     this.kind = kind;
+  }
+}
+
+/** A server owns the shared log, so others may neither read nor write it. */
+export class LogOwned extends StoreFailure {
+  readonly owner: LogOwner;
+  /**
+   * When the log is free if the owner stays silent, and the last frame that it wrote. Undefined if
+   * the owner is known only from a checkpoint, and may be long gone.
+   */
+  readonly seen: { readonly freeInMs: number; readonly frame: number } | undefined;
+
+  constructor(label: string, owner: LogOwner, seen?: LogOwned["seen"]) {
+    const where = owner.endpoints.length === 0 ? "" : ` at ${owner.endpoints.join(", ")}`;
+    super("owned", `${label} is owned by ${owner.node}${where}`);
+    this.owner = owner;
+    this.seen = seen;
   }
 }

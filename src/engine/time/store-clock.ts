@@ -38,6 +38,11 @@ interface StoreClockOptions {
   readonly onStep?: ((byMs: number) => void) | undefined;
 }
 
+/** The clock that an engine on this store goes by. A shared log has a time of its own. */
+export async function openClock(options: StoreClockOptions): Promise<Clock> {
+  return options.store.log?.clock ?? (await StoreClock.open(options));
+}
+
 export class StoreClock implements Clock {
   readonly #store: Store;
   readonly #machine: MachineClock;

@@ -6,6 +6,7 @@ export function storeWith(inner: Store, calls: Partial<Store>): Store {
     label: inner.label,
     capabilities: inner.capabilities,
     encryption: inner.encryption,
+    log: inner.log,
     get: (...given) => inner.get(...given),
     getMany: (...given) => inner.getMany(...given),
     getStream: (...given) => inner.getStream(...given),

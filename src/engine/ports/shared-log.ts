@@ -1,0 +1,45 @@
+/** What a store that is a shared log offers beyond the store port. */
+import type { Clock } from "./clock.ts";
+
+/** What a server says about itself when it claims a log. */
+export interface LogClaim {
+  /** A server that starts under the name of the owner takes over at once. */
+  readonly node: string;
+  /** Where others reach it; none for a command that needs the store to itself. */
+  readonly endpoints: readonly string[];
+  /** How long it may be silent before others go on without it. */
+  readonly leaseMs: number;
+}
+
+export interface LogOwner extends LogClaim {
+  /** Identifies one life of one process. */
+  readonly writer: string;
+}
+
+/** The log as one process knows it. */
+export interface LogStatus {
+  /** Number of the last frame. */
+  readonly frame: number;
+  /** Number of the newest checkpoint; 0 if there is none. */
+  readonly checkpoint: number;
+  readonly owner: LogOwner | undefined;
+  /** When the owner's lease ends unless it is renewed, by the store's clock. */
+  readonly ownedUntilMs: number | undefined;
+  /** Time since this process last saw the end of the log. */
+  readonly behindMs: number;
+}
+
+export interface SharedLog {
+  /** The time that all users of the store agree on. It never goes back. */
+  readonly clock: Clock;
+  /**
+   * To be awaited at the start of each call from outside. Afterwards the store, and all that an
+   * owner has cached from it, is at least as new as anything that anybody was told before.
+   * Undefined when that is so already.
+   * @throws StoreFailure, as a rejection; "passive" for an owner, LogOwned for a command
+   */
+  catchUp(): Promise<void> | undefined;
+  /** Aborted, with a StoreFailure, when this instance can no longer be used. */
+  readonly ended: AbortSignal;
+  status(): LogStatus;
+}

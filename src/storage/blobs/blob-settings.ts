@@ -1,0 +1,17 @@
+import type { RetryPolicy } from "../log/log-ports.ts";
+
+/** How to reach a bucket. Whatever is left out comes from `env`, or has a default. */
+export interface BlobSettings {
+  /** Where credentials are looked up; `process.env` by default. */
+  readonly env?: Readonly<Record<string, string | undefined>> | undefined;
+  readonly s3Sse?: "AES256" | "aws:kms" | undefined;
+  readonly s3KmsKeyId?: string | undefined;
+  readonly awsRegion?: string | undefined;
+  readonly awsKmsKeyId?: string | undefined;
+  readonly azureKey?: string | undefined;
+  readonly azureEndpoint?: string | undefined;
+  readonly azureSasToken?: string | undefined;
+  /** Memory for bodies whose length is not known yet. */
+  readonly bufferBytesMax?: number | undefined;
+  readonly retry?: Partial<RetryPolicy> | undefined;
+}

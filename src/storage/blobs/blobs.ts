@@ -1,0 +1,91 @@
+/**
+ * The blob port: objects that are created once and never changed. It is all that the shared log
+ * asks of a bucket or a shared directory. Every adapter passes `test/conformance/blob-suite.ts`.
+ *
+ * Names are relative to the store's prefix, and made of `[a-z0-9-]` and `/`. No name is the folder
+ * of another. Times are Unix milliseconds by the store's clock, which may tell whole seconds only.
+ *
+ * An adapter makes one attempt for each call, within a time limit of its own. A failure that may
+ * pass is a StoreFailure "unavailable", and the log tries again.
+ */
+
+/** A body too large to keep in memory. Each attempt to send it opens it anew. */
+export interface LargeBody {
+  readonly size: number;
+  open(): AsyncIterable<Uint8Array>;
+}
+
+export type BlobBody = Uint8Array | LargeBody;
+
+/**
+ * `made` only when the name was free and now holds the body, whole and durable. In every other case
+ * the caller has to look with `get`: the request may have landed, or may land at any later time.
+ */
+export type Created =
+  | { readonly made: true; readonly at: number }
+  /** `why` is for logs and messages: a status, or what became of the connection. */
+  | { readonly made: false; readonly why: string };
+
+export interface ByteRange {
+  readonly from: number;
+  /** At least 1; may reach beyond the end. */
+  readonly length: number;
+}
+
+export interface Blob {
+  /** Belong to the caller. */
+  readonly bytes: Buffer;
+  /** Of the whole object, also when only a range was read. */
+  readonly size: number;
+  /** When it was created. */
+  readonly written: number;
+}
+
+export interface Got {
+  readonly at: number;
+  /** Undefined: not there at some moment after the call began. */
+  readonly blob: Blob | undefined;
+}
+
+export interface ListedBlob {
+  readonly name: string;
+  readonly written: number;
+}
+
+export interface BlobPage {
+  readonly at: number;
+  /** In any order. */
+  readonly blobs: readonly ListedBlob[];
+  /** Where the next page starts; undefined on the last. Opaque. */
+  readonly next: string | undefined;
+}
+
+/** Max names in one {@link Blobs.delete}. */
+export const deleteNamesMax = 1000;
+
+/** An aborted call ends at once: `create` with `made: false`, the others with the reason. */
+export interface Blobs {
+  /** The store's URL without options and secrets. */
+  readonly label: string;
+  /**
+   * Bodies are never empty.
+   * @throws StoreFailure only when nothing was written and trying again is of no use: "read_only"
+   * without permission, "full" without space, "failed" for a missing bucket and the like
+   */
+  create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created>;
+  /** A range begins inside the object. A missing bucket is a failure. @throws StoreFailure */
+  get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got>;
+  /**
+   * Everything below a prefix that ends in `/`, at any depth. May lag by up to 10 minutes.
+   * @throws StoreFailure
+   */
+  list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage>;
+  /** Absent is success. May land at any later time. @throws StoreFailure */
+  delete(names: readonly string[], signal?: AbortSignal): Promise<void>;
+  /** Frees connections. Idle ones never keep the process alive. */
+  close(): Promise<void>;
+}
+
+export function sizeOfBody(body: BlobBody): number {
+  return body instanceof Uint8Array ? body.length : body.size;
+}

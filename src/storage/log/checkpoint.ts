@@ -1,0 +1,102 @@
+/**
+ * A checkpoint: all records after one frame. It begins like a frame, with `LKCHECK` and the log's
+ * mark as its head. Blocks follow, each its length (u32 LE) and a deflated frame of entries in the
+ * order of their names. Then come a zero, a block that is the index (the first name of each block,
+ * with the block's offset as its sequence), and the offset of that zero (u48 LE).
+ */
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { ExactReads } from "../../bytes/exact-reads.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
+import { decodeHeaded, encodeHeaded, type LogMark } from "./log-frame.ts";
+
+const magic = "LKCHECK";
+const blockBytes = 64 * 1024;
+const lengthBytes = 4;
+const offsetBytes = 6;
+const salt = 1;
+
+/** @param records in the order of their names; each is copied before the next block is read */
+export function* encodeCheckpoint(
+  mark: LogMark,
+  records: Iterable<JournalEntry>,
+): Generator<Buffer> {
+  const head = encodeHeaded(magic, mark, []);
+  yield head;
+  let offset = head.length;
+  const index: JournalEntry[] = [];
+  for (const entries of inBlocks(records)) {
+    const block = encodeBlock(entries);
+    index.push({ name: entries[0]?.name ?? "", seq: offset, bytes: undefined });
+    offset += block.length;
+    yield block;
+  }
+  const last = Buffer.alloc(offsetBytes);
+  last.writeUIntLE(offset, 0, offsetBytes);
+  yield Buffer.concat([Buffer.alloc(lengthBytes), encodeBlock(index), last]);
+}
+
+function* inBlocks(records: Iterable<JournalEntry>): Generator<JournalEntry[]> {
+  let block: JournalEntry[] = [];
+  let size = 0;
+  for (const record of records) {
+    block.push(record);
+    size += record.name.length + (record.bytes?.length ?? 0);
+    if (size < blockBytes) continue;
+    yield block;
+    block = [];
+    size = 0;
+  }
+  if (block.length > 0) yield block;
+}
+
+function encodeBlock(entries: readonly JournalEntry[]): Buffer {
+  const packed = deflateRawSync(encodeFrame(entries, salt), { level: 1 });
+  const length = Buffer.alloc(lengthBytes);
+  length.writeUInt32LE(packed.length);
+  return Buffer.concat([length, packed]);
+}
+
+/**
+ * The mark in a checkpoint's first bytes, and where its blocks begin.
+ * @throws StoreFailure "corrupt"
+ */
+export function checkpointHead(first: Buffer, place: string): { mark: LogMark; end: number } {
+  const { head, end } = decodeHeaded<LogMark>(magic, first, place);
+  return { mark: head, end };
+}
+
+/**
+ * The records of a checkpoint, block by block.
+ * @param source what follows the head
+ * @throws StoreFailure "corrupt", also if it is cut short
+ */
+export async function* checkpointBlocks(
+  source: AsyncIterable<Uint8Array>,
+  place: string,
+): AsyncGenerator<readonly JournalEntry[]> {
+  const reads = new ExactReads(source);
+  const damaged = (): Error => new StoreFailure("corrupt", `${place} is damaged`);
+  const next = async (): Promise<readonly JournalEntry[] | undefined> => {
+    const head = await reads.take(lengthBytes);
+    if (head.length < lengthBytes) throw damaged();
+    const length = head.readUInt32LE();
+    if (length === 0) return undefined;
+    const packed = await reads.take(length);
+    const frame = orUndefined(() => decodeFrame(inflateRawSync(packed), 0, salt));
+    if (frame === undefined) throw damaged();
+    return frame.entries;
+  };
+  try {
+    let count = 0;
+    for (let block = await next(); block !== undefined; block = await next()) {
+      count += 1;
+      yield block;
+    }
+    // Lengths have no checksum: one that became zero would pass for the end.
+    if ((await next())?.length !== count) throw damaged();
+  } finally {
+    await reads.close();
+  }
+}

@@ -1,0 +1,126 @@
+/**
+ * The writer of a process that does not own the log. It looks at the log's end before it answers,
+ * takes turns with others, and neither reads nor appends while a server owns the log.
+ */
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { LogLine } from "./log-line.ts";
+import { LogWriter } from "./log-writer.ts";
+
+/** Within a call that has caught up, reads look at the log again after this time. */
+const callFreshMs = 100;
+
+/** After this time without a look, one comes before the next frame: it may be too late to trust. */
+const blindMsMax = 10_000;
+
+/** Plans that have lost every number for this long fail. */
+const losingMsMax = 60_000;
+
+export class CommandWriter extends LogWriter {
+  readonly isOwner = false;
+  readonly #catchesUp: boolean;
+  /** Those who wait for a look that has not begun yet. */
+  #looks: PromiseWithResolvers<void> | undefined;
+  #mustLook = false;
+  #losingSinceMs: number | undefined;
+  #hasMetOthers = false;
+  /** No frame is sent before this time, so that others get their turn. */
+  #turnMs = 0;
+
+  /** @param catchesUp true if the user calls `catchUp` at the start of each call from outside */
+  constructor(line: LogLine, catchesUp: boolean) {
+    super(line);
+    this.#catchesUp = catchesUp;
+  }
+
+  current(): Promise<void> | undefined {
+    return this.#isFresh() ? undefined : this.catchUp();
+  }
+
+  catchUp(): Promise<void> {
+    this.#looks ??= Promise.withResolvers();
+    this.work();
+    return this.#looks.promise;
+  }
+
+  async leave(): Promise<void> {
+    if (this.queue.riders.size > 0) await this.flush();
+  }
+
+  protected override get hasWork(): boolean {
+    return super.hasWork || this.#looks !== undefined;
+  }
+
+  protected override failAll(error: unknown): void {
+    super.failAll(error);
+    this.#looks?.reject(error);
+    this.#looks = undefined;
+    this.#losingSinceMs = undefined;
+  }
+
+  protected async step(): Promise<void> {
+    const { line, queue } = this;
+    const { clock, ports } = line.node.requests;
+    const waitMs = this.#turnMs - clock.monotonicMs();
+    if (waitMs > 0 && !queue.isEmpty) await ports.pause(waitMs, line.ended);
+    const isBlind = line.sinceEndMs() > blindMsMax || line.owned() !== undefined;
+    const looks = this.#mustLook || this.#looks !== undefined || waitMs > 0 || isBlind;
+    if (looks) await this.#look();
+    if (queue.isEmpty) return;
+    const batch = queue.decide();
+    if (!batch.needsFrame) {
+      if (looks || this.#isFresh()) this.#answered(() => queue.answer(batch));
+      else this.#mustLook = true;
+      return;
+    }
+    const beganMs = clock.monotonicMs();
+    if (await this.send(batch)) this.#won(clock.monotonicMs() - beganMs);
+    else this.#lost(beganMs);
+  }
+
+  #isFresh(): boolean {
+    const { line } = this;
+    const isRecent = this.#catchesUp && !this.#mustLook && line.sinceEndMs() < callFreshMs;
+    return isRecent && !line.ended.aborted && line.owned() === undefined;
+  }
+
+  /** @throws LogOwned: a reader of the log may see a frame before the owner knows that it counts */
+  async #look(): Promise<void> {
+    const waiting = this.#looks;
+    this.#looks = undefined;
+    const before = this.line.mark.number;
+    try {
+      await this.line.follow();
+      const owned = this.line.owned();
+      if (owned !== undefined) throw owned;
+    } catch (error) {
+      waiting?.reject(error);
+      throw error;
+    }
+    this.#mustLook = false;
+    this.#hasMetOthers ||= this.line.mark.number > before && !this.queue.isEmpty;
+    waiting?.resolve();
+  }
+
+  #answered(answer: () => void): void {
+    this.#losingSinceMs = undefined;
+    answer();
+  }
+
+  /** The winner knows the next number first, and would go on winning. */
+  #won(tripMs: number): void {
+    const { clock, ports } = this.line.node.requests;
+    const trips = this.#hasMetOthers ? 1 + 2 * ports.random.fraction() : 0;
+    this.#turnMs = clock.monotonicMs() + trips * tripMs;
+    this.#hasMetOthers = false;
+    this.#losingSinceMs = undefined;
+  }
+
+  #lost(beganMs: number): void {
+    this.#mustLook = true;
+    this.#hasMetOthers = true;
+    this.#losingSinceMs ??= beganMs;
+    if (beganMs - this.#losingSinceMs < losingMsMax) return;
+    const detail = `others were faster for ${losingMsMax / 1000} s; this store needs a server`;
+    throw new StoreFailure("unavailable", `${this.line.label}: ${detail}`);
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * The time of a shared log. It runs with the machine's uptime and is corrected by the store's
+ * answers, so that machines agree to within a second however their own clocks are set. A machine
+ * whose wall clock fits those answers keeps its exact time.
+ */
+import type { Clock, Instant, MachineClock, Monotonic } from "../../engine/ports/clock.ts";
+
+/** Stores tell whole seconds. */
+const resolutionMs = 1_000;
+
+/** How far the clock is corrected backwards, plus a share of the time since the last answer. */
+const backMsMax = 2_000;
+const driftMax = 0.15;
+
+export class LogClock implements Clock {
+  readonly #machine: MachineClock;
+  /** The log's time minus the machine's uptime. */
+  #baseMs: number;
+  #lastMs = 0;
+  #heardUpMs: number | undefined;
+
+  constructor(machine: MachineClock) {
+    this.#machine = machine;
+    const { upMs, wallMs } = machine.read();
+    this.#baseMs = wallMs - upMs;
+  }
+
+  wallMs(): Instant {
+    this.#lastMs = Math.max(this.#lastMs, Math.floor(this.upMs() + this.#baseMs));
+    return this.#lastMs as Instant;
+  }
+
+  monotonicMs(): Monotonic {
+    return this.#machine.monotonicMs();
+  }
+
+  schedule(delayMs: number, run: () => void): ReturnType<Clock["schedule"]> {
+    return this.#machine.schedule(delayMs, run);
+  }
+
+  upMs(): number {
+    return this.#machine.read().upMs;
+  }
+
+  /** The store's clock showed `at` at some moment between `sentUpMs` and now. */
+  heard(at: number, sentUpMs: number): void {
+    const upMs = this.upMs();
+    const [least, most] = [at - upMs, at + resolutionMs - sentUpMs];
+    const lastUpMs = this.#heardUpMs;
+    this.#heardUpMs = upMs;
+    if (lastUpMs === undefined) {
+      if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
+    } else if (this.#baseMs < least) this.#baseMs = least;
+    // A larger step means that the store's clock was set back. Following would stop all leases.
+    else if (this.#baseMs - most <= backMsMax + driftMax * (upMs - lastUpMs)) {
+      this.#baseMs = Math.min(this.#baseMs, most);
+    }
+  }
+
+  /** Never stays behind a frame of this time that the store has held for `ageMs`. */
+  passed(frameTime: number, ageMs: number): void {
+    const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
+    this.#baseMs = Math.max(this.#baseMs, atLeastMs - this.upMs());
+    this.#lastMs = Math.max(this.#lastMs, frameTime);
+  }
+}

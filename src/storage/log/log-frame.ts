@@ -1,0 +1,140 @@
+/**
+ * A frame of the shared log, and what it does to the log's state. Its object is `LKFRAME`, a format
+ * byte, and one frame of entries. The first entry has no name and holds the head, as JSON.
+ */
+import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
+
+export const framePrefix = "log/";
+export const checkpointPrefix = "checkpoint/";
+
+/** Names are padded, so that a listing shows them in order. */
+const numberDigits = 15;
+
+const format = 1;
+export const magicBytes = 8;
+const frameMagic = "LKFRAME";
+const kinds = ["found", "plans", "claim", "release"] as const;
+
+/** What a frame weighs beyond its bytes: reading it costs a request. */
+const frameWeight = 32 * 1024;
+
+/** What a writer wants to append. */
+export interface Draft {
+  /** `plans` without entries only renews an owner's lease. */
+  readonly kind: (typeof kinds)[number];
+  /** Their sequences continue those of the log, without a gap. */
+  readonly entries: readonly JournalEntry[];
+  readonly claim?: LogClaim | undefined;
+  /** The store's key note from this frame on. */
+  readonly keyNote?: string | undefined;
+}
+
+export interface LogFrame extends Draft {
+  readonly number: number;
+  readonly id: string;
+  /** The id of the frame before it. */
+  readonly before: string;
+  readonly writer: string;
+  readonly time: number;
+}
+
+/** The log after one frame, apart from the records. The same for everybody who gets there. */
+export interface LogMark {
+  readonly number: number;
+  readonly id: string;
+  readonly time: number;
+  /** Sequence of the last entry. */
+  readonly seq: number;
+  /** What it would cost to read all frames so far, in bytes. */
+  readonly weight: number;
+  /** The id of frame 1. */
+  readonly storeId: string;
+  readonly keyNote?: string | undefined;
+  readonly owner?: LogOwner | undefined;
+}
+
+export const beforeFirstFrame: LogMark = {
+  number: 0,
+  id: "",
+  time: 0,
+  seq: 0,
+  weight: 0,
+  storeId: "",
+};
+
+export function numberedName(prefix: string, number: number): string {
+  return prefix + String(number).padStart(numberDigits, "0");
+}
+
+/** Undefined for a name that lockd did not make. */
+export function numberOfName(prefix: string, name: string): number | undefined {
+  const number = Number(name.slice(prefix.length));
+  return number > 0 && numberedName(prefix, number) === name ? number : undefined;
+}
+
+export function encodeLogFrame({ entries, ...head }: LogFrame): Buffer {
+  return encodeHeaded(frameMagic, head, entries);
+}
+
+/** @param place names the object in errors @throws StoreFailure "corrupt" */
+export function decodeLogFrame(bytes: Buffer, place: string): LogFrame {
+  const { head, entries } = decodeHeaded<Omit<LogFrame, "entries">>(frameMagic, bytes, place);
+  if (!kinds.includes(head.kind)) throw fromNewerLockd(place, `the kind ${head.kind}`);
+  return { ...head, entries };
+}
+
+/** The beginning that frames and checkpoints share. */
+export function encodeHeaded(magic: string, head: object, more: readonly JournalEntry[]): Buffer {
+  const first = { name: "", seq: 0, bytes: Buffer.from(JSON.stringify(head)) };
+  const frame = encodeFrame([first, ...more], format);
+  return Buffer.concat([Buffer.from(magic), Buffer.of(format), frame]);
+}
+
+/** @throws StoreFailure "corrupt" */
+export function decodeHeaded<Head>(magic: string, bytes: Buffer, place: string) {
+  if (bytes.length < magicBytes || bytes.toString("latin1", 0, magic.length) !== magic) {
+    throw new StoreFailure("corrupt", `${place} was not written by lockd`);
+  }
+  const found = bytes[magic.length];
+  if (found !== format) throw fromNewerLockd(place, `format ${found}`);
+  const frame = decodeFrame(bytes, magicBytes, format);
+  const first = frame?.entries[0]?.bytes;
+  if (frame === undefined || first === undefined) {
+    throw new StoreFailure("corrupt", `${place} is damaged: its checksum does not fit`);
+  }
+  const head = JSON.parse(Buffer.from(first).toString()) as Head;
+  return { head, entries: frame.entries.slice(1), end: frame.end };
+}
+
+function fromNewerLockd(place: string, what: string): StoreFailure {
+  return new StoreFailure("corrupt", `${place} has ${what}, which only a newer lockd knows`);
+}
+
+/** False for a frame of another log, as in a bucket that was mixed up or half replicated. */
+export function continues(mark: LogMark, { number, before, entries }: LogFrame): boolean {
+  const isInSequence = entries.every(({ seq }, at) => seq === mark.seq + at + 1);
+  return number === mark.number + 1 && before === mark.id && isInSequence;
+}
+
+/** @param size bytes of the frame's object */
+export function markAfter(mark: LogMark, frame: LogFrame, size: number): LogMark {
+  return {
+    number: frame.number,
+    id: frame.id,
+    time: frame.time,
+    seq: mark.seq + frame.entries.length,
+    weight: mark.weight + frameWeight + size,
+    storeId: mark.storeId || frame.id,
+    keyNote: frame.keyNote ?? mark.keyNote,
+    owner: ownerAfter(mark.owner, frame),
+  };
+}
+
+/** The owner is whoever claimed last, until its release or any frame of somebody else. */
+function ownerAfter(owner: LogOwner | undefined, frame: LogFrame): LogOwner | undefined {
+  const { kind, claim, writer } = frame;
+  if (kind === "claim" && claim !== undefined) return { ...claim, writer };
+  return kind === "release" || writer !== owner?.writer ? undefined : owner;
+}

@@ -1,0 +1,49 @@
+/** What the shared log needs from outside, and the times that its rules rest on. */
+import type { MachineClock } from "../../engine/ports/clock.ts";
+import type { Random } from "../../engine/ports/random.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { Blobs } from "../blobs/blobs.ts";
+
+export interface LogTimes {
+  /**
+   * An answer about the log counts only this long after the last one that showed its end. Well
+   * below `keepMs`, to leave room for listings that lag and uploads that take minutes.
+   */
+  readonly trustMs: number;
+  /** What a node could still reach stays this long before clean-up deletes it. */
+  readonly keepMs: number;
+  readonly cleanUpEveryMs: number;
+  /** How often all content is listed, to find uploads that were never finished. */
+  readonly contentSweepEveryMs: number;
+}
+
+const minuteMs = 60_000;
+
+/** All users of a store must go by the same times; only tests shorten them. */
+export const logTimes: LogTimes = {
+  trustMs: 30 * minuteMs,
+  keepMs: 60 * minuteMs,
+  cleanUpEveryMs: 10 * minuteMs,
+  contentSweepEveryMs: 24 * 60 * minuteMs,
+};
+
+/** How requests are repeated after a failure that may pass. */
+export interface RetryPolicy {
+  readonly attempts: number;
+  readonly baseDelayMs: number;
+  readonly maxDelayMs: number;
+  readonly multiplier: number;
+}
+
+export interface LogPorts {
+  readonly blobs: Blobs;
+  readonly machine: MachineClock;
+  readonly random: Random;
+  readonly telemetry: Telemetry;
+  /** Keeps the process alive, unlike the clock's timers. Rejects when the signal aborts. */
+  pause(delayMs: number, signal?: AbortSignal): Promise<void>;
+  readonly times: LogTimes;
+  readonly retry: RetryPolicy;
+  /** Called for each repeated request, with its verb. */
+  readonly onRetry?: ((verb: string) => void) | undefined;
+}

@@ -1,0 +1,114 @@
+/** What a writer does in the background after its frames: checkpoints and clean-up. */
+import { sizeOfBody } from "../blobs/blobs.ts";
+import { cleanUp } from "./clean-up.ts";
+import type { LogBodies } from "./log-bodies.ts";
+import { checkpointPrefix, type LogMark, numberedName } from "./log-frame.ts";
+import type { LogLine } from "./log-line.ts";
+
+/** The least weight of frames between two checkpoints: 16 small frames. */
+const intervalMin = 512 * 1024;
+
+/** One kind of background work, of which one run at a time is enough. */
+class Chore {
+  readonly #run: () => Promise<void>;
+  #running: Promise<void> | undefined;
+  #isDue = false;
+
+  /** @param run never rejects */
+  constructor(run: () => Promise<void>) {
+    this.#run = run;
+  }
+
+  due(): void {
+    this.#isDue = true;
+    this.#running ??= this.#runWhileDue();
+  }
+
+  async done(): Promise<void> {
+    await this.#running;
+  }
+
+  async #runWhileDue(): Promise<void> {
+    while (this.#isDue) {
+      this.#isDue = false;
+      await this.#run();
+    }
+    this.#running = undefined;
+  }
+}
+
+export class LogUpkeep {
+  readonly #line: LogLine;
+  readonly #bodies: LogBodies;
+  readonly #checkpoints = new Chore(() => this.#logged("checkpoint", () => this.#checkpoint()));
+  readonly #cleanUps = new Chore(() => this.#logged("clean_up", () => this.#cleanUp()));
+  #cleanedMs: number;
+  #hasLeftovers: boolean;
+
+  constructor(line: LogLine, bodies: LogBodies) {
+    this.#line = line;
+    this.#bodies = bodies;
+    this.#cleanedMs = line.node.requests.clock.monotonicMs();
+    this.#hasLeftovers = line.start.hasLeftovers;
+  }
+
+  /** To be called after each frame of this node, with the mark before it. */
+  appended(before: LogMark): void {
+    const { mark, checkpoint, node } = this.#line;
+    const isDue = makesCheckpointDue(before, mark, checkpoint.size);
+    if (isDue) this.#checkpoints.due();
+    const nowMs = node.requests.clock.monotonicMs();
+    const isTime = nowMs - this.#cleanedMs > node.requests.ports.times.cleanUpEveryMs;
+    // Short commands clean up only along with a checkpoint, or many would do it at once.
+    if (!isTime && !(isDue && this.#hasLeftovers)) return;
+    this.#cleanedMs = nowMs;
+    this.#hasLeftovers = false;
+    this.#cleanUps.due();
+  }
+
+  async done(): Promise<void> {
+    await Promise.all([this.#checkpoints.done(), this.#cleanUps.done()]);
+  }
+
+  async #checkpoint(): Promise<void> {
+    const { node, ended } = this.#line;
+    const made = await node.replica.checkpoint();
+    const { number, body } = made;
+    try {
+      await node.requests.ensure(numberedName(checkpointPrefix, number), body, ended);
+      this.#line.checkpoint = { number, size: sizeOfBody(body) };
+    } finally {
+      await made.close();
+    }
+  }
+
+  async #cleanUp(): Promise<void> {
+    await cleanUp(this.#line.node.requests, this.#line.ended);
+    await this.#bodies.cleanUp(this.#line.ended);
+  }
+
+  /** A failure costs only time and space: the next run makes up for it. */
+  async #logged(what: string, run: () => Promise<void>): Promise<void> {
+    const { node, ended } = this.#line;
+    try {
+      ended.throwIfAborted();
+      await run();
+    } catch (error) {
+      if (ended.aborted) return;
+      const { telemetry } = node.requests.ports;
+      telemetry.warn("storage.backend.core", `log.${what}.failed`, { error: String(error) });
+    }
+  }
+}
+
+/**
+ * A checkpoint is due each time the frames have added about twice its size: so the tail never costs
+ * much more to read than the checkpoint. The interval is a power of two and counts from the log's
+ * beginning, so that all nodes agree on whose frame it was. One is also due when the owner or the
+ * key note changes, since commands learn both from its head.
+ */
+function makesCheckpointDue(before: LogMark, after: LogMark, checkpointSize: number): boolean {
+  if (before.owner?.writer !== after.owner?.writer || before.keyNote !== after.keyNote) return true;
+  const interval = 2 ** Math.round(Math.log2(Math.max(intervalMin, 2 * checkpointSize)));
+  return Math.floor(before.weight / interval) < Math.floor(after.weight / interval);
+}

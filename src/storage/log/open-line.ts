@@ -1,0 +1,126 @@
+/** Opens a log: from the node's cache or the newest checkpoint, then frame by frame to its end. */
+import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
+import type { Got } from "../blobs/blobs.ts";
+import { checkpointBlocks, checkpointHead } from "./checkpoint.ts";
+import { listCheckpoints } from "./clean-up.ts";
+import { beforeFirstFrame, checkpointPrefix, framePrefix, numberedName } from "./log-frame.ts";
+import { askFrames, LogLine, type LogNode } from "./log-line.ts";
+
+/** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
+const headBytes = 256 * 1024;
+
+/** Frames asked for at first: a small store has at most 16 behind its checkpoint. */
+const firstWindow = 9;
+
+/** The first request gets this little patience: the address may simply be wrong. */
+const reachMsMax = 10_000;
+const reachAttemptsMax = 3;
+
+export interface OpenLineOptions {
+  /** Fails with LogOwned if the newest checkpoint names an owner, before anything is loaded. */
+  readonly stopsAtOwner?: boolean | undefined;
+  /**
+   * Asked before a store is founded, for its key note; throws to refuse. Without it nothing is
+   * written, and the line of a store that does not exist stays before frame 1.
+   */
+  readonly founding?: (() => Promise<string | undefined>) | undefined;
+  /** Ends the opening, with its reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** @throws StoreFailure; "outdated" if it took longer than the trust time */
+export async function openLine(node: LogNode, options: OpenLineOptions): Promise<LogLine> {
+  const { at, newest, hasLeftovers } = await reach(node, options.signal);
+  const line = new LogLine(node, { at, checkpoint: { number: newest, size: 0 }, hasLeftovers });
+  const abort = (): void => void line.end(options.signal?.reason as StoreFailure);
+  options.signal?.addEventListener("abort", abort);
+  try {
+    options.signal?.throwIfAborted();
+    await line.follow(await load(line, options));
+    if (line.mark.number === 0 && options.founding !== undefined) {
+      await found(line, options.founding);
+    }
+    return line;
+  } finally {
+    options.signal?.removeEventListener("abort", abort);
+  }
+}
+
+async function reach({ requests }: LogNode, outer: AbortSignal | undefined) {
+  const late = new AbortController();
+  const detail = `${requests.ports.blobs.label} did not answer within ${reachMsMax / 1000} s`;
+  const giveUp = (): void => late.abort(new StoreFailure("unavailable", detail));
+  const timer = requests.clock.schedule(reachMsMax, giveUp);
+  const signal = outer === undefined ? late.signal : AbortSignal.any([outer, late.signal]);
+  try {
+    return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax });
+  } finally {
+    timer.cancel();
+  }
+}
+
+/** Gives the replica a state from which it can read on. Returns the answers about what follows. */
+async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | undefined> {
+  const { replica, requests } = line.node;
+  const newest = line.checkpoint.number;
+  const head = newest === 0 ? undefined : await readHead(line);
+  if (head?.mark.owner !== undefined && options.stopsAtOwner === true) {
+    throw new LogOwned(line.label, head.mark.owner);
+  }
+  const tail = (from: number) => askFrames(requests, { from, count: firstWindow + 1 }, line.ended);
+  // Behind an older cache, frames may be missing.
+  if (line.mark.number >= Math.max(1, newest)) {
+    const [last, ...next] = await tail(line.mark.number);
+    if (last !== undefined && line.accepts(last)) return next;
+  }
+  if (head === undefined) {
+    await replica.replace({ mark: beforeFirstFrame, size: 0 }, []);
+    return askFrames(requests, { from: 1, count: firstWindow }, line.ended);
+  }
+  await replica.replace(head, head.blocks());
+  const [last, ...next] = await tail(newest);
+  if (last !== undefined && line.accepts(last)) return next;
+  throw lostObject(line, numberedName(framePrefix, newest));
+}
+
+async function readHead(line: LogLine) {
+  const { requests } = line.node;
+  const { number } = line.checkpoint;
+  const name = numberedName(checkpointPrefix, number);
+  const place = requests.place(name);
+  const signal = line.ended;
+  const { at, blob } = await requests.get(name, { from: 0, length: headBytes }, { signal });
+  line.refuseUntrusted(at);
+  if (blob === undefined) throw lostObject(line, name);
+  const { bytes, size } = blob;
+  const { mark, end } = checkpointHead(bytes, place);
+  if (mark.number !== number) throw new StoreFailure("corrupt", `${place} holds another number`);
+  line.checkpoint = { number, size };
+  const gone = (): Error => new StoreFailure("outdated", `${place} was deleted while it was read`);
+  async function* rest(): AsyncGenerator<Uint8Array> {
+    yield bytes.subarray(end);
+    yield* requests.read(name, { from: bytes.length, to: size, gone }, signal);
+  }
+  return { mark, size, blocks: () => checkpointBlocks(rest(), place) };
+}
+
+/** Of several nodes that found a store at once, the first decides what kind it is. */
+async function found(line: LogLine, founding: () => Promise<string | undefined>): Promise<void> {
+  // A store that lost its beginning looks new, and its fencing tokens would restart at 1.
+  for await (const { blobs } of line.node.requests.pages(framePrefix, { signal: line.ended })) {
+    if (blobs.length === 0) continue;
+    await line.follow();
+    if (line.mark.number > 0) return;
+    throw lostObject(line, numberedName(framePrefix, 1));
+  }
+  const keyNote = await founding();
+  if (!(await line.append({ kind: "found", entries: [], keyNote }))) await line.follow();
+}
+
+function lostObject({ node }: LogLine, name: string): StoreFailure {
+  const why = "something other than lockd deletes objects here, perhaps a lifecycle rule";
+  return new StoreFailure(
+    "corrupt",
+    `${node.requests.place(name)} is missing or not the one that was written: ${why}`,
+  );
+}

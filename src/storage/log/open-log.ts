@@ -1,0 +1,114 @@
+/** Opens the shared log of a URL, with this machine's clock and cache. */
+import { failure } from "../../api/errors.ts";
+import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
+import { silentTelemetry } from "../../engine/ports/telemetry.ts";
+import { openBlobs } from "../blobs/open-blobs.ts";
+import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
+import type { LogUrl } from "../store-url.ts";
+import { CommandWriter } from "./command-writer.ts";
+import type { LogNode } from "./log-line.ts";
+import { type LogPorts, logTimes, type RetryPolicy } from "./log-ports.ts";
+import { LogRequests } from "./log-requests.ts";
+import { certain, LogStandby } from "./log-standby.ts";
+import { LogStore } from "./log-store.ts";
+import { MemoryReplica } from "./memory-replica.ts";
+import { type OpenLineOptions, openLine } from "./open-line.ts";
+
+/** The lease time of a command that needs the store to itself. */
+const commandLeaseMs = 10_000;
+
+const lookEveryMs = 500;
+
+const retryDefault: RetryPolicy = {
+  attempts: 6,
+  baseDelayMs: 100,
+  maxDelayMs: 5_000,
+  multiplier: 2,
+};
+const s3RetryDefault = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayMs: 15_000 };
+
+/** A process's hold on a log: its connections and its replica. */
+export interface OpenNode extends LogNode {
+  readonly founding: OpenLineOptions["founding"];
+  close(): Promise<void>;
+}
+
+/** Sends no request yet. @throws invalid_store */
+export async function openNode(url: LogUrl, options: OpenLastingOptions): Promise<OpenNode> {
+  const { settings = {}, ports: given } = options.log ?? {};
+  const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
+    import("../../host/clock.ts"),
+    import("../../host/random.ts"),
+    import("../../host/pause.ts"),
+  ]);
+  const machine = given?.machine ?? new SystemClock();
+  const isS3 = url.kind === "s3" || url.kind === "aws";
+  const ports: LogPorts = {
+    blobs: given?.blobs ?? (await openBlobs(url, settings)),
+    machine,
+    random: systemRandom(),
+    telemetry: silentTelemetry,
+    pause: (delayMs, signal) => pause(machine, delayMs, signal),
+    times: logTimes,
+    retry: { ...(isS3 ? s3RetryDefault : retryDefault), ...settings.retry },
+    ...given,
+  };
+  const replica = new MemoryReplica();
+  return {
+    requests: new LogRequests(ports),
+    replica,
+    writer: ports.random.uuid(),
+    founding: async () => options.foundingNote?.(),
+    async close() {
+      await replica.close();
+      await ports.blobs.close();
+    },
+  };
+}
+
+/** @throws StoreFailure; LogOwned if a server is in the way */
+export async function openLogStore(
+  url: LogUrl,
+  options: OpenLastingOptions,
+): Promise<LastingStore> {
+  const node = await openNode(url, options);
+  try {
+    if (options.gear === "exclusive") return await takeAlone(node);
+    const { stopsAtOwner, catchesUp = false } = options.log ?? {};
+    const line = await certain(openLine(node, { founding: node.founding, stopsAtOwner }));
+    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: node.close });
+  } catch (error) {
+    await node.close();
+    throw error;
+  }
+}
+
+/** Waits out an owner that is silent, and refuses as soon as it shows a sign of life. */
+async function takeAlone(node: OpenNode): Promise<LogStore> {
+  const standby = new LogStandby(node, node.founding);
+  const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
+  for (let first: LogOwned | undefined; ; ) {
+    const taken = await standby.take(claim, node.close);
+    if (!(taken instanceof LogOwned)) return taken;
+    first ??= taken;
+    if (taken.seen?.frame !== first.seen?.frame) throw taken;
+    await node.requests.ports.pause(lookEveryMs);
+  }
+}
+
+/** Undefined for a plaintext store, and where there is none. @throws StoreFailure */
+export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["log"]) {
+  const node = await openNode(url, { gear: "shared", log: options });
+  try {
+    return (await openLine(node, {})).mark.keyNote;
+  } finally {
+    await node.close();
+  }
+}
+
+/** The error that users see when a log cannot be opened; its cause is the StoreFailure. */
+export function unopened(error: unknown): unknown {
+  if (!(error instanceof StoreFailure)) return error;
+  const code = error.kind === "owned" ? "store_owned" : "store_unusable";
+  return failure(code, error.message, { cause: error });
+}
