@@ -35,7 +35,23 @@ function limits<const Measure extends string, const Unit extends string>(
 }
 
 const settings = {
-  store: ["", "where everything is kept: disk:///path or mem://"],
+  store: [
+    "",
+    "where everything is kept: disk:///path, s3://host/bucket, aws://bucket, " +
+      "azure://account/container or mem://",
+  ],
+  ha: [
+    "failover",
+    "while another server owns the store: failover and auto stand by, concurrent forwards " +
+      "requests to it; single expects no other",
+    ["failover", "concurrent", "single", "auto"],
+  ],
+  "ha-lease-ttl": [
+    "10s",
+    "how long the owner may be silent before a standby takes over; 5s to 30m",
+  ],
+  "ha-single-presence-ttl": ["5m", "the same with ha single; 0 for the default, 30m at most"],
+  self: ["", "URL at which other servers and commands reach this server"],
   listen: [
     "",
     "address, or socket path with listen-proto unix; default :9341 with mTLS, else 127.0.0.1:9341",
@@ -61,6 +77,22 @@ const settings = {
   ],
   "storage-encryption-snappy": [false, "compress before encrypting"],
   "disable-krypto-pool": [false, "accepted for existing configurations"],
+  "s3-sse": ["", "encryption by S3 itself: AES256 or aws:kms; empty for the bucket's default"],
+  "s3-kms-key-id": ["", "KMS key for s3://, and for aws:// unless aws-kms-key-id is set"],
+  "s3-max-part-size": ["16MiB", "accepted for existing configurations"],
+  "s3-encrypt-buffer-budget": ["64MiB", "memory for uploads whose length is not known yet"],
+  "aws-region": ["", "region of aws://; default AWS_REGION, AWS_DEFAULT_REGION or ?region="],
+  "aws-kms-key-id": ["", "KMS key for aws://"],
+  "azure-key": ["", "shared key of the Azure account; default LOCKD_AZURE_ACCOUNT_KEY"],
+  "azure-endpoint": [
+    "",
+    "URL of Azure's blob service; default https://<account>.blob.core.windows.net",
+  ],
+  "azure-sas-token": ["", "SAS token for Azure; wins over the shared key"],
+  "storage-retry-attempts": ["", "attempts at a request to a shared store; default 6, on S3 12"],
+  "storage-retry-base-delay": ["", "pause after the first attempt; default 100ms, on S3 500ms"],
+  "storage-retry-max-delay": ["", "longest pause between attempts; default 5s, on S3 15s"],
+  "storage-retry-multiplier": [2, "growth of that pause from one attempt to the next"],
   "default-namespace": ["default", "namespace of requests that name none"],
   "json-max": ["100MiB", "largest JSON state"],
   "json-util": [

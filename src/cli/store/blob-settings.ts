@@ -1,0 +1,60 @@
+/** The settings of a shared store, from flags, environment and config file. */
+import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
+import type { RetryPolicy } from "../../storage/log/log-ports.ts";
+import type { LoadedConfig } from "../connection/config-file.ts";
+import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
+import { UsageError } from "../usage-error.ts";
+import { parseSize, parseTimeLimit } from "../values.ts";
+
+/** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
+export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {
+  const { text } = readers(settings);
+  const given = (name: SettingName): string | undefined => text(name) || undefined;
+  const size = (name: SettingName): number => parseSize(text(name), name);
+  size("s3-max-part-size");
+  return {
+    env,
+    s3Sse: encryptionByS3(text("s3-sse")),
+    s3KmsKeyId: given("s3-kms-key-id"),
+    awsRegion: given("aws-region"),
+    awsKmsKeyId: given("aws-kms-key-id"),
+    azureKey: given("azure-key"),
+    azureEndpoint: given("azure-endpoint"),
+    azureSasToken: given("azure-sas-token"),
+    bufferBytesMax: size("s3-encrypt-buffer-budget"),
+    retry: retryOf(settings),
+  };
+}
+
+/** For commands, which have no flags for these settings. @throws UsageError */
+export function commandBlobSettings(config: LoadedConfig, env: NodeJS.ProcessEnv): BlobSettings {
+  return blobSettingsOf(readSettings({ flags: {}, env, config }), env);
+}
+
+function encryptionByS3(text: string): BlobSettings["s3Sse"] {
+  if (text === "") return undefined;
+  if (/^aes256$/i.test(text)) return "AES256";
+  if (/^(aws:)?kms$/i.test(text)) return "aws:kms";
+  throw new UsageError(`s3-sse "${text}" must be AES256 or aws:kms`);
+}
+
+/** Only what is set, since the defaults depend on the kind of store. */
+function retryOf(settings: SettingValues): Partial<RetryPolicy> {
+  const { text, whole } = readers(settings);
+  const retry: { -readonly [Name in keyof RetryPolicy]?: number } = {};
+  if (text("storage-retry-attempts") !== "") retry.attempts = whole("storage-retry-attempts", 1);
+  for (const [member, name] of [
+    ["baseDelayMs", "storage-retry-base-delay"],
+    ["maxDelayMs", "storage-retry-max-delay"],
+  ] as const) {
+    if (text(name) !== "") retry[member] = parseTimeLimit(text(name), name);
+  }
+  if ((retry.baseDelayMs ?? 0) > (retry.maxDelayMs ?? Number.POSITIVE_INFINITY)) {
+    throw new UsageError("storage-retry-max-delay must not be below storage-retry-base-delay");
+  }
+  const growth = text("storage-retry-multiplier");
+  if (!/^\d+(\.\d+)?$/.test(growth) || Number(growth) < 1) {
+    throw new UsageError(`storage-retry-multiplier "${growth}" must be a number of at least 1`);
+  }
+  return { ...retry, multiplier: Number(growth) };
+}
