@@ -12,6 +12,10 @@ const callFreshMs = 100;
 /** After this time without a look, one comes before the next frame: it may be too late to trust. */
 const blindMsMax = 10_000;
 
+/** Each lost number adds up to this many round trips to the next pause. It halves the losses. */
+const backOffTrips = 2;
+const backOffTripsMax = 8;
+
 /** Plans that have lost every number for this long fail. */
 const losingMsMax = 60_000;
 
@@ -23,6 +27,9 @@ export class CommandWriter extends LogWriter {
   #mustLook = false;
   #losingSinceMs: number | undefined;
   #hasMetOthers = false;
+  #losses = 0;
+  /** The shortest time that an append has taken. */
+  #tripMs = Infinity;
   /** No frame is sent before this time, so that others get their turn. */
   #turnMs = 0;
 
@@ -73,7 +80,10 @@ export class CommandWriter extends LogWriter {
       return;
     }
     const beganMs = clock.monotonicMs();
-    if (await this.send(batch)) this.#won(clock.monotonicMs() - beganMs);
+    const counts = await this.send(batch);
+    // A lost number takes two requests.
+    this.#tripMs = Math.min(this.#tripMs, (clock.monotonicMs() - beganMs) / (counts ? 1 : 2));
+    if (counts) this.#won();
     else this.#lost(beganMs);
   }
 
@@ -107,17 +117,24 @@ export class CommandWriter extends LogWriter {
   }
 
   /** The winner knows the next number first, and would go on winning. */
-  #won(tripMs: number): void {
-    const { clock, ports } = this.line.node.requests;
-    const trips = this.#hasMetOthers ? 1 + 2 * ports.random.fraction() : 0;
-    this.#turnMs = clock.monotonicMs() + trips * tripMs;
+  #won(): void {
+    if (this.#hasMetOthers) this.#yieldTurn(1, 3);
+    this.#losses = 0;
     this.#hasMetOthers = false;
     this.#losingSinceMs = undefined;
+  }
+
+  #yieldTurn(tripsMin: number, tripsMax: number): void {
+    const { clock, ports } = this.line.node.requests;
+    const trips = tripsMin + (tripsMax - tripsMin) * ports.random.fraction();
+    this.#turnMs = clock.monotonicMs() + trips * this.#tripMs;
   }
 
   #lost(beganMs: number): void {
     this.#mustLook = true;
     this.#hasMetOthers = true;
+    this.#yieldTurn(0, Math.min(backOffTrips * this.#losses, backOffTripsMax));
+    this.#losses += 1;
     this.#losingSinceMs ??= beganMs;
     if (beganMs - this.#losingSinceMs < losingMsMax) return;
     const detail = `others were faster for ${losingMsMax / 1000} s; this store needs a server`;

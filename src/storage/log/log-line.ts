@@ -109,10 +109,11 @@ export class LogLine {
   async follow(first?: readonly Got[]): Promise<void> {
     for (let answers = first ?? (await this.#ask(1)); ; ) {
       this.ended.throwIfAborted();
-      for (const { at, blob } of answers) {
+      for (const [index, { at, blob }] of answers.entries()) {
         this.refuseUntrusted(at);
-        if (blob === undefined) return this.#sawEnd(at);
-        this.#learn(blob);
+        if (blob !== undefined) this.#learn(blob);
+        else if (answers.slice(index).every((later) => !later.blob)) return this.#sawEnd(at);
+        else this.#learn(await this.#passedOver());
       }
       answers = await this.#ask(Math.min(2 * answers.length, windowMax));
     }
@@ -189,9 +190,25 @@ export class LogLine {
     throw this.end(new StoreFailure("outdated", `${this.label}: ${detail}`));
   }
 
+  /** The error for an object that has to be there. */
+  lost(name: string): StoreFailure {
+    const why = "something other than lockd deletes objects here, perhaps a lifecycle rule";
+    const place = this.node.requests.place(name);
+    return new StoreFailure("corrupt", `${place} is missing or was replaced: ${why}`);
+  }
+
   async #ask(count: number): Promise<Got[]> {
     await this.node.replica.room();
     return askFrames(this.node.requests, { from: this.mark.number + 1, count }, this.ended);
+  }
+
+  /** The next frame, when a later one was found: it was created meanwhile, or it is lost. */
+  async #passedOver(): Promise<Blob> {
+    const name = numberedName(framePrefix, this.mark.number + 1);
+    const { at, blob } = await this.node.requests.get(name, undefined, { signal: this.ended });
+    this.refuseUntrusted(at);
+    if (blob === undefined) throw this.end(this.lost(name));
+    return blob;
   }
 
   #made(frame: LogFrame, size: number, at: number): true {

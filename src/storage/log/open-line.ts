@@ -80,7 +80,7 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
   await replica.replace(head, head.blocks());
   const [last, ...next] = await tail(newest);
   if (last !== undefined && line.accepts(last)) return next;
-  throw lostObject(line, numberedName(framePrefix, newest));
+  throw line.lost(numberedName(framePrefix, newest));
 }
 
 async function readHead(line: LogLine) {
@@ -91,7 +91,7 @@ async function readHead(line: LogLine) {
   const signal = line.ended;
   const { at, blob } = await requests.get(name, { from: 0, length: headBytes }, { signal });
   line.refuseUntrusted(at);
-  if (blob === undefined) throw lostObject(line, name);
+  if (blob === undefined) throw line.lost(name);
   const { bytes, size } = blob;
   const { mark, end } = checkpointHead(bytes, place);
   if (mark.number !== number) throw new StoreFailure("corrupt", `${place} holds another number`);
@@ -111,16 +111,8 @@ async function found(line: LogLine, founding: () => Promise<string | undefined>)
     if (blobs.length === 0) continue;
     await line.follow();
     if (line.mark.number > 0) return;
-    throw lostObject(line, numberedName(framePrefix, 1));
+    throw line.lost(numberedName(framePrefix, 1));
   }
   const keyNote = await founding();
   if (!(await line.append({ kind: "found", entries: [], keyNote }))) await line.follow();
-}
-
-function lostObject({ node }: LogLine, name: string): StoreFailure {
-  const why = "something other than lockd deletes objects here, perhaps a lifecycle rule";
-  return new StoreFailure(
-    "corrupt",
-    `${node.requests.place(name)} is missing or not the one that was written: ${why}`,
-  );
 }

@@ -1,0 +1,125 @@
+/** What work on a shared log costs, in requests and in virtual time, at 20 ms a request. */
+import { expect, test } from "vitest";
+import type { Engine } from "../../../src/engine/engine.ts";
+import { LogOwned } from "../../../src/engine/ports/store.ts";
+import { TimedLog } from "./timed-log.ts";
+
+const asked = { owner: "worker", ttlSeconds: 30, blockSeconds: -1 };
+
+/** Acquire, update, release. `before` runs before each of them. */
+async function cycle(engine: Engine, key: string, before: () => unknown = () => {}): Promise<void> {
+  await before();
+  const { leaseId, txnId, fencingToken } = await engine.acquire({ key, ...asked });
+  const claim = { key, leaseId, txnId, fencingToken };
+  await before();
+  await engine.update(claim, Buffer.from(JSON.stringify({ fencingToken })));
+  await before();
+  await engine.release(claim);
+}
+
+async function commandCycle(log: TimedLog, key: string): Promise<void> {
+  const store = await log.command();
+  const engine = log.engine(store);
+  await cycle(engine, key, () => store.log.catchUp());
+  await engine.close();
+}
+
+function times<T>(count: number, each: (at: number) => Promise<T>): Promise<T[]> {
+  return Promise.all(Array.from({ length: count }, (_, at) => each(at)));
+}
+
+test("an owner's cycle is three frames, and its reads cost nothing", async () => {
+  const log = new TimedLog();
+  const engine = log.engine(await log.run(() => log.owner()));
+  const cost = await log.measure(async () => {
+    await cycle(engine, "a");
+    await engine.describe({ key: "a" });
+  });
+  expect(cost).toMatchObject({ frames: 3, get: 0, list: 0 });
+});
+
+test("a transaction of two keys is one frame for each call", async () => {
+  const log = new TimedLog();
+  const engine = log.engine(await log.run(() => log.owner()));
+  const cost = await log.measure(async () => {
+    const txnId = "0000000000000000000g";
+    const first = await engine.acquire({ key: "a", ...asked, txnId });
+    const second = await engine.acquire({ key: "b", ...asked, txnId });
+    await engine.update(first, Buffer.from("1"));
+    await engine.update({ ...second, release: "commit" }, Buffer.from("1"));
+  });
+  expect(cost.frames).toBe(4);
+  expect(await log.run(() => engine.describe({ key: "a" }))).toMatchObject({ version: 1 });
+});
+
+test("64 clients that come back one by one share each frame", async () => {
+  const log = new TimedLog();
+  const engine = log.engine(await log.run(() => log.owner()));
+  const rounds = 10;
+  const { frames, ms } = await log.measure(() =>
+    times(64, async (lane) => {
+      const think = (): Promise<void> => log.scheduler.sleep(log.rng.between(0, 3));
+      for (let round = 0; round < rounds; round += 1) await cycle(engine, `k${lane}`, think);
+    }),
+  );
+  expect(frames).toBeLessThan(1.2 * 3 * rounds);
+  expect((64 * rounds * 1000) / ms).toBeGreaterThan(800);
+});
+
+test("an idle server costs less than ten cents a day, and its log stays short", async () => {
+  const log = new TimedLog();
+  await log.run(() => log.owner());
+  const hours = 4;
+  const { create, list, get } = await log.measure(() => log.scheduler.sleep(hours * 3_600_000));
+  const dollars = ((create + list) * 5 + get * 0.4) / 1e6;
+  expect((dollars * 24) / hours).toBeLessThan(0.1);
+  expect(log.blobs.objects.size).toBeLessThan((1.3 * create) / hours);
+});
+
+test("commands alone clean up after themselves, and each needs few round trips", async () => {
+  const log = new TimedLog();
+  let longestMs = 0;
+  for (let round = 0; round < 100; round += 1) {
+    const { ms } = await log.measure(async () => {
+      const engine = log.engine(await log.command());
+      await engine.acquire({ key: `k${round}`, ...asked });
+    });
+    if (round > 0) longestMs = Math.max(longestMs, ms);
+    await log.run(() => commandCycle(log, "counter"));
+    await log.run(() => log.scheduler.sleep(600_000));
+  }
+  expect(longestMs).toBeLessThan(6 * 20);
+  expect(log.blobs.objects.size).toBeLessThan(100);
+});
+
+test("fifty commands at once are done in five seconds", async () => {
+  const log = new TimedLog();
+  const { ms } = await log.measure(() => times(50, (at) => commandCycle(log, `k${at}`)));
+  expect(ms).toBeLessThan(5_000);
+});
+
+test("of ten commands that never rest, none starves", async () => {
+  const log = new TimedLog();
+  const counts = await log.run(() =>
+    times(10, async (at) => {
+      const store = await log.command();
+      const engine = log.engine(store);
+      let count = 0;
+      for (; log.scheduler.now < 15_000; count += 1) {
+        await cycle(engine, `k${at}`, () => store.log.catchUp());
+      }
+      return count;
+    }),
+  );
+  expect(Math.min(...counts)).toBeGreaterThan(Math.max(...counts) / 3);
+});
+
+test("an owner that gives the log up is followed at the next look", async () => {
+  const log = new TimedLog();
+  const standby = log.standby();
+  const claim = { node: "b", endpoints: [], leaseMs: 10_000 };
+  const first = await log.run(() => log.owner());
+  expect(await log.run(() => standby.take(claim))).toBeInstanceOf(LogOwned);
+  await log.run(() => first.close());
+  expect(await log.run(() => standby.take(claim))).not.toBeInstanceOf(LogOwned);
+});
