@@ -46,7 +46,11 @@ export async function openLine(node: LogNode, options: OpenLineOptions): Promise
   }
 }
 
-async function reach({ requests }: LogNode, outer: AbortSignal | undefined) {
+/** The first request to a store. @throws StoreFailure */
+export async function reach(
+  { requests }: Pick<LogNode, "requests">,
+  outer: AbortSignal | undefined,
+) {
   const late = new AbortController();
   const detail = `${requests.ports.blobs.label} did not answer within ${reachMsMax / 1000} s`;
   const giveUp = (): void => late.abort(new StoreFailure("unavailable", detail));

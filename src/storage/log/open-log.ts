@@ -54,11 +54,15 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     ...given,
   };
   const replica = new MemoryReplica();
+  const requests = new LogRequests(ports);
   return {
-    requests: new LogRequests(ports),
+    requests,
     replica,
     writer: ports.random.uuid(),
-    founding: async () => options.foundingNote?.(),
+    async founding() {
+      await (await import("./create-once.ts")).verifyAtStart({ requests });
+      return options.foundingNote?.();
+    },
     async close() {
       await replica.close();
       await ports.blobs.close();

@@ -1,0 +1,191 @@
+/**
+ * Probes the one thing that the log asks of a store: a name can be created only once. Some stores
+ * accept the condition and ignore it. There, two writers would both be granted the same lease.
+ */
+import { failure } from "../../api/errors.ts";
+import type { Blob } from "../blobs/blobs.ts";
+import type { LogNode } from "./log-line.ts";
+import type { LogRequests, Patience } from "./log-requests.ts";
+import { reach } from "./open-line.ts";
+
+export const probePrefix = "lockd-diagnostics/";
+
+/** Stores tell whole seconds. */
+const resolutionMs = 1_000;
+
+/** An owner stops answering a fifth of its lease early. Half of that is left to the clocks. */
+const leasePerSkew = 10;
+
+/** A lost request looks like a refusal, so a taken name is tried more than once. */
+const laterCreates = 2;
+
+const deleteMsMax = 5_000;
+
+/** The store answers, but lockd cannot rely on it. */
+export class StoreUnfit extends Error {
+  override readonly name = "StoreUnfit";
+  readonly check: "ConditionalPut" | "ClockSkew";
+  readonly fix: string;
+
+  constructor(check: StoreUnfit["check"], message: string, fix: string) {
+    super(message);
+    this.check = check;
+    this.fix = fix;
+  }
+}
+
+/** One run of probes. It remembers the names it used, and what the store's clocks showed. */
+export class StoreProbe {
+  readonly names: string[] = [];
+  readonly #requests: LogRequests;
+  readonly #patience: Patience;
+  /** Bounds on the store's time minus this machine's uptime. They cross if its clocks differ. */
+  #leastMs = -Infinity;
+  #mostMs = Infinity;
+
+  constructor(requests: LogRequests, patience: Patience) {
+    this.#requests = requests;
+    this.#patience = patience;
+  }
+
+  newName(): string {
+    const name = probePrefix + this.#requests.ports.random.uuid();
+    this.names.push(name);
+    return name;
+  }
+
+  /** What `name` holds, which was created no earlier than `sinceUpMs`. @throws StoreFailure */
+  async read(name: string, sinceUpMs: number): Promise<Blob | undefined> {
+    const sentUpMs = this.#requests.clock.upMs();
+    const { at, blob } = await this.#requests.get(name, undefined, this.#patience);
+    this.#saw(at, sentUpMs);
+    if (blob !== undefined) this.#saw(blob.written, sinceUpMs);
+    return blob;
+  }
+
+  /**
+   * Creates one name twice at once, and then again. `made: false` proves nothing, as the answer may
+   * have been lost: what the name holds afterwards decides.
+   * @throws StoreUnfit, StoreFailure
+   */
+  async createOnce(): Promise<void> {
+    const requests = this.#requests;
+    const sinceUpMs = requests.clock.upMs();
+    const race = (): Promise<{ name: string; held: string }> => this.#race(sinceUpMs);
+    const { name, held } = await requests.repeated("create", probePrefix, this.#patience, race);
+    for (let count = 0; count < laterCreates; count += 1) {
+      const { made } = await this.#create(name, "later");
+      if (made) throw this.#unfit("a name that was taken was created again");
+    }
+    if ((await this.read(name, sinceUpMs))?.bytes.toString() !== held) {
+      throw this.#unfit("a write that was not accepted changed what was there");
+    }
+  }
+
+  /**
+   * Compares the times that the store has told so far with each other. This machine's clock does
+   * not matter to the log.
+   * @returns a remark, if any @throws StoreUnfit
+   */
+  clockSkew(leaseMs: number): string | undefined {
+    const skewMs = this.#leastMs - this.#mostMs;
+    if (skewMs > resolutionMs) {
+      const text = `the store's own clocks differ by ${(skewMs / 1000).toFixed(1)} s or more`;
+      if (skewMs * leasePerSkew <= leaseMs) return `${text}, which ha-lease-ttl allows for`;
+      const seconds = Math.ceil((skewMs + 2 * resolutionMs) / 1000) * leasePerSkew;
+      const fix = `synchronize the clocks of its servers, or set ha-lease-ttl to ${seconds}s`;
+      throw new StoreUnfit("ClockSkew", text, fix);
+    }
+    const { upMs, wallMs } = this.#requests.ports.machine.read();
+    const offMs = Math.max(wallMs - upMs - this.#mostMs, this.#leastMs - (wallMs - upMs));
+    if (offMs <= resolutionMs) return undefined;
+    return `this machine's clock is ${Math.round(offMs / 1000)} s off; lockd goes by the store's`;
+  }
+
+  /** Has a time limit of its own, since it also follows an abort. @throws StoreFailure */
+  async remove(more: readonly string[] = []): Promise<void> {
+    const late = new AbortController();
+    const giveUp = (): void => late.abort(new Error(`no answer within ${deleteMsMax / 1000} s`));
+    const timer = this.#requests.clock.schedule(deleteMsMax, giveUp);
+    try {
+      await this.#requests.delete([...this.names, ...more], late.signal);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  async #race(sinceUpMs: number): Promise<{ name: string; held: string }> {
+    const name = this.newName();
+    const bodies = ["first", "second"];
+    // Neither may still be on its way when the probe is deleted.
+    const settled = await Promise.allSettled(bodies.map((body) => this.#create(name, body)));
+    const answers = settled.map((one) => {
+      if (one.status === "rejected") throw one.reason;
+      return one.value;
+    });
+    const winners = bodies.filter((_, at) => answers[at]?.made);
+    if (winners.length > 1) throw this.#unfit("two writers at once both created one name");
+    const held = (await this.read(name, sinceUpMs))?.bytes.toString();
+    if (winners.length > 0 && held !== winners[0]) {
+      throw this.#unfit(`a name that was just created was ${held ? "overwritten" : "not found"}`);
+    }
+    if (held !== undefined) return { name, held };
+    const why = answers.find((one) => !one.made)?.why ?? "";
+    throw this.#requests.notMade(name, why);
+  }
+
+  async #create(name: string, text: string) {
+    const sentUpMs = this.#requests.clock.upMs();
+    const created = await this.#requests.create(name, Buffer.from(text), this.#patience.signal);
+    if (created.made) this.#saw(created.at, sentUpMs);
+    return created;
+  }
+
+  /** A clock of the store showed `at` between `sentUpMs` and now. */
+  #saw(at: number, sentUpMs: number): void {
+    this.#leastMs = Math.max(this.#leastMs, at - this.#requests.clock.upMs());
+    this.#mostMs = Math.min(this.#mostMs, at + resolutionMs - sentUpMs);
+  }
+
+  #unfit(what: string): StoreUnfit {
+    const { label } = this.#requests.ports.blobs;
+    const fix = label.startsWith("disk:")
+      ? "use a file system with atomic hard links, such as NFS, or a bucket"
+      : "upgrade the service, or use one that honours If-None-Match, as must any proxy before it";
+    const text = `${label} cannot keep two writers apart: ${what}`;
+    return new StoreUnfit("ConditionalPut", text, fix);
+  }
+}
+
+/**
+ * Refuses a store that the log cannot rely on, before it is founded and when a server starts.
+ * @param leaseMs a server's lease time; without it the clocks are not judged
+ * @throws verify_failed; StoreFailure if the store cannot be reached or written
+ */
+export async function verifyAtStart(
+  { requests }: Pick<LogNode, "requests">,
+  { leaseMs, signal }: { readonly leaseMs?: number; readonly signal?: AbortSignal } = {},
+): Promise<void> {
+  const { blobs, telemetry } = requests.ports;
+  const sys = "storage.backend.core";
+  const probe = new StoreProbe(requests, { signal });
+  // Fails soon at a wrong address. A store that is being founded has been reached already.
+  if (leaseMs !== undefined) await reach({ requests }, signal);
+  try {
+    await probe.createOnce();
+    const remark = leaseMs === undefined ? undefined : probe.clockSkew(leaseMs);
+    if (remark !== undefined) telemetry.warn(sys, "storage.clock.skew", { detail: remark });
+  } catch (error) {
+    if (!(error instanceof StoreUnfit)) throw error;
+    const { check, message, fix } = error;
+    const kind = blobs.label.split(":")[0];
+    throw failure(
+      "verify_failed",
+      `${kind} store verification failed: ${check}: ${message}; ${fix}`,
+    );
+  } finally {
+    await probe.remove().catch((error: unknown) => {
+      telemetry.warn(sys, "storage.probe.left", { error: String(error) });
+    });
+  }
+}
