@@ -7,14 +7,14 @@ import type { Blobs } from "./blobs.ts";
  * The adapter for a URL, loaded when used. It sends no request yet.
  * @throws invalid_store, also for missing credentials
  */
-export async function openBlobs(url: LogUrl, _settings: BlobSettings): Promise<Blobs> {
+export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Blobs> {
   switch (url.kind) {
     case "s3":
     case "aws":
       throw failure("invalid_store", "S3 is not in this version of lockd yet");
 
     case "azure":
-      throw failure("invalid_store", "Azure is not in this version of lockd yet");
+      return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);
 
     case "disk":
       throw failure("invalid_store", "shared directories are not in this version of lockd yet");

@@ -1,0 +1,109 @@
+/**
+ * What Azure's refusals mean, and how to mend them. The SDK's errors hold the request with its
+ * token, and their messages may quote a signature: only the status and the code are taken over.
+ */
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { AzureAccess } from "./azure-access.ts";
+
+/** An answer with an error status. */
+export interface AzureRefusal {
+  readonly status: number;
+  /** Such as `BlobNotFound`; empty if whatever answered is not Azure. */
+  readonly code: string;
+  /** NaN without a `Date` header. */
+  readonly at: number;
+}
+
+export type AzureVerb = "read" | "list" | "write" | "delete";
+
+interface SdkError {
+  readonly code?: unknown;
+  readonly response?: {
+    readonly status: number;
+    readonly headers: { get(name: string): string | undefined };
+  };
+}
+
+/** Azure refuses a request that is signed with a time further from its own. */
+const skewMsMax = 15 * 60_000;
+
+const fixOfCode: Readonly<Record<string, string>> = {
+  AccountIsDisabled: "enable the storage account",
+  AccountRequiresHttps: "use an endpoint that begins with https://",
+  AuthorizationProtocolMismatch: "the token asks for an endpoint that begins with https://",
+  AuthorizationSourceIPMismatch: "the token is limited to other IP addresses than this machine's",
+  BlobImmutableDueToLegalHold: "use a container without a legal hold",
+  BlobImmutableDueToPolicy: "use a container without an immutability policy",
+  ContainerNotFound: "the container was deleted while it was in use; restore it",
+  KeyBasedAuthenticationNotPermitted: "the account allows no keys; use a user delegation SAS",
+  SnapshotsPresent: "delete the blob's snapshots, and take none in this container",
+};
+
+export function refusalOf(error: unknown): AzureRefusal | undefined {
+  const { response, code } = (error ?? {}) as SdkError;
+  if (response === undefined || response.status < 300) return undefined;
+  return {
+    status: response.status,
+    code: wordOf(response.headers.get("x-ms-error-code") ?? code),
+    at: Date.parse(response.headers.get("date") ?? ""),
+  };
+}
+
+/** For messages: a status, or what became of the connection. */
+export function whyOf(error: unknown): string {
+  if (error instanceof StoreFailure) return error.message;
+  const refusal = refusalOf(error);
+  if (refusal !== undefined) return `${refusal.status} ${refusal.code}`.trim();
+  return wordOf((error as SdkError | undefined)?.code) || "no complete answer";
+}
+
+/** @param secret is only asked for a token's times and rights */
+export function azureFailure(
+  error: unknown,
+  verb: AzureVerb,
+  { access, secret }: { readonly access: AzureAccess; readonly secret: string },
+): StoreFailure {
+  const refusal = refusalOf(error);
+  const what = `cannot ${verb} ${access.label} at ${access.endpoint}: ${whyOf(error)}`;
+  if (refusal === undefined || mayPass(refusal)) {
+    const fix = /CERT|SELF_SIGNED|LEAF/.test(whyOf(error))
+      ? "; name the endpoint's CA in NODE_EXTRA_CA_CERTS"
+      : "";
+    return new StoreFailure("unavailable", `${what}${fix}`);
+  }
+  const isDenied = refusal.status === 401 || refusal.status === 403;
+  const denial = access.source === "sas_token" ? tokenFix : keyFix;
+  const fix =
+    fixOfCode[refusal.code] ??
+    (isDenied ? denial(refusal, access, secret) : "check the endpoint, account and container");
+  const changes = verb === "write" || verb === "delete";
+  return new StoreFailure(isDenied && changes ? "read_only" : "failed", `${what}; ${fix}`);
+}
+
+function mayPass({ status, code }: AzureRefusal): boolean {
+  if (code === "ContainerBeingDeleted") return true;
+  return status === 408 || status === 429 || (status >= 500 && status !== 501);
+}
+
+function keyFix({ at }: AzureRefusal, { origin, account }: AzureAccess): string {
+  const offMs = Math.abs(Date.now() - at);
+  if (offMs > skewMsMax) {
+    return `this machine's clock is ${Math.round(offMs / 60_000)} minutes off; set it right`;
+  }
+  return `check that ${origin} is a key of the account ${account}, and the account's firewall`;
+}
+
+function tokenFix({ at }: AzureRefusal, { origin }: AzureAccess, secret: string): string {
+  const fields = new URLSearchParams(secret);
+  const token = `the token in ${origin}`;
+  const start = Date.parse(fields.get("st") ?? "");
+  const end = Date.parse(fields.get("se") ?? "");
+  if (end <= at) return `${token} expired at ${new Date(end).toISOString()}; issue a new one`;
+  if (start > at) return `${token} is not valid before ${new Date(start).toISOString()}`;
+  const rights = "the rights to read, write, delete and list (sp=rwdl)";
+  return `check that ${token} is for this container and has ${rights}, and the account's firewall`;
+}
+
+function wordOf(code: unknown): string {
+  return typeof code === "string" && /^[A-Z]\w{0,63}$/.test(code) ? code : "";
+}
