@@ -5,7 +5,7 @@ import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/stor
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type { KeyNote } from "./encryption/key-note.ts";
 import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
-import { placeOf } from "./store-place.ts";
+import { placeOf, type StorePlace } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { Gear } from "./lasting-store.ts";
@@ -58,8 +58,19 @@ export async function openLastingStore(
   url: string,
   options: OpenLastingOptions,
 ): Promise<LastingStore> {
-  const parsed = await placeOf(url);
-  if (parsed.kind === "memory") throw failure("invalid_store", `${url} is never encrypted`);
+  const place = await placeOf(url);
+  try {
+    return await openPlace(place, options);
+  } catch (error) {
+    // Another process may have founded the other kind of store in the directory, or converted it.
+    const now = await placeOf(url);
+    if (now.kind === place.kind) throw error;
+    return openPlace(now, options);
+  }
+}
+
+async function openPlace(parsed: StorePlace, options: OpenLastingOptions): Promise<LastingStore> {
+  if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
     const { openLogStore, unopened } = await import("./log/open-log.ts");
     return openLogStore(parsed.url, options).catch((error) => Promise.reject(unopened(error)));

@@ -3,6 +3,8 @@ import { failure } from "../api/errors.ts";
 export interface DiskUrl {
   readonly kind: "disk";
   readonly directory: string;
+  /** Whether several machines use the directory; by default, its file system tells. */
+  readonly isShared?: boolean | undefined;
 }
 
 /** Every `prefix` is empty or ends in `/`. */
@@ -40,7 +42,7 @@ const examples = "for example disk:///var/lib/lockd, aws://bucket/prefix or mem:
 const optionsOf: Readonly<Record<string, readonly string[]>> = {
   mem: [],
   memory: [],
-  disk: [],
+  disk: ["shared"],
   s3: ["insecure", "scheme", "tls", "secure", "path-style", "kms-key-id", "region"],
   aws: ["region", "endpoint", "insecure", "path-style", "kms-key-id"],
   azure: ["endpoint", "sas"],
@@ -73,9 +75,19 @@ export function parseStoreUrl(text: string): StoreUrl {
     if (!known.includes(name)) throw refuse(`it has no option "${name}", only ${known.join(", ")}`);
   }
   if (scheme === "s3" || scheme === "aws") return s3Url(scheme, { rest, options }, refuse);
-  if (scheme === "disk") return { kind: "disk", directory: diskDirectory(rest, refuse) };
+  if (scheme === "disk") {
+    const isShared = flagOf(options, "shared", refuse);
+    return { kind: "disk", directory: diskDirectory(rest, refuse), isShared };
+  }
   if (rest === "" || rest === "/") return { kind: "memory" };
   throw refuse("a memory store has no path; write mem://");
+}
+
+function flagOf(options: URLSearchParams, name: string, refuse: Refuse): boolean | undefined {
+  const value = options.get(name)?.toLowerCase();
+  if (value === undefined) return undefined;
+  if (/^(1|t|true|yes|on|0|f|false|no|off)$/.test(value)) return /^(1|t|y|on)/.test(value);
+  throw refuse(`${name} must be true or false, not "${value}"`);
 }
 
 function s3Url(
@@ -83,12 +95,7 @@ function s3Url(
   { rest, options }: { readonly rest: string; readonly options: URLSearchParams },
   refuse: Refuse,
 ): S3Url {
-  const flag = (name: string): boolean | undefined => {
-    const value = options.get(name)?.toLowerCase();
-    if (value === undefined) return undefined;
-    if (/^(1|t|true|yes|on|0|f|false|no|off)$/.test(value)) return /^(1|t|y|on)/.test(value);
-    throw refuse(`${name} must be true or false, not "${value}"`);
-  };
+  const flag = (name: string): boolean | undefined => flagOf(options, name, refuse);
   const parts = partsOf(rest, refuse);
   const endpoint = kind === "s3" ? parts.shift() : (options.get("endpoint") ?? undefined);
   const [bucket, ...prefix] = parts;

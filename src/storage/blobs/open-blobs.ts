@@ -17,6 +17,6 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
       return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);
 
     case "disk":
-      throw failure("invalid_store", "shared directories are not in this version of lockd yet");
+      return (await import("../disk/log-directory.ts")).directoryBlobs(url.directory);
   }
 }

@@ -2,10 +2,20 @@
  * What a directory's file system means for locks and durability: by its `statfs` type on Linux, and
  * where that is FUSE, by the name of the program behind it.
  */
-import { readFileSync, statfs, statfsSync, statSync } from "node:fs";
+import {
+  existsSync,
+  linkSync,
+  readFileSync,
+  rmSync,
+  statfs,
+  statfsSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import path from "node:path";
 import { promisify } from "node:util";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { codeOf } from "./sqlite-failure.ts";
 
 export type FileSystemTrait =
   /** Others may write it from another machine: locks and shared memory cannot carry SQLite. */
@@ -78,14 +88,16 @@ const fusePrograms: readonly (readonly [RegExp, FileSystemTrait, string?])[] = [
 export async function fileSystemOf(directory: string): Promise<FileSystem> {
   const { type, bsize, bavail, files, ffree } = await promisify(statfs)(directory);
   return {
-    // The type is an unsigned 32-bit word that some systems report as signed.
-    ...(type >>> 0 === fuseType ? fuseOf(directory) : kindOf(type >>> 0)),
+    ...kindOf(directory, type),
     freeBytes: bavail * bsize,
     freeFiles: files === 0 ? undefined : ffree,
   };
 }
 
-function kindOf(type: number): Kind {
+function kindOf(directory: string, signed: number): Kind {
+  // The type is an unsigned 32-bit word that some systems report as signed.
+  const type = signed >>> 0;
+  if (type === fuseType) return fuseOf(directory);
   const [name, trait, fault] = known.get(type) ?? [`type 0x${type.toString(16)}`, "local"];
   return { name, trait, fault };
 }
@@ -110,6 +122,32 @@ export function fuseMounted(mounts: string, device: number): Kind {
   const found = fusePrograms.find(([pattern]) => pattern.test(program.toLowerCase()));
   const [, trait, fault] = found ?? [undefined, "fuse" as const];
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };
+}
+
+const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
+
+/** True for the error of `link` on a file system without hard links. */
+export function lacksLinks(error: unknown): boolean {
+  return noLinks.has(codeOf(error)) && (error as NodeJS.ErrnoException).syscall === "link";
+}
+
+/**
+ * True if a directory, which need not exist yet, is on a network file system with the hard links
+ * that a shared log needs.
+ */
+export function suitsLog(directory: string): boolean {
+  if (!existsSync(directory)) return suitsLog(path.dirname(directory));
+  if (kindOf(directory, statfsSync(directory).type).trait !== "network") return false;
+  const probe = path.join(directory, `.lockd-link-${crypto.randomUUID()}`);
+  try {
+    writeFileSync(probe, "");
+    linkSync(probe, `${probe}-2`);
+    return true;
+  } catch (error) {
+    return !lacksLinks(error);
+  } finally {
+    for (const file of [probe, `${probe}-2`].filter(existsSync)) rmSync(file);
+  }
 }
 
 /** Why the directory is unsafe for a database; undefined when it is safe. */

@@ -16,10 +16,8 @@ import {
   statSync,
 } from "node:fs";
 import Database from "better-sqlite3";
+import { lacksLinks } from "./file-systems.ts";
 import { codeOf } from "./sqlite-failure.ts";
-
-/** Error codes of file systems without hard links; SQLite then creates the file itself. */
-const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
 
 /**
  * Opens a database for reading and writing. A new file is readable only by its owner, and SQLite's
@@ -74,7 +72,8 @@ function makeEmpty(file: string): void {
   try {
     linkSync(fresh, file);
   } catch (error) {
-    if (codeOf(error) !== "EEXIST" && !noLinks.has(codeOf(error))) throw error;
+    // Without hard links, SQLite creates the file itself.
+    if (codeOf(error) !== "EEXIST" && !lacksLinks(error)) throw error;
   } finally {
     rmSync(fresh, { force: true });
   }

@@ -1,0 +1,86 @@
+/** The clock of a file server, read from the time that it gives a new file. */
+import { randomUUID } from "node:crypto";
+import { open, rm } from "node:fs/promises";
+import path from "node:path";
+import { codeOf } from "../disk/sqlite-failure.ts";
+
+/** A reading this young stands in for a new one where an earlier time is the safe side. */
+const recentMs = 100;
+
+/** Where nothing can be written, this machine's clock is taken to be at most this far ahead. */
+const aheadMsMax = 60_000;
+
+/** And its steady clock to run at most this much too fast. */
+const steadyShare = 0.9;
+
+const unwritable = new Set(["EROFS", "EACCES", "EPERM", "ENOSPC", "EDQUOT"]);
+
+export class FileClock {
+  readonly #directory: string;
+  #last = { at: 0, steadyMs: -Infinity };
+  #running: Promise<unknown> = Promise.resolve();
+  #next: Promise<number> | undefined;
+
+  /** @param directory where every writer makes its temporary files; it need not exist yet */
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** A time from after this call began. Calls at the same moment share a reading. */
+  now(): Promise<number> {
+    this.#next ??= this.#running.then(() => {
+      this.#next = undefined;
+      const reading = this.#read();
+      this.#running = reading.catch(() => {});
+      return reading;
+    });
+    return this.#next;
+  }
+
+  /** A time that has certainly passed. */
+  async passed(): Promise<number> {
+    return performance.now() - this.#last.steadyMs < recentMs ? this.#last.at : this.now();
+  }
+
+  /** The server has just shown this time. */
+  saw(at: number): number {
+    this.#last = { at, steadyMs: performance.now() };
+    return at;
+  }
+
+  async #read(): Promise<number> {
+    // A directory that does not exist yet will be on the file system of the nearest that does.
+    for (let directory = this.#directory; ; directory = path.dirname(directory)) {
+      try {
+        return this.saw(await this.#readIn(directory));
+      } catch (error) {
+        if (codeOf(error) !== "ENOENT" || directory === path.dirname(directory)) throw error;
+      }
+    }
+  }
+
+  async #readIn(directory: string): Promise<number> {
+    const file = path.join(directory, `.lockd-clock-${randomUUID()}`);
+    try {
+      return await changedAt(file, "wx");
+    } catch (error) {
+      if (!unwritable.has(codeOf(error))) throw error;
+    } finally {
+      await rm(file, { force: true }).catch(() => {});
+    }
+    // The directory tells when anybody last wrote, so also whether a clean-up can have run.
+    const { at, steadyMs } = this.#last;
+    const carried = at === 0 ? 0 : at + (performance.now() - steadyMs) * steadyShare;
+    return Math.max(await changedAt(directory, "r"), carried, Date.now() - aheadMsMax);
+  }
+}
+
+/** Through `open`, since NFS answers a plain `stat` from its cache. */
+async function changedAt(file: string, flags: "r" | "wx"): Promise<number> {
+  const handle = await open(file, flags, 0o600);
+  try {
+    return Math.floor((await handle.stat()).ctimeMs);
+  } finally {
+    await handle.close();
+  }
+}

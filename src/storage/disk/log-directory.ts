@@ -1,0 +1,46 @@
+/**
+ * A store directory that holds a shared log. The log is in `shared-log`, and the name `lockd.db` is
+ * kept taken: by a directory, or by the retired database of a converted store. Only one process can
+ * create that name, so it decides between the founder of a log and that of a database. It also
+ * stops a lockd that knows no logs.
+ */
+import { existsSync, statSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { FileBlobs } from "../blobs/file-blobs.ts";
+import { makeDirectory } from "../make-directory.ts";
+import { logDirectoryOf } from "../store-place.ts";
+import { syncDirectory } from "./content-files.ts";
+
+const notice =
+  "This store is a shared log, kept in ../shared-log.\n" +
+  "This directory keeps an older lockd from starting an empty store beside it. Leave it here.\n";
+
+export function directoryBlobs(directory: string): FileBlobs {
+  return new FileBlobs({
+    label: `disk://${directory}`,
+    root: logDirectoryOf(directory),
+    makeRoot: () => makeLogDirectory(directory),
+  });
+}
+
+/** @throws StoreFailure if the directory holds a database; file system errors */
+async function makeLogDirectory(directory: string): Promise<void> {
+  const root = logDirectoryOf(directory);
+  if (existsSync(root)) return;
+  const blocker = path.join(directory, "lockd.db");
+  makeDirectory(directory, 0o755);
+  try {
+    makeDirectory(blocker, 0o755);
+  } catch (error) {
+    if (statSync(blocker, { throwIfNoEntry: false })?.isFile() !== true) throw error;
+    const detail = "another process has just made it a SQLite store; try again";
+    throw new StoreFailure("failed", `disk://${directory}: ${detail}`);
+  }
+  writeFileSync(path.join(blocker, "README"), notice);
+  await syncDirectory(directory);
+  makeDirectory(root, 0o700);
+  await syncDirectory(directory);
+  // It may be one that can be entered but not read.
+  await syncDirectory(path.dirname(directory)).catch(() => {});
+}
