@@ -11,7 +11,8 @@ export class MemoryBlobs implements Blobs {
     this.#nowMs = nowMs;
   }
 
-  async create(name: string, body: BlobBody): Promise<Created> {
+  async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
+    if (signal?.aborted) return { made: false, why: "the request was aborted" };
     const chunks: Uint8Array[] = [];
     if (body instanceof Uint8Array) chunks.push(body);
     else for await (const chunk of body.open()) chunks.push(Buffer.from(chunk));
@@ -21,7 +22,8 @@ export class MemoryBlobs implements Blobs {
     return { made: true, at };
   }
 
-  async get(name: string, range?: ByteRange): Promise<Got> {
+  async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
+    signal?.throwIfAborted();
     const at = this.#nowMs();
     const found = this.objects.get(name);
     if (found === undefined) return { at, blob: undefined };
@@ -31,14 +33,16 @@ export class MemoryBlobs implements Blobs {
     return { at, blob: { bytes: part, size: bytes.length, written } };
   }
 
-  async list(prefix: string): Promise<BlobPage> {
+  async list(prefix: string, _next?: string, signal?: AbortSignal): Promise<BlobPage> {
+    signal?.throwIfAborted();
     const blobs = [...this.objects]
       .filter(([name]) => name.startsWith(prefix))
       .map(([name, { written }]) => ({ name, written }));
     return { at: this.#nowMs(), blobs, next: undefined };
   }
 
-  async delete(names: readonly string[]): Promise<void> {
+  async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted();
     for (const name of names) this.objects.delete(name);
   }
 

@@ -1,4 +1,3 @@
-import { failure } from "../../api/errors.ts";
 import type { LogUrl } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { Blobs } from "./blobs.ts";
@@ -11,7 +10,7 @@ export async function openBlobs(url: LogUrl, settings: BlobSettings): Promise<Bl
   switch (url.kind) {
     case "s3":
     case "aws":
-      throw failure("invalid_store", "S3 is not in this version of lockd yet");
+      return (await import("./s3-blobs.ts")).openS3Blobs(url, settings);
 
     case "azure":
       return (await import("./azure-blobs.ts")).openAzureBlobs(url, settings);

@@ -1,0 +1,17 @@
+import type { TestContext } from "vitest";
+import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
+import type { Blobs } from "../../src/storage/blobs/blobs.ts";
+import { openBlobs } from "../../src/storage/blobs/open-blobs.ts";
+import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
+import { S3Server } from "./s3-server.ts";
+
+export async function blobsAt(url: string, settings: BlobSettings): Promise<Blobs> {
+  return openBlobs(parseStoreUrl(url) as LogUrl, settings);
+}
+
+/** An S3 server that ends with the test. */
+export async function ownS3(context: Pick<TestContext, "onTestFinished">): Promise<S3Server> {
+  const s3 = await S3Server.start();
+  context.onTestFinished(() => s3.stop());
+  return s3;
+}
