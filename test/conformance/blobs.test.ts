@@ -1,4 +1,5 @@
 import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
+import { realBucket } from "../support/services.ts";
 import { blobsAt, ownS3 } from "../support/test-blobs.ts";
 import { describeBlobs } from "./blob-suite.ts";
 
@@ -9,3 +10,11 @@ describeBlobs("s3:// on the tests' own server, in pages of two", async (context)
   s3.pageSize = 2;
   return blobsAt(s3.url("a b/ä+&(c)"), { env: s3.env });
 });
+
+// Ceph needs a quarter of a minute to start.
+for (const service of process.env.TEST_CEPH ? (["minio", "ceph"] as const) : (["minio"] as const)) {
+  describeBlobs(service, async (context) => {
+    const { url, env } = await realBucket(service, context);
+    return blobsAt(url.replace("/store?", "/a b/ä+&(c)?"), { env });
+  });
+}

@@ -1,0 +1,131 @@
+#!/usr/bin/env bash
+# Real object stores on loopback, for tests and for trying lockd.
+#
+#   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
+#   scripts/service.sh run minio|azurite|ceph PORT [--tied]
+#
+# `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
+# its input closes, it ends the service and deletes the data. Exit code 3: not installed.
+# S3 key and secret: lockd-test, lockd-test-secret. Azure account and key: lockdtest, bG9ja2Q=.
+# Ceph comes from the Debian packages radosgw, ceph-mon, ceph-osd and ceph-common.
+set -euo pipefail
+
+root=$(cd "$(dirname "$0")/.." && pwd)
+home=${TEST_SERVICES:-$root/tmp/services}
+PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$root/node_modules/.bin:$PATH
+verb=${1:-} name=${2:-} port=${3:-}
+
+needs() {
+  command -v "$1" >/dev/null && return
+  echo "needs $1 ($2)" >&2
+  exit 3
+}
+
+install_minio() {
+  command -v minio >/dev/null && return
+  needs micromamba "or put minio on the PATH"
+  micromamba create --yes --quiet --prefix "$home/minio-server" --channel conda-forge minio-server
+}
+
+install_azurite() {
+  command -v azurite-blob >/dev/null && return
+  npm install --prefix "$home/azurite" --ignore-scripts --no-audit --no-fund --loglevel error \
+    azurite@3.35.0
+}
+
+pids=()
+spawn() {
+  "$@" >>"$data/log" 2>&1 </dev/null &
+  pids+=($!)
+}
+
+# Repeats a command until it succeeds; gives up when the process that was started last has ended.
+await() {
+  until "$@" >/dev/null 2>&1; do
+    if ! kill -0 "${pids[${#pids[@]} - 1]}" 2>/dev/null || [ "$SECONDS" -gt 300 ]; then
+      tail -n 20 "$data/log" >&2
+      exit 1
+    fi
+    sleep 0.1
+  done
+}
+
+# A request without curl, which a bare machine may lack.
+answers() (
+  exec 3<>"/dev/tcp/127.0.0.1/$port"
+  printf 'GET %s HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' "$1" >&3
+  read -r -t 5 _ status _ <&3 && [ "$status" -lt 500 ]
+)
+
+run_minio() {
+  needs minio "scripts/service.sh install minio"
+  MINIO_ROOT_USER=lockd-test MINIO_ROOT_PASSWORD=lockd-test-secret MINIO_UPDATE=off \
+    MINIO_BROWSER=off spawn minio server --quiet --certs-dir "$data/certs" \
+    --address "127.0.0.1:$port" "$data/objects"
+  await answers /minio/health/cluster
+  echo "http://127.0.0.1:$port"
+}
+
+run_azurite() {
+  needs azurite-blob "scripts/service.sh install azurite"
+  # The client library is usually newer than the versions that Azurite knows.
+  AZURITE_ACCOUNTS=lockdtest:bG9ja2Q= spawn azurite-blob --blobHost 127.0.0.1 --blobPort "$port" \
+    --inMemoryPersistence --skipApiVersionCheck --disableTelemetry --silent
+  await answers /lockdtest
+  echo "http://127.0.0.1:$port/lockdtest"
+}
+
+# One monitor on the next port, one storage daemon that keeps its data in memory, one gateway.
+run_ceph() {
+  needs radosgw "apt-get install radosgw ceph-mon ceph-osd ceph-common"
+  local cluster monitor="[v2:127.0.0.1:$((port + 1))]"
+  cluster=$(cat /proc/sys/kernel/random/uuid)
+  export CEPH_CONF=$data/ceph.conf
+  mkdir "$data/mon" "$data/osd"
+  printf '%s\n' "[global]" "fsid=$cluster" "mon_host=$monitor" public_addr=127.0.0.1 \
+    cluster_addr=127.0.0.1 ms_bind_msgr1=false ms_mon_client_mode=crc \
+    auth_{cluster,service,client}_required=none {run,crash}_dir="$data" log_file="$data/log" \
+    mon_cluster_log_file="$data/log" mon_data="$data/mon" osd_data="$data/osd" rgw_data="$data" \
+    mon_data_avail_crit=0 osd_objectstore=memstore osd_crush_chooseleaf_type=0 \
+    osd_pool_default_{size,pg_num,pgp_num}=1 osd_pool_default_pg_autoscale_mode=off \
+    "rgw_frontends=beast endpoint=127.0.0.1:$port tcp_nodelay=1" >"$CEPH_CONF"
+  monmaptool --create --fsid "$cluster" --addv only "$monitor" "$data/monmap" >>"$data/log"
+  ceph-mon --id only --mkfs --monmap "$data/monmap" >>"$data/log"
+  spawn ceph-mon --id only --foreground
+  await timeout 20 ceph osd create
+  ceph-osd --id 0 --mkfs >>"$data/log" 2>&1
+  spawn ceph-osd --id 0 --foreground
+  spawn radosgw --foreground
+  await answers /
+  radosgw-admin user create --uid lockd --display-name lockd --access-key lockd-test \
+    --secret-key lockd-test-secret >>"$data/log"
+  echo "http://127.0.0.1:$port"
+}
+
+end() {
+  if [ ${#pids[@]} -gt 0 ]; then kill -9 "${pids[@]}" || true; fi
+  wait || true
+  rm -rf "$data"
+} 2>/dev/null
+
+case "$verb $name ${port:+port}" in
+  "install minio " | "install azurite ")
+    mkdir -p "$home"
+    echo $$ >"$home/$name.installing"
+    trap 'rm -f "$home/$name.installing"' EXIT
+    "install_$name"
+    ;;
+  "run minio port" | "run azurite port" | "run ceph port")
+    # CI installs in the background, while the first tests run.
+    while kill -0 "$(cat "$home/$name.installing" 2>/dev/null)" 2>/dev/null; do sleep 0.5; done
+    SECONDS=0
+    data=$(mktemp -d "${TMPDIR:-/tmp}/lockd-$name-XXXXXX")
+    trap end EXIT
+    "run_$name"
+    if [ "${4:-}" = --tied ]; then while read -r _; do :; done; else wait; fi
+    ;;
+  *)
+    sed -n '2,10s/^# \{0,1\}//p' "$0" >&2
+    exit 2
+    ;;
+esac
