@@ -82,11 +82,12 @@ export class HttpLink {
     try {
       return await this.#attempt(request, false);
     } catch (error) {
-      if (!(error instanceof StaleConnection)) throw error;
-      // The other kept connections are as old, or older.
+      if (!(error instanceof NoAnswer)) throw error;
+      // The other kept connections are older, and would fail one after the other.
       for (const kept of Object.values(this.#agent.freeSockets)) {
         for (const socket of [...(kept ?? [])]) socket.destroy();
       }
+      if (!(error instanceof StaleConnection)) throw error;
       return this.#attempt(request, true);
     }
   }

@@ -1,0 +1,236 @@
+/** The S3 adapter when things go wrong. What always has to hold is in the blob suite. */
+import { once } from "node:events";
+import { createServer } from "node:https";
+import type { AddressInfo } from "node:net";
+import { describe, expect, it, type TestContext, vi } from "vitest";
+import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
+import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
+import { HttpLink } from "../../src/storage/blobs/http-link.ts";
+import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
+import { largeBody, namesBelow, textAt } from "../conformance/blob-suite.ts";
+import { TestCa } from "../support/certificates.ts";
+import type { S3Call, S3Fault, S3Hook } from "../support/s3-server.ts";
+import { blobsAt, ownS3 } from "../support/test-blobs.ts";
+import { until } from "../support/until.ts";
+
+const frame = Buffer.from("frame");
+
+async function bucket(context: TestContext, settings: BlobSettings = {}) {
+  const s3 = await ownS3(context);
+  const blobs = (await blobsAt(s3.url(), { env: s3.env, ...settings })) as S3Blobs;
+  return { s3, blobs };
+}
+
+/** One fault for each of the next requests, then none. */
+function inTurn(...faults: S3Fault[]): S3Hook {
+  return () => faults.shift();
+}
+
+function failure(kind: string, text: string) {
+  return { name: "StoreFailure", kind, message: expect.stringContaining(text) };
+}
+
+describe("faults that may pass", () => {
+  const faults: readonly S3Fault[] = [
+    "cut",
+    { status: 409, code: "ConditionalRequestConflict" },
+    { status: 429 },
+    { status: 500, code: "InternalError" },
+    { status: 503, code: "SlowDown" },
+    { status: 400, code: "RequestTimeout" },
+  ];
+
+  it.for(faults)("%j: never made, whether it landed or not", async (fault, context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.before = inTurn(fault);
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+    expect(s3.objects.size).toBe(0);
+    s3.after = inTurn(fault);
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+    expect(await textAt(blobs, "log/1")).toBe("frame");
+    s3.before = () => fault;
+    const unavailable = failure("unavailable", blobs.label);
+    await expect(blobs.get("log/2")).rejects.toMatchObject(unavailable);
+    await expect(blobs.list("log/")).rejects.toMatchObject(unavailable);
+    await expect(blobs.delete(["log/1"])).rejects.toMatchObject(unavailable);
+  });
+
+  it("does not take half an object for all of it", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const headers = { "content-length": "100", connection: "close" };
+    s3.before = inTurn({ status: 200, headers, body: "half" });
+    await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  it("ends a waiting call when it is aborted", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.before = () => "hang";
+    const abort = new AbortController();
+    const created = blobs.create("log/1", largeBody(1_000_000), abort.signal);
+    const got = blobs.get("log/1", undefined, abort.signal).catch((error: unknown) => error);
+    await until(() => s3.counts.get + s3.counts.create === 2);
+    abort.abort("enough");
+    expect(await created).toMatchObject({ made: false });
+    expect(await got).toBe("enough");
+  });
+
+  it("gives up a request that stands still", async (context) => {
+    const s3 = await ownS3(context);
+    s3.before = () => "hang";
+    const link = new HttpLink({ host: s3.host, isSecure: false });
+    const sent = link.send({ method: "GET", path: "/", headers: {}, stallMs: 100 });
+    await expect(sent).rejects.toThrow("no answer for 0.1 s");
+  });
+
+  it.for([400_000, 600_000])("sends no body of another size than %i", async (size, context) => {
+    const { s3, blobs } = await bucket(context);
+    await expect(blobs.create("log/1", { ...largeBody(500_000), size })).rejects.toThrow("a body");
+    expect(s3.objects.size).toBe(0);
+  });
+});
+
+describe("connections", () => {
+  it("keeps one, and takes a new one after a refused body", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    await blobs.create("log/1", frame);
+    await blobs.get("log/2");
+    await blobs.list("log/");
+    await blobs.create("log/1", frame);
+    expect(s3.counts.connections).toBe(1);
+    await blobs.get("log/1");
+    expect(s3.counts.connections).toBe(2);
+  });
+
+  it("goes on at once when all kept ones are closed", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    await Promise.all([1, 2, 3, 4].map((number) => blobs.get(`log/${number}`)));
+    s3.cut();
+    s3.mend();
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
+  });
+
+  it("never says that nothing was written after it has sent twice", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    await blobs.get("log/1");
+    s3.after = inTurn("cut", { status: 403, code: "AccessDenied" });
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+    expect(s3.counts.create).toBe(2);
+  });
+
+  it("names a port without TLS, and a certificate that is not trusted", async (context) => {
+    const s3 = await ownS3(context);
+    const plain = await blobsAt(`s3://${s3.host}/bucket`, { env: s3.env });
+    await expect(plain.list("log/")).rejects.toMatchObject(failure("failed", "add ?insecure=1"));
+    const { pem } = await (await TestCa.make()).server();
+    const server = createServer(tlsOptionsOf(parseServerBundle(pem, "server")));
+    server.listen(0, "127.0.0.1");
+    context.onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const url = `s3://127.0.0.1:${(server.address() as AddressInfo).port}/bucket`;
+    const foreign = await blobsAt(url, { env: s3.env });
+    await expect(foreign.list("log/")).rejects.toMatchObject(failure("failed", "EXTRA_CA_CERTS"));
+  });
+});
+
+describe("lasting failures name their fix", () => {
+  it.for([
+    [{ status: 403, code: "AccessDenied" }, "read_only", "ACCESS_KEY_ID needs s3:PutObject"],
+    [{ status: 507, code: "XMinioStorageFull" }, "full", "no space"],
+    [{ status: 403, code: "QuotaExceeded" }, "full", "no space"],
+    [{ status: 501, code: "NotImplemented" }, "failed", "no conditional writes"],
+    [{ status: 400, code: "ExpiredToken" }, "failed", "has expired; get a new one"],
+    [{ status: 404, body: "<html>" }, "failed", "does not answer like S3"],
+  ] as const)("%j", async ([fault, kind, text], context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.before = () => fault;
+    await expect(blobs.create("log/1", frame)).rejects.toMatchObject(failure(kind, text));
+    await expect(blobs.get("log/1")).rejects.toMatchObject({ name: "StoreFailure" });
+  });
+
+  it("a missing bucket is not a missing object", async (context) => {
+    const s3 = await ownS3(context);
+    const blobs = await blobsAt(s3.url().replace("bucket", "other"), { env: s3.env });
+    await expect(blobs.get("log/1")).rejects.toMatchObject(failure("failed", "no bucket other"));
+  });
+
+  it("a wrong secret, or none", async (context) => {
+    const env = { LOCKD_S3_ROOT_USER: "root", LOCKD_S3_ROOT_PASSWORD: "wrong" };
+    const { s3, blobs } = await bucket(context, { env });
+    await expect(blobs.list("log/")).rejects.toThrow("is wrong; it comes from LOCKD_S3_ROOT_USER");
+    const anonymous = await blobsAt(s3.url(), { env: {} });
+    await expect(anonymous.list("log/")).rejects.toThrow("set LOCKD_S3_ACCESS_KEY_ID and");
+  });
+
+  it("a clock that is off, but not a request that was held up", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.before = inTurn({ status: 403, code: "RequestTimeTooSkewed" });
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+    s3.skewMs = 60 * 60_000;
+    await expect(blobs.create("log/1", frame)).rejects.toThrow("clock is 60 minutes behind");
+  });
+
+  it("a wrong region; where none is named, the service's is taken", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const named = await blobsAt(s3.awsUrl(), { env: s3.env });
+    s3.region = "eu-north-1";
+    await expect(named.list("log/")).rejects.toThrow("use --aws-region eu-north-1");
+    await blobs.create("log/1", frame);
+    expect(await blobs.create("log/2", frame)).toMatchObject({ made: true });
+    expect(s3.counts.create).toBe(3);
+  });
+});
+
+describe("what services do differently", () => {
+  it.for([
+    { status: 501, code: "NotImplemented" },
+    { status: 200, code: "InternalError" },
+  ])("deletes one by one after %j for many", async (fault, context) => {
+    const { s3, blobs } = await bucket(context);
+    for (const name of ["log/1", "log/2", "log/3"]) await blobs.create(name, frame);
+    s3.before = inTurn(fault);
+    await blobs.delete(["log/1", "log/2"]);
+    expect(await namesBelow(blobs, "log/")).toEqual(["log/3"]);
+  });
+
+  it("asks for encryption with each new object, and only then", async (context) => {
+    const { s3, blobs } = await bucket(context, { s3Sse: "AES256" });
+    const calls: S3Call[] = [];
+    s3.before = (call) => void calls.push(call);
+    await blobs.create("log/1", frame);
+    await blobs.get("log/1");
+    const modes = calls.map(({ headers }) => headers["x-amz-server-side-encryption"]);
+    expect(modes).toEqual(["AES256", undefined]);
+  });
+
+  it("finds the lifecycle rules that would delete the store", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    expect(await blobs.expiringRules()).toEqual([]);
+    const byAge = "<Expiration><Days>9</Days></Expiration>";
+    const rule = (id: string, filter: string, action = byAge, status = "Enabled"): string =>
+      `<Rule><ID>${id}</ID><Filter>${filter}</Filter><Status>${status}</Status>${action}</Rule>`;
+    s3.lifecycle = [
+      rule("all", ""),
+      rule("frames", "<Prefix>store/log/0</Prefix>"),
+      rule("elsewhere", "<Prefix>store2/</Prefix>"),
+      rule("off", "", byAge, "Disabled"),
+      rule("tagged", "<Tag><Key>a</Key><Value>b</Value></Tag>"),
+      rule("moves", "", "<Transition><Days>9</Days></Transition>"),
+    ].join("");
+    expect(await blobs.expiringRules()).toEqual(["all", "frames"]);
+  });
+});
+
+it("takes AWS credentials from the SDK's chain when the environment has none", async (context) => {
+  const s3 = await ownS3(context);
+  context.onTestFinished(() => void vi.unstubAllEnvs());
+  // The chain reads the real environment, and finds keys there before it asks any host.
+  for (const [name, value] of Object.entries(s3.env)) vi.stubEnv(name, value);
+  vi.stubEnv("AWS_PROFILE", undefined);
+  const blobs = (await blobsAt(s3.awsUrl(), { env: {} })) as S3Blobs;
+  expect(blobs.keys.source).toBe("the AWS credential chain");
+  s3.before = inTurn({ status: 400, code: "ExpiredToken" });
+  expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+  vi.stubEnv("AWS_ACCESS_KEY_ID", "renewed");
+  expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
+  expect(await blobs.keys.current()).toMatchObject({ accessKeyId: "renewed" });
+});
