@@ -72,6 +72,30 @@ export interface OverviewTrouble {
 /** The state of a server's load shedding. */
 export type QrfState = "disengaged" | "soft_arm" | "engaged" | "recovery";
 
+/** What a server does while another owns its store, and how long its own claim lasts. */
+export const haModes = ["failover", "concurrent", "single"] as const;
+
+/** One server's view of who owns its store. */
+export interface HaStatus {
+  readonly mode: (typeof haModes)[number];
+  /** True if this server owns the store. */
+  readonly active: boolean;
+  /** This server's name: `--self`, or one made of its machine and process. */
+  readonly node: string;
+  /** Undefined if nobody owns the log, and on the standby of a local disk. */
+  readonly owner: string | undefined;
+  readonly ownerEndpoints: readonly string[];
+  /** When the owner's lease ends unless renewed. Like the next three, only on a shared log. */
+  readonly ownedUntilUnixMs: number | undefined;
+  /** The last frame that this server has read or written. */
+  readonly frame: number | undefined;
+  readonly checkpoint: number | undefined;
+  /** Time since this server last saw the end of the log; 0 for the owner. */
+  readonly behindMs: number | undefined;
+  /** How often this server has gained or lost the store. */
+  readonly changes: number;
+}
+
 export interface Overview {
   /** Version of the lockd that answers; undefined if it is not reported. */
   readonly version: string | undefined;
@@ -97,6 +121,8 @@ export interface Overview {
   readonly moreTransactions: boolean;
   /** How transactions are coordinated; always `local`, within one store. */
   readonly tc: { readonly mode: "local" };
+  /** Only from a server. */
+  readonly ha?: HaStatus | undefined;
   readonly qrfState: QrfState;
   readonly trouble: readonly OverviewTrouble[];
 }

@@ -5,7 +5,7 @@
  * Its parts are created on first use, because a shell command makes one call and exits. A process
  * that owns its store is long-lived, so it creates them all at startup.
  */
-import { failure } from "../api/errors.ts";
+import { failure, type LockdError } from "../api/errors.ts";
 import type * as api from "../api/lockd.ts";
 import { EngineAttachments } from "./attachment/engine-attachments.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
@@ -72,6 +72,7 @@ export class Engine implements api.ServedLockd {
   readonly #startedAt: Monotonic;
   readonly #watch: { close(): void } | undefined;
   #drainUntil: Monotonic | undefined;
+  #drainReason: (() => LockdError) | undefined;
   #closed: Promise<void> | undefined;
 
   readonly #attachments = new Lazy(() => new EngineAttachments(this.#parts));
@@ -275,8 +276,10 @@ export class Engine implements api.ServedLockd {
     return keyStatus(this.#parts, request);
   }
 
-  beginDrain(graceMs: number): void {
+  /** With `reason`, calls fail with that in place of `shutdown_draining`. */
+  beginDrain(graceMs: number, reason?: () => LockdError): void {
     if (this.#drainUntil !== undefined) return;
+    this.#drainReason = reason;
     this.#drainUntil = (this.#options.clock.monotonicMs() + graceMs) as Monotonic;
     this.#room.made?.failAll(() => this.#drainingError());
     this.#queues.made?.drain(() => this.#drainingError());
@@ -335,7 +338,8 @@ export class Engine implements api.ServedLockd {
     if (this.#drainUntil !== undefined) throw this.#drainingError();
   }
 
-  #drainingError(): ReturnType<typeof failure> {
+  #drainingError(): LockdError {
+    if (this.#drainReason !== undefined) return this.#drainReason();
     const leftMs = (this.#drainUntil ?? 0) - this.#options.clock.monotonicMs();
     return failure("shutdown_draining", "the server is shutting down", {
       retryAfterMs: Math.max(1000, leftMs),

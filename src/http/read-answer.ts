@@ -133,7 +133,7 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
   const value = json[wire];
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
   if (isAbsent && !must) {
-    if (kind === "object") return of === undefined ? {} : readMembers(of, {});
+    if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
     return kind === "list" ? [] : absent;
   }
   const { wanted, is } = forms[kind];

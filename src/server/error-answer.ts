@@ -16,8 +16,8 @@ export function errorAnswer(error: unknown) {
   if (error.leaderEndpoint) body.leader_endpoint = error.leaderEndpoint;
   if (error.currentVersion) body.current_version = error.currentVersion;
   if (error.currentEtag) body.current_etag = error.currentEtag;
-  if (error.retryAfterMs) {
-    const seconds = Math.max(1, Math.ceil(error.retryAfterMs / 1000));
+  if (error.retryAfterMs || error.code === "node_passive") {
+    const seconds = Math.max(1, Math.ceil((error.retryAfterMs ?? 0) / 1000));
     body.retry_after_seconds = seconds;
     headers.push("Retry-After", String(seconds));
   }

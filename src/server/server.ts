@@ -2,7 +2,7 @@ import assert from "node:assert";
 import type { Socket } from "node:net";
 import { failure } from "../api/errors.ts";
 import type { Caller } from "../api/operations/operation.ts";
-import { type Clock, pause } from "../engine/ports/clock.ts";
+import { type Clock, pause, within } from "../engine/ports/clock.ts";
 import { guarded, probed } from "./guarded-connections.ts";
 import type { HttpRequest, HttpResponse } from "./http-messages.ts";
 import { http1Server } from "./http1-server.ts";
@@ -20,6 +20,18 @@ const drainShare = 0.8;
 
 /** Milliseconds between two counts of running leases while draining. */
 const drainPollMs = 250;
+
+/** Before a handover, calls that are under way get this long to finish. */
+const quietMsMax = 750;
+const quietPollMs = 5;
+
+/** How long the listeners stay open for a handover. */
+const handOverMsMax = 2_000;
+
+const sys = "server.shutdown.controller";
+
+/** Gives the store up, after `quiet` has resolved. */
+type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions extends Omit<RouterParts, "callerOf"> {
   readonly clock: Clock;
@@ -54,8 +66,13 @@ export interface RunningServer {
   suspects(): readonly string[];
   /** Goes by this material from now on, and closes the connections that it does not accept. */
   useTls(material: TlsMaterial): void;
-  /** Drains, then closes the listeners and cuts what is left; idempotent. Leases stay. */
-  stop(): Promise<void>;
+  /** Adds a listener. @throws listen_failed */
+  listenOn(address: ListenerAddress): Promise<void>;
+  /**
+   * Drains, or hands over instead; then closes the listeners and cuts what is left. Idempotent.
+   * Leases stay.
+   */
+  stop(handOver?: HandOver): Promise<void>;
 }
 
 /**
@@ -66,27 +83,25 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const secure: TlsConnections[] = [];
   const router = new Router({
     ...options,
-    get lockd() {
-      return options.lockd;
-    },
     callerOf: ({ socket }) => callerOn(socket, secure),
   });
   const listeners: Listener[] = [];
   const endpoints: string[] = [];
+  const listenOn = async (address: ListenerAddress): Promise<void> => {
+    const { connections, tls } = await connectionsFor(address, router, options);
+    const listener = new Listener(connections);
+    listeners.push(listener);
+    if (tls !== undefined) secure.push(tls);
+    const endpoint = await listen(listener.server, address, tls === undefined ? "http" : "https");
+    endpoints.push(endpoint);
+    options.telemetry.info("server.lifecycle.core", "listening", {
+      network: address.proto,
+      address: endpoint,
+      mtls: tls !== undefined,
+    });
+  };
   try {
-    for (const address of options.listeners) {
-      const { connections, tls } = await connectionsFor(address, router, options);
-      const listener = new Listener(connections);
-      listeners.push(listener);
-      if (tls !== undefined) secure.push(tls);
-      const endpoint = await listen(listener.server, address, tls === undefined ? "http" : "https");
-      endpoints.push(endpoint);
-      options.telemetry.info("server.lifecycle.core", "listening", {
-        network: address.proto,
-        address: endpoint,
-        mtls: tls !== undefined,
-      });
-    }
+    for (const address of options.listeners) await listenOn(address);
   } catch (error) {
     await Promise.all(listeners.map((one) => one.closeNow()));
     throw error;
@@ -99,8 +114,9 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     useTls(material) {
       for (const tls of secure) tls.use(material);
     },
-    stop: () => {
-      stopping ??= stopServer(options, router, listeners);
+    listenOn,
+    stop: (handOver) => {
+      stopping ??= stopServer(options, router, listeners, handOver);
       return stopping;
     },
   };
@@ -155,18 +171,42 @@ function limitStalls(
   request.once("end", () => request.setTimeout(0));
 }
 
-/** Rejects new acquires, lets active leases drain, then closes the connections. */
+/** Hands the store over or lets its leases drain, then closes the connections. */
 async function stopServer(
   options: ServerOptions,
   router: Router,
   listeners: readonly Listener[],
+  handOver: HandOver | undefined,
 ): Promise<void> {
-  const { lockd, clock, telemetry } = options;
+  const { clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
   const budgetMs = options.shutdownTimeoutMs === 0 ? Infinity : options.shutdownTimeoutMs;
-  const graceMs = Math.min(options.drainGraceMs, drainShare * budgetMs);
-  const sys = "server.shutdown.controller";
   router.draining = true;
+  if (handOver === undefined) await drain(options, router, budgetMs);
+  else {
+    const quiet = async (): Promise<void> => {
+      while (router.running > 0 && clock.monotonicMs() - startedAt < quietMsMax) {
+        await pause(clock, quietPollMs);
+      }
+    };
+    await within(clock, Math.min(handOverMsMax, budgetMs), handOver(quiet));
+  }
+  const leftMs = Math.max(closeMsMin, budgetMs - (clock.monotonicMs() - startedAt));
+  const closed = Promise.all(listeners.map((one) => one.close())).then(() => true);
+  const inTime = await Promise.race([
+    closed,
+    pause(clock, Math.min(leftMs, 60_000)).then(() => false),
+  ]);
+  if (inTime) return;
+  telemetry.warn(sys, "shutdown.http.timeout_force_close", {});
+  await Promise.all(listeners.map((one) => one.closeNow()));
+}
+
+/** Rejects new acquires, and waits for active leases to end. */
+async function drain(options: ServerOptions, { lockd }: Router, budgetMs: number): Promise<void> {
+  const { clock, telemetry } = options;
+  const startedAt = clock.monotonicMs();
+  const graceMs = Math.min(options.drainGraceMs, drainShare * budgetMs);
   lockd.beginDrain(graceMs);
   if (graceMs <= 0) telemetry.info(sys, "shutdown.drain.skip", {});
   else {
@@ -192,13 +232,4 @@ async function stopServer(
       elapsed: `${elapsedMs}ms`,
     });
   }
-  const leftMs = Math.max(closeMsMin, budgetMs - (clock.monotonicMs() - startedAt));
-  const closed = Promise.all(listeners.map((one) => one.close())).then(() => true);
-  const inTime = await Promise.race([
-    closed,
-    pause(clock, Math.min(leftMs, 60_000)).then(() => false),
-  ]);
-  if (inTime) return;
-  telemetry.warn(sys, "shutdown.http.timeout_force_close", {});
-  await Promise.all(listeners.map((one) => one.closeNow()));
 }

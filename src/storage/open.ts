@@ -29,24 +29,39 @@ export async function openStore(url: string, options: OpenStoreOptions): Promise
     return new MemoryStore();
   }
   const { encryption = {} } = options;
-  const foundingNote = async (): Promise<string | undefined> => {
-    if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
-    return (await import("./encryption/open-encrypted.ts")).foundingNote(encryption);
-  };
+  const foundingNote = () => foundingNoteOf(encryption);
   for (let attempt = 1; ; attempt += 1) {
     const bare = await openLastingStore(url, { ...options, foundingNote });
     try {
-      if (bare.keyNote === undefined) return bare;
-      const { openEncrypted } = await import("./encryption/open-encrypted.ts");
-      return await openEncrypted(bare, encryption);
+      return await withEncryption(bare, encryption);
     } catch (error) {
-      await bare.close();
       if (!(error instanceof StoreFailure)) throw error;
       if (error.kind === "rekeyed" && attempt < openAttemptsMax) continue;
       throw failure("store_unusable", `${bare.label} cannot be used: ${error.message}`, {
         cause: error,
       });
     }
+  }
+}
+
+/** The key note that a new store gets; undefined for plaintext. @throws invalid_bundle */
+export async function foundingNoteOf(encryption: EncryptionOptions): Promise<string | undefined> {
+  if (encryption.disabled === true || !encryption.bundle?.length) return undefined;
+  return (await import("./encryption/open-encrypted.ts")).foundingNote(encryption);
+}
+
+/** Adds the encryption that the store's note asks for; closes the store if that fails. */
+export async function withEncryption(
+  bare: LastingStore,
+  encryption: EncryptionOptions,
+): Promise<Store> {
+  if (bare.keyNote === undefined) return bare;
+  try {
+    const { openEncrypted } = await import("./encryption/open-encrypted.ts");
+    return await openEncrypted(bare, encryption);
+  } catch (error) {
+    await bare.close();
+    throw error;
   }
 }
 
@@ -89,7 +104,7 @@ export async function storeEncryption(url: string, log?: LogOptions): Promise<Ke
   return (await import("./encryption/key-note.ts")).decodeKeyNote(note, storeLabel(url));
 }
 
-async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
+export async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
   const place = await placeOf(url);
   if (place.kind === "memory") return undefined;
   if (place.kind === "log") {

@@ -30,7 +30,7 @@ beforeAll(async () => {
   const inFlight = new CallsInFlight();
   metrics = await startMetrics({
     metrics: counted,
-    lockd: engine,
+    lockd: () => engine,
     listener: { proto: "tcp", host: "127.0.0.1", port: 0 },
     telemetry: silentTelemetry,
     ready: () => ready,
@@ -38,7 +38,7 @@ beforeAll(async () => {
     sampleMachine: () => machine.sample(),
     inFlight,
     certificates: () => ({ serverEndsAtMs: 1.8e12, caEndsAtMs: 2.1e12, deniedSerials: 3 }),
-    encryption: { retiredKeysInUse: () => 2 },
+    encryption: () => ({ retiredKeysInUse: () => 2 }),
   });
   lockd = watchedLockd(engine, { inFlight, meters: callMeters(counted) });
 });

@@ -14,7 +14,7 @@ beforeAll(async () => {
   parts = testEngine({ transactions: { backendHash: "here" } });
   metrics = await startMetrics({
     metrics: new LockdMetrics({ defaultNamespace: "default", version: "1.2.3", profiling: false }),
-    lockd: parts.engine,
+    lockd: () => parts.engine,
     listener: { proto: "tcp", host: "127.0.0.1", port: 0 },
     telemetry: silentTelemetry,
     ready: () => true,

@@ -62,7 +62,7 @@ export async function startObservedServer(
     acquireBlockSeconds: 60,
   });
   await observers.listen({
-    lockd: engine,
+    lockd: () => engine,
     indexBacklog: () => index.backlog(),
     ready: () => true,
   });

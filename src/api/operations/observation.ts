@@ -1,7 +1,7 @@
 /** The monitoring calls: overview, names and the stream of changes. */
 
 import type * as api from "../observation.ts";
-import { changeKinds } from "../observation.ts";
+import { changeKinds, haModes } from "../observation.ts";
 import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
 import * as is from "./fields.ts";
 import {
@@ -60,6 +60,19 @@ function readingOf(namespaces: readonly (string | undefined)[]): readonly Permis
 /** Limit of a response; 200 leases, 100 queues and 100 transactions stay far below it. */
 const answerBytesMax = 8 * 1024 * 1024;
 
+export const haStatus: is.Fields<api.HaStatus> = {
+  mode: is.oneOf(haModes, "failover"),
+  active: is.flag,
+  node: is.textOr(""),
+  owner: is.optionalText,
+  ownerEndpoints: is.texts,
+  ownedUntilUnixMs: is.optionalMilliseconds,
+  frame: is.optionalInteger,
+  checkpoint: is.optionalInteger,
+  behindMs: is.optionalMilliseconds,
+  changes: is.count,
+};
+
 const plainCalls = {
   overview: plain<api.OverviewRequest, api.Overview>({
     name: "x.overview",
@@ -93,6 +106,7 @@ const plainCalls = {
       transactions: { ...is.listOf(transaction), must: true, wire: "txns" },
       moreTransactions: { ...is.flag, wire: "more_txns" },
       tc: is.objectOf<api.Overview["tc"]>({ mode: is.oneOf(["local"], "local") }),
+      ha: { ...is.objectOf(haStatus), optional: true },
       qrfState: is.oneOf(["disengaged", "soft_arm", "engaged", "recovery"], "disengaged"),
       trouble: {
         ...is.listOf<api.OverviewTrouble>({

@@ -25,7 +25,7 @@ export interface ObserversInput {
 
 type Scraped = Pick<
   MetricsOptions,
-  "lockd" | "indexBacklog" | "ready" | "certificates" | "encryption"
+  "lockd" | "ha" | "indexBacklog" | "ready" | "certificates" | "encryption"
 >;
 
 export type Observers = Awaited<ReturnType<typeof openObservers>>;

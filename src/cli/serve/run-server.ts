@@ -1,29 +1,19 @@
 /** Life cycle of `lockd serve`: open, listen, wait for a signal, drain, close. */
 import { AssertionError } from "node:assert";
+import { once } from "node:events";
 import { statSync } from "node:fs";
 import { isatty } from "node:tty";
 import type { Lockd } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { SweepBudget } from "../../engine/sweep/sweeper.ts";
 import { SystemClock } from "../../host/clock.ts";
-import { systemRandom } from "../../host/random.ts";
 import { openTelemetry } from "../../host/telemetry.ts";
-import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
-import type { GuardParts } from "../../server/protection/connection-guard.ts";
-import type { DrainSummary, RunningServer } from "../../server/server.ts";
+import type { RunningServer } from "../../server/server.ts";
 import { SignalWatch } from "../run/signals.ts";
 import type { KeyWatch } from "./key-watch.ts";
-import { openObservers } from "./observers.ts";
-import type { ListenPlan, ServePlan } from "./serve-plan.ts";
+import type { ServePlan } from "./serve-plan.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
-
-/** Name of the socket inside the store directory which inline commands look for. */
-const ownerSocketName = "lockd.sock";
-
-/** Longest unix socket path, including the terminating zero: 104 on macOS, 108 on Linux. */
-const socketPathBytesMax = 104;
+import type { ServingNode } from "./serving-node.ts";
 
 export interface RunServerOptions {
   readonly plan: ServePlan;
@@ -50,63 +40,21 @@ export async function runServer(options: RunServerOptions): Promise<number> {
   const plain = openTelemetry({ level: plan.logLevel, mode, verboseFields });
   welcome(options, plain);
   const certificates = await openCertificates(plan, plain);
-  let keys: KeyWatch | undefined;
-  if (options.endsAtHangUp !== true) onHangUp(() => reload(certificates, keys, plain));
-  const [{ openServedEngine }, { startServer }, names] = await Promise.all([
-    import("./served-engine.ts"),
-    import("../../server/server.ts"),
-    import("../../api/names.ts"),
-  ]);
-  const defaultNamespace = names.normalizeNamespace(plan.defaultNamespace, "default");
-  const [clock, random] = [new SystemClock(), systemRandom()];
-  const shared = { plan, version, defaultNamespace, clock };
-  const observers = await openObservers({ ...shared, telemetry: plain });
-  const { telemetry, measures } = observers;
-  const served = await openServedEngine({ ...shared, observers, random });
-  const { engine, indexBacklog } = served;
-  keys = served.keys;
+  let node: ServingNode | undefined;
+  if (options.endsAtHangUp !== true) onHangUp(() => reload(certificates, node?.keys(), plain));
+  const { startNode } = await import("./serving-node.ts");
   const bug = Promise.withResolvers<number>();
-  const ending = new AbortController();
-  let ready = false;
+  const onBug = (): void => bug.resolve(1);
+  const parts = { plan, version, certificates, telemetry: plain, onBug, signal: ended };
+  node = await startNode({ ...parts, clock: new SystemClock() });
+  if (node === undefined) return 0;
   try {
-    await observers.listen({
-      lockd: engine,
-      indexBacklog,
-      ready: () => ready,
-      certificates: certificates && (() => certificates.summary()),
-      encryption: keys,
-    });
-    const server = await startServer({
-      ...plan,
-      get lockd() {
-        return served.lockd();
-      },
-      tls: certificates?.tlsOptions(defaultNamespace),
-      guard: await openGuard(plan, { clock, telemetry, measures }),
-      observer: observers.requests,
-      onDrained: (drain) => noteDrain(measures, drain),
-      clock,
-      random,
-      telemetry,
-      listeners: await listeners(plan, telemetry),
-      onBug: () => bug.resolve(1),
-    });
-    logUnhandledRejections(server, telemetry, () => bug.resolve(1));
-    certificates?.serve(server, clock, ending.signal);
-    ready = true;
-    const idleMs = () => (served.isRestoring() ? 0 : server.idleMs());
-    void idleSweep({ plan, clock, telemetry, engine, idleMs }, ending.signal);
-    const beside = options.beside?.({ lockd: engine, endpoints: server.endpoints });
-    const ends = [ended.then(() => 0), bug.promise, ...(beside === undefined ? [] : [beside])];
-    const exitCode = await Promise.race(ends);
-    ready = false;
-    ending.abort();
-    await server.stop();
-    return exitCode;
+    logUnhandledRejections(node.server, plain, onBug);
+    const beside = options.beside?.({ lockd: node.lockd, endpoints: node.server.endpoints });
+    const signalled = ended.aborted ? 0 : once(ended, "abort").then(() => 0);
+    return await Promise.race([signalled, bug.promise, ...(beside === undefined ? [] : [beside])]);
   } finally {
-    await observers.unlisten();
-    await served.close();
-    await observers.stop();
+    await node.stop();
   }
 }
 
@@ -146,37 +94,18 @@ function reload(
   keys?.logChanges(telemetry);
 }
 
-async function openGuard({ guard: limits }: ServePlan, parts: Omit<GuardParts, "limits">) {
-  if (limits === undefined) return undefined;
-  const { ConnectionGuard } = await import("../../server/protection/connection-guard.ts");
-  return new ConnectionGuard({ ...parts, limits });
-}
-
-/** The configured address and, for a disk store, the socket in the store directory. */
-async function listeners(plan: ServePlan, telemetry: Telemetry): Promise<ListenPlan[]> {
-  const { parseStoreUrl } = await import("../../storage/store-url.ts");
-  const parsed = parseStoreUrl(plan.storeUrl);
-  if (parsed.kind !== "disk") return [plan.listen];
-  const path = `${parsed.directory}/${ownerSocketName}`;
-  if (Buffer.byteLength(path) < socketPathBytesMax) return [plan.listen, { proto: "unix", path }];
-  telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
-  return [plan.listen];
-}
-
 /**
- * Resolves on the first SIGINT or SIGTERM, even during startup, for a clean shutdown. A second
+ * Aborts on the first SIGINT or SIGTERM, even during startup, for a clean shutdown. A second
  * signal exits the process at once.
  */
-function endSignal(): Promise<void> {
-  return new Promise((resolve) => {
-    let count = 0;
-    const onSignal = (name: NodeJS.Signals): void => {
-      count += 1;
-      if (count === 1) resolve();
-      else process.exit(name === "SIGINT" ? 130 : 143);
-    };
-    new SignalWatch(["SIGINT", "SIGTERM"], onSignal);
-  });
+function endSignal(): AbortSignal {
+  const ending = new AbortController();
+  const onSignal = (name: NodeJS.Signals): void => {
+    if (ending.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
+    ending.abort();
+  };
+  new SignalWatch(["SIGINT", "SIGTERM"], onSignal);
+  return ending.signal;
 }
 
 /** Calls `onReload` at SIGHUP, unless that came because the server's terminal is gone. */
@@ -205,43 +134,4 @@ function logUnhandledRejections(
     });
     if (reason instanceof AssertionError) onBug();
   });
-}
-
-/** Records the drain histograms; only a scrape during shutdown sees them. */
-function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
-  if (measures === undefined) return;
-  measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
-  measures.observe("lockd.shutdown.drain.remaining_leases", drain.remainingLeases, {});
-  measures.observe("lockd.shutdown.drain.elapsed_seconds", drain.elapsedMs / 1000, {});
-}
-
-interface IdleSweepParts {
-  readonly plan: ServePlan;
-  readonly clock: Clock;
-  readonly telemetry: Telemetry;
-  readonly engine: { sweep(budget: SweepBudget): Promise<object> };
-  readonly idleMs: () => number;
-}
-
-/** Runs the sweeper while the server is idle, and stops it as soon as a request arrives. */
-async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<void> {
-  const { plan, clock, telemetry, engine, idleMs } = parts;
-  while (!ended.aborted) {
-    await pause(clock, plan.sweepIntervalMs, ended);
-    if (ended.aborted || idleMs() < plan.sweepGraceMs || plan.sweepOpsMax === 0) continue;
-    const startedMs = clock.monotonicMs();
-    const signal = {
-      get aborted() {
-        // A request arrived after this sweep started.
-        return ended.aborted || idleMs() < clock.monotonicMs() - startedMs;
-      },
-    };
-    const budget = { opsMax: plan.sweepOpsMax, runtimeMsMax: plan.sweepRuntimeMsMax, signal };
-    try {
-      const summary = await engine.sweep(budget);
-      telemetry.debug("server.lifecycle.core", "sweeper.summary", { ...summary });
-    } catch (error) {
-      telemetry.warn("server.lifecycle.core", "sweeper.failed", { error: String(error) });
-    }
-  }
 }

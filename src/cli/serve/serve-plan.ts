@@ -3,9 +3,11 @@ import { isIPv4 } from "node:net";
 import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
+import { blobSettingsOf } from "../store/blob-settings.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
+import { haPlan } from "./ha-plan.ts";
 import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
 import { serverBundlePath, tlsPlan, usualListen } from "./tls-plan.ts";
@@ -43,6 +45,8 @@ export function servePlan(
   return {
     storeUrl,
     encryption: encryptionPlan(settings, env, serverBundlePath(settings, env)),
+    ha: haPlan(settings),
+    blobs: blobSettingsOf(settings, env),
     listen,
     /** Undefined: plain HTTP. */
     tls,

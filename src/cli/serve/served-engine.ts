@@ -10,6 +10,7 @@ import type { MachineClock } from "../../engine/ports/clock.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { watchKeys } from "./key-watch.ts";
 import type { Observers } from "./observers.ts";
@@ -22,23 +23,42 @@ export interface EngineParts {
   readonly observers: Observers;
   readonly clock: MachineClock;
   readonly random: Random;
+  /** Replaces the bucket that the store's URL names. */
+  readonly blobs?: Blobs | undefined;
 }
 
-/** Opens the store and its clock. @throws when the store is invalid, read-only or owned already */
-async function openPlace({ plan, observers, clock: machine, random }: EngineParts) {
+export type ServedEngine = Awaited<ReturnType<typeof openServedEngine>>;
+
+function noticesTo(telemetry: Telemetry) {
+  return (event: string, fields: Readonly<Record<string, string | number>>): void =>
+    telemetry.warn("storage.backend.core", event, fields);
+}
+
+/** @throws invalid_store, invalid_bundle */
+export async function openServedStandby({ plan, observers, clock, blobs }: EngineParts) {
+  const { telemetry, measures } = observers;
+  const { encryption } = plan;
+  await bundleHasKey(encryption);
+  const onRetry = (verb: string): void =>
+    measures?.count("lockd.storage.retries", 1, { lockd_storage_operation: verb });
+  const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
+  const log = { settings: plan.blobs, ports };
+  const { openStandby } = await import("../../storage/standby.ts");
+  return await openStandby(plan.storeUrl, { onNotice: noticesTo(telemetry), encryption, log });
+}
+
+/** Instruments the store, and opens its clock. */
+async function openPlace({ plan, observers, clock: machine, random }: EngineParts, bare: Store) {
   const { telemetry } = observers;
   const { openClock } = await import("../../engine/time/store-clock.ts");
-  const { openStore, backendHash } = await import("../../storage/open.ts");
-  const onNotice = (event: string, fields: Readonly<Record<string, string | number>>): void =>
-    telemetry.warn("storage.backend.core", event, fields);
-  const { encryption } = plan;
-  const hasKey = await bundleHasKey(encryption);
-  const bare = await openStore(plan.storeUrl, { gear: "exclusive", onNotice, encryption });
-  logEncryption(bare, hasKey, telemetry);
+  const { backendHash } = await import("../../storage/open.ts");
+  // The bundle may be unreadable by the time of a takeover; a plaintext store does not need it.
+  logEncryption(bare, await bundleHasKey(plan.encryption).catch(() => false), telemetry);
   const store = await observers.store(bare);
   const onStep = (ms: number): void =>
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
+  const onNotice = noticesTo(telemetry);
   const island = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
   return { store, clock, island };
 }
@@ -91,17 +111,20 @@ async function newEngine(
   return { engine, indexBacklog: () => index.backlog() };
 }
 
-/** @throws errors from opening the store */
-export async function openServedEngine(parts: EngineParts) {
+/** Closing the result closes the store. @throws store errors */
+export async function openServedEngine(parts: EngineParts, taken: Store) {
   const { observers, random } = parts;
-  const place = await openPlace(parts);
+  const place = await openPlace(parts, taken);
   const { store, clock } = place;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
     "../../engine/backup/restore-mark.ts"
   );
   let isRestoring = false;
   let open = await newEngine(parts, place, restore);
-  let lockd = await served();
+  let lockd = await served().catch(async (error: unknown) => {
+    await open.engine.close();
+    throw error;
+  });
   const keys = store.encryption && (await watchKeys(store.encryption, parts.plan.encryption));
 
   /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
@@ -143,6 +166,7 @@ export async function openServedEngine(parts: EngineParts) {
   return {
     /** Forwards to the current engine, for callers that keep a reference across restores. */
     engine: forwarding<Engine>(() => open.engine),
+    log: store.log,
     /** The current target of requests. */
     lockd: () => lockd,
     indexBacklog: () => open.indexBacklog(),
@@ -151,14 +175,13 @@ export async function openServedEngine(parts: EngineParts) {
     /** True while only the restore may touch the store. */
     isRestoring: () => isRestoring,
     async close(): Promise<void> {
-      await open.engine.close();
-      await store.close();
+      await open.engine.close().finally(() => store.close());
     },
   };
 }
 
 /** A proxy that resolves every property access against the latest result of `current`. */
-function forwarding<Target extends object>(current: () => Target): Target {
+export function forwarding<Target extends object>(current: () => Target): Target {
   return new Proxy({} as Target, {
     get(_nothing, name) {
       const target = current();

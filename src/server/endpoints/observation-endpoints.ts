@@ -21,7 +21,8 @@ async function overview(exchange: Exchange): Promise<void> {
   const request = await readOverview(exchange);
   const { observation } = exchange.lockdFor(observationCalls.overview, request);
   const result = await observation.overview(request, exchange);
-  sendResult(exchange, observationCalls.overview, { ...result, mode: "server" });
+  const ha = exchange.haStatus();
+  sendResult(exchange, observationCalls.overview, { ...result, mode: "server", ha });
 }
 
 /** @throws invalid_observation */

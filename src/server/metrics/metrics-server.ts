@@ -38,7 +38,10 @@ export interface RunningMetrics {
  */
 export async function startMetrics(options: MetricsOptions): Promise<RunningMetrics> {
   const { metrics, telemetry, ready } = options;
-  addEngineMetrics(metrics.registry, options.lockd.meter);
+  addEngineMetrics(metrics.registry, {
+    counterSeries: (name) => options.lockd()?.meter.counterSeries(name) ?? [],
+    histogramSeries: (name) => options.lockd()?.meter.histogramSeries(name) ?? [],
+  });
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     request.resume();
     const path = (request.url ?? "/").split("?")[0];

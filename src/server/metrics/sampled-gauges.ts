@@ -1,6 +1,6 @@
 /** Gauges of current state, sampled at each scrape. */
 import type { ServedLockd } from "../../api/lockd.ts";
-import type { OverviewTrouble } from "../../api/observation.ts";
+import type { HaStatus, OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
 import type { MachineSample, MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
@@ -21,7 +21,9 @@ export interface MeteredEngine extends ServedLockd {
 }
 
 export interface GaugeSources {
-  readonly lockd: MeteredEngine;
+  /** Undefined while the server is passive. */
+  readonly lockd: () => MeteredEngine | undefined;
+  readonly ha?: (() => HaStatus) | undefined;
   readonly indexBacklog: () => readonly IndexBacklog[];
   readonly inFlight: CallsInFlight;
   readonly shedder?: Pick<LoadShedder, "state" | "sample"> | undefined;
@@ -29,8 +31,8 @@ export interface GaugeSources {
   readonly sampleMachine: () => MachineSample;
   /** Absent without mutual TLS. */
   readonly certificates?: (() => CertificateFacts) | undefined;
-  /** Absent for a store in plaintext. */
-  readonly encryption?: Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
+  /** Gives nothing for a store in plaintext. */
+  readonly encryption?: () => Pick<StoreEncryption, "retiredKeysInUse"> | undefined;
 }
 
 interface CertificateFacts {
@@ -41,20 +43,38 @@ interface CertificateFacts {
 
 const qrfStateNumbers = { disengaged: 0, soft_arm: 1, engaged: 2, recovery: 3 } as const;
 
+/** A former owner must not go on reporting these: sums over all servers would count them twice. */
+const ownersGauges = [
+  "lockd.lease.active",
+  "lockd.queue.pending",
+  "lockd.queue.waiters",
+  "lockd.queue.consumers",
+  "lockd.txn.pending",
+  "lockd.txn.stuck",
+] as const;
+
 export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources): Promise<void> {
-  // Constants for now: a server coordinates only its own store.
-  metrics.gauge("lockd.ha.active").set(1);
-  metrics.gauge("lockd.tc.leader").set(1);
+  const lockd = sources.lockd();
+  const ha = sources.ha?.();
+  metrics.gauge("lockd.ha.active").set(lockd === undefined ? 0 : 1);
+  metrics.gauge("lockd.ha.frame").set(ha?.frame ?? 0);
+  metrics.gauge("lockd.ha.standby.lag_ms").set(ha?.behindMs ?? 0);
+  // A server coordinates only its own store.
+  metrics.gauge("lockd.tc.leader").set(lockd === undefined ? 0 : 1);
   metrics.gauge("lockd.tc.term").set(0);
   setIndexGauges(metrics, sources.indexBacklog());
   setLoadGauges(metrics, sources);
   setSecurityGauges(metrics, sources);
-  await setLockdGauges(metrics, sources.lockd);
+  if (lockd !== undefined) await setLockdGauges(metrics, lockd);
+  else for (const name of ownersGauges) metrics.gauge(name).reset();
 }
 
 function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
-  const { encryption } = sources;
-  metrics.gauge("lockd.storage.encrypted").set(encryption === undefined ? 0 : 1);
+  const encryption = sources.encryption?.();
+  const encrypted = metrics.gauge("lockd.storage.encrypted");
+  // A standby has not opened the store, and must not report it as plaintext.
+  if (sources.lockd() === undefined) encrypted.remove();
+  else encrypted.set(encryption === undefined ? 0 : 1);
   metrics.gauge("lockd.storage.retired_keys").set(encryption?.retiredKeysInUse() ?? 0);
   const certificates = sources.certificates?.();
   if (certificates === undefined) return;

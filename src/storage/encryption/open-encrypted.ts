@@ -42,7 +42,10 @@ export async function openEncrypted(
  * The note of an encrypted store that may be used, and the root keys for it.
  * @throws encrypt_unfinished, store_encrypted, store_unusable, invalid_bundle
  */
-export function unlock({ label, keyNote = "" }: LastingStore, options: EncryptionOptions) {
+export function unlock(
+  { label, keyNote = "" }: Pick<LastingStore, "label" | "keyNote">,
+  options: EncryptionOptions,
+) {
   const note = decodeKeyNote(keyNote, label);
   if (note.isConverting) {
     const detail = `${label} is only partly encrypted; \`lockd encrypt\` has to finish first`;

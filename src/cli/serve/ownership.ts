@@ -1,0 +1,305 @@
+/**
+ * A server's turns as standby and as owner of its store, with one engine for each ownership. One
+ * loop does all the looking, taking and giving up; requests only wake it and wait for it.
+ */
+import { AssertionError } from "node:assert";
+import { once } from "node:events";
+import { failure, LockdError } from "../../api/errors.ts";
+import type { HaStatus } from "../../api/observation.ts";
+import { type Clock, pause, within } from "../../engine/ports/clock.ts";
+import { type Store, StoreFailure } from "../../engine/ports/store.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { Elsewhere, Gate, KnownOwner } from "../../server/gate.ts";
+import type { Occupied, Standby } from "../../storage/standby.ts";
+import { reasonOf } from "../usage-error.ts";
+import type { HaPlan } from "./ha-plan.ts";
+import type { ServedEngine } from "./served-engine.ts";
+
+const lookEveryMs = 1_000;
+
+/** In the last second of the owner's lease. */
+const lookCloselyMs = 200;
+
+/** However many requests arrive, looks are this far apart. */
+const lookGapMs = 25;
+
+/** How long a request waits for a look before it is sent elsewhere. */
+const lookWaitMs = 2_000;
+
+const sys = "server.lifecycle.core";
+
+export interface OwnershipParts {
+  readonly standby: Standby;
+  readonly plan: HaPlan;
+  /** The name in this server's claims. */
+  readonly node: string;
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly openEngine: (store: Store) => Promise<ServedEngine>;
+  readonly onChange: (isActive: boolean) => void;
+  readonly onBug: () => void;
+}
+
+export class Ownership implements Gate {
+  readonly #parts: OwnershipParts;
+  readonly #leaving = new AbortController();
+  #endpoints: readonly string[] = [];
+  #served: ServedEngine | undefined;
+  /** During a stop, until the calls that are under way have finished. */
+  #finishing: ServedEngine | undefined;
+  /** What the last look found, or why it failed. */
+  #seen: Occupied = { detail: "this server is starting" };
+  #owner: (KnownOwner & { readonly writer: string; replace(): void }) | undefined;
+  #hasStore = false;
+  #changes = 0;
+  /** Resolves when a look that has not begun yet is over. */
+  #nextLook = Promise.withResolvers<void>();
+  #wake = new AbortController();
+  #running: Promise<void> | undefined;
+  #stopped: Promise<void> | undefined;
+  #lastFailure: string | undefined;
+
+  constructor(parts: OwnershipParts) {
+    this.#parts = parts;
+  }
+
+  /** Undefined while this server is passive. */
+  get served(): ServedEngine | undefined {
+    return this.#served;
+  }
+
+  /** The engine for calls that were admitted. @throws node_passive */
+  owned(): ServedEngine {
+    const served = this.#served ?? this.#finishing;
+    if (served === undefined) throw this.#refusal();
+    return served;
+  }
+
+  /**
+   * Before the server listens. A local store is taken now. A log is only read: its claim names the
+   * server's address, and a server that cannot listen must not push its predecessor out.
+   * @throws if this server could never use the store
+   */
+  async prepare(): Promise<void> {
+    const { standby, plan } = this.#parts;
+    if (standby.place.kind !== "log") await this.#take();
+    if (this.#served === undefined) await standby.check(plan.leaseMs);
+  }
+
+  /** Once the server listens. @throws if the first claim fails, as without the right to write */
+  async start(endpoints: readonly string[]): Promise<void> {
+    this.#endpoints = endpoints;
+    const first = this.#served === undefined ? this.#take() : Promise.resolve();
+    this.#running = first.then(
+      () => this.#run(),
+      () => {},
+    );
+    await first;
+  }
+
+  admit(): Promise<Elsewhere | undefined> | undefined {
+    const served = this.#served;
+    if (served === undefined) {
+      const handsOn = this.#parts.plan.mode === "concurrent" && this.#owner !== undefined;
+      return handsOn ? Promise.resolve(this.#elsewhere()) : this.look();
+    }
+    return served.log?.catchUp()?.then(
+      () => undefined,
+      (error: unknown) => {
+        if (this.#served !== served) return this.look();
+        return { refusal: passive(reasonOf(error)) };
+      },
+    );
+  }
+
+  async look(): Promise<Elsewhere | undefined> {
+    if (this.#served === undefined) {
+      this.#wake.abort();
+      await within(this.#parts.clock, lookWaitMs, this.#nextLook.promise);
+    }
+    return this.#served === undefined ? this.#elsewhere() : undefined;
+  }
+
+  isLoss(error: unknown): boolean {
+    if (!(error instanceof LockdError)) return false;
+    if (error.code === "node_passive") return true;
+    const isClosed = error.cause instanceof StoreFailure && error.cause.kind === "closed";
+    return isClosed && this.#served === undefined;
+  }
+
+  status(): HaStatus {
+    const { standby, plan, node } = this.#parts;
+    const log = standby.status();
+    const active = this.#served !== undefined;
+    return {
+      mode: plan.mode,
+      active,
+      node,
+      owner: active ? node : log?.owner?.node,
+      ownerEndpoints: active ? this.#endpoints : (log?.owner?.endpoints ?? []),
+      ownedUntilUnixMs: log?.ownedUntilMs,
+      frame: log?.frame,
+      checkpoint: log?.checkpoint,
+      behindMs: log && (active ? 0 : log.behindMs),
+      changes: this.#changes,
+    };
+  }
+
+  /**
+   * Admits no more requests, ends all waits, and gives the store up once `quiet` has resolved.
+   * Those who are turned away hear of it only then, so that the next server finds the store free.
+   */
+  stop(quiet: () => Promise<void> = async () => {}): Promise<void> {
+    this.#stopped ??= this.#stop(quiet);
+    return this.#stopped;
+  }
+
+  async #stop(quiet: () => Promise<void>): Promise<void> {
+    const served = this.#served;
+    this.#seen = { detail: "this server is shutting down" };
+    this.#knowOwner(undefined);
+    if (served !== undefined) {
+      this.#resign(served);
+      this.#finishing = served;
+      await quiet();
+      this.#finishing = undefined;
+    }
+    this.#leaving.abort();
+    this.#wake.abort();
+    if (!this.#hasStore) this.#parts.standby.interrupt();
+    try {
+      await this.#running;
+      await served?.close();
+    } finally {
+      this.#nextLook.resolve();
+      await this.#parts.standby.close();
+    }
+  }
+
+  async #run(): Promise<void> {
+    const { clock } = this.#parts;
+    const { signal: leaving } = this.#leaving;
+    while (!leaving.aborted) {
+      if (this.#served !== undefined) await this.#serve(this.#served);
+      else {
+        await pause(clock, lookGapMs, leaving);
+        const { freeInMs = lookEveryMs } = this.#seen;
+        const delayMs = Math.min(lookEveryMs, Math.max(lookCloselyMs, freeInMs));
+        await pause(clock, delayMs - lookGapMs, this.#wake.signal);
+      }
+      if (this.#stopped !== undefined) return;
+      const asked = this.#nextLook;
+      this.#nextLook = Promise.withResolvers();
+      this.#wake = new AbortController();
+      await this.#take().catch((error: unknown) => this.#failed(error));
+      asked.resolve();
+    }
+  }
+
+  /** Lasts as long as the ownership. */
+  async #serve(served: ServedEngine): Promise<void> {
+    this.#answerWaiting();
+    const ended = served.log?.ended;
+    const over = AbortSignal.any([this.#leaving.signal, ...(ended ? [ended] : [])]);
+    if (!over.aborted) await once(over, "abort");
+    if (this.#served !== served) return;
+    const detail = reasonOf(ended?.reason);
+    this.#parts.telemetry.warn(sys, "ha.lease.renew_failed", { error: detail });
+    this.#seen = { detail };
+    this.#resign(served);
+    await served.close().catch((error: unknown) => this.#failed(error));
+    this.#hasStore = false;
+  }
+
+  async #take(): Promise<void> {
+    const { standby, plan, node, openEngine } = this.#parts;
+    const taken = await standby.take({ node, endpoints: this.#endpoints, leaseMs: plan.leaseMs });
+    this.#lastFailure = undefined;
+    if (!("store" in taken)) return this.#saw(taken);
+    this.#hasStore = true;
+    try {
+      const served = await openEngine(taken.store);
+      if (this.#stopped === undefined) this.#served = served;
+      else return await served.close();
+    } catch (error) {
+      await taken.store.close();
+      this.#hasStore = false;
+      throw error;
+    }
+    this.#knowOwner(undefined);
+    this.#changed();
+  }
+
+  #saw(seen: Occupied): void {
+    if (this.#stopped !== undefined) return;
+    const isNew = seen.detail !== this.#seen.detail;
+    this.#seen = seen;
+    this.#knowOwner(seen.owner);
+    if (isNew) this.#logState();
+  }
+
+  #knowOwner(owner: Occupied["owner"]): void {
+    if (owner?.writer === this.#owner?.writer) return;
+    this.#owner?.replace();
+    const replaced = new AbortController();
+    this.#owner = owner && { ...owner, replaced: replaced.signal, replace: () => replaced.abort() };
+  }
+
+  #resign(served: ServedEngine): void {
+    this.#served = undefined;
+    served.engine.beginDrain(0, () => this.#refusal());
+    this.#changed();
+  }
+
+  #changed(): void {
+    this.#changes += 1;
+    this.#logState();
+    this.#parts.onChange(this.#served !== undefined);
+  }
+
+  #logState(): void {
+    const { active, owner, ownedUntilUnixMs: untilMs } = this.status();
+    this.#parts.telemetry.info(sys, "node.state.changed", {
+      active,
+      owner,
+      expires_at_unix: untilMs && Math.floor(untilMs / 1000),
+      detail: active ? undefined : this.#seen.detail,
+    });
+  }
+
+  /** The store may be back at the next look, so only a bug ends the server. */
+  #failed(error: unknown): void {
+    const { telemetry, onBug } = this.#parts;
+    if (error instanceof AssertionError) {
+      telemetry.error(sys, "ha.lease.claim_failed", { error: error.stack });
+      onBug();
+    } else if (this.#stopped === undefined) {
+      const detail = reasonOf(error);
+      this.#seen = { detail };
+      if (detail !== this.#lastFailure)
+        telemetry.warn(sys, "ha.lease.claim_failed", { error: detail });
+      this.#lastFailure = detail;
+    }
+  }
+
+  #answerWaiting(): void {
+    this.#nextLook.resolve();
+    this.#nextLook = Promise.withResolvers();
+  }
+
+  #elsewhere(): Elsewhere {
+    const owner = this.#parts.plan.mode === "concurrent" ? this.#owner : undefined;
+    return { refusal: this.#refusal(), owner };
+  }
+
+  #refusal(): LockdError {
+    const { detail, freeInMs } = this.#seen;
+    const log = this.#stopped === undefined ? this.#parts.standby.status() : undefined;
+    const lag = log && `; this standby read up to frame ${log.frame} ${log.behindMs} ms ago`;
+    return passive(`${detail}${lag ?? ""}`, freeInMs);
+  }
+}
+
+function passive(detail: string, freeInMs = 0): LockdError {
+  return failure("node_passive", detail, { retryAfterMs: Math.max(1_000, freeInMs) });
+}

@@ -1,0 +1,236 @@
+/** One server without its process: observers, listeners, and its turns at the store. */
+import { hostname } from "node:os";
+import type { Lockd } from "../../api/lockd.ts";
+import { normalizeNamespace } from "../../api/names.ts";
+import { type Clock, type MachineClock, pause } from "../../engine/ports/clock.ts";
+import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import { systemRandom } from "../../host/random.ts";
+import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
+import type { GuardParts } from "../../server/protection/connection-guard.ts";
+import { type DrainSummary, type RunningServer, startServer } from "../../server/server.ts";
+import type { Standby } from "../../storage/standby.ts";
+import type { StorePlace } from "../../storage/store-place.ts";
+import { reasonOf } from "../usage-error.ts";
+import { reachableAt } from "./ha-plan.ts";
+import type { KeyWatch } from "./key-watch.ts";
+import { openObservers } from "./observers.ts";
+import { Ownership } from "./ownership.ts";
+import type { ListenPlan, ServePlan } from "./serve-plan.ts";
+import {
+  type EngineParts,
+  forwarding,
+  openServedEngine,
+  openServedStandby,
+} from "./served-engine.ts";
+import type { ServerCertificates } from "./server-certificates.ts";
+
+/** Name of the socket inside the store directory which inline commands look for. */
+const ownerSocketName = "lockd.sock";
+
+/** Longest unix socket path, including the terminating zero: 104 on macOS, 108 on Linux. */
+const socketPathBytesMax = 104;
+
+export interface NodeOptions extends Pick<EngineParts, "plan" | "version" | "blobs"> {
+  readonly certificates?: ServerCertificates | undefined;
+  readonly telemetry: Telemetry;
+  readonly clock: MachineClock;
+  readonly onBug: () => void;
+  /** Gives up a start that is waiting for a shared log. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ServingNode {
+  readonly server: RunningServer;
+  /** The engine of the current ownership. */
+  readonly lockd: Lockd;
+  keys(): KeyWatch | undefined;
+  stop(): Promise<void>;
+}
+
+/**
+ * Resolves once the server listens, as owner or as standby; undefined if the start was given up.
+ * @throws if it cannot listen, or could never use the store
+ */
+export async function startNode(options: NodeOptions): Promise<ServingNode | undefined> {
+  const { plan, signal } = options;
+  const defaultNamespace = normalizeNamespace(plan.defaultNamespace, "default");
+  const observers = await openObservers({ ...options, defaultNamespace });
+  const node = new Node({ ...options, defaultNamespace, observers, random: systemRandom() });
+  try {
+    return await node.start();
+  } catch (error) {
+    await node.stop();
+    if (signal?.aborted !== true) throw error;
+    return undefined;
+  }
+}
+
+class Node {
+  readonly #parts: NodeOptions & EngineParts;
+  readonly #ending = new AbortController();
+  #ownership: Ownership | undefined;
+  #server: RunningServer | undefined;
+  #drains = true;
+
+  constructor(parts: NodeOptions & EngineParts) {
+    this.#parts = parts;
+  }
+
+  async start(): Promise<ServingNode> {
+    const parts = this.#parts;
+    const { plan, clock, random, observers, certificates, signal } = parts;
+    const { telemetry, measures } = observers;
+    const standby = await openServedStandby(parts);
+    const { place } = standby;
+    // Leases live on in a log, so a drain would only keep a standby waiting.
+    this.#drains = place.kind !== "log" || plan.ha.mode === "single";
+    const ownership = new Ownership({
+      ...parts,
+      standby,
+      telemetry,
+      plan: haOn(place, plan, telemetry),
+      // Process ids repeat in containers, and only `--self` may name a predecessor.
+      node: plan.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
+      openEngine: (store) => openServedEngine(parts, store),
+      onChange: (isActive) => {
+        measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
+        if (isActive) this.#listenInside(place);
+      },
+    });
+    this.#ownership = ownership;
+    signal?.addEventListener("abort", standby.interrupt);
+    await ownership.prepare();
+    signal?.removeEventListener("abort", standby.interrupt);
+    const server = await this.#listen(ownership, standby);
+    this.#server = server;
+    const { signal: ended } = this.#ending;
+    certificates?.serve(server, clock, ended);
+    await ownership.start([plan.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
+    void idleSweep({ plan, clock, telemetry, ownership, idleMs: server.idleMs }, ended);
+    return {
+      server,
+      lockd: forwarding(() => ownership.owned().engine),
+      keys: () => ownership.served?.keys,
+      stop: () => this.stop(),
+    };
+  }
+
+  async stop(): Promise<void> {
+    const { observers } = this.#parts;
+    const ownership = this.#ownership;
+    this.#ending.abort();
+    try {
+      const drains = this.#drains && ownership?.served !== undefined;
+      await this.#server?.stop(drains ? undefined : async (quiet) => ownership?.stop(quiet));
+    } finally {
+      await observers.unlisten();
+      await ownership?.stop();
+      await observers.stop();
+    }
+  }
+
+  async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
+    const { plan, clock, random, observers, certificates, defaultNamespace, onBug } = this.#parts;
+    const { telemetry, measures } = observers;
+    await observers.listen({
+      lockd: () => ownership.served?.engine,
+      ha: () => ownership.status(),
+      indexBacklog: () => ownership.served?.indexBacklog() ?? [],
+      ready: () => this.#server !== undefined && !this.#ending.signal.aborted,
+      certificates: certificates && (() => certificates.summary()),
+      encryption: () => ownership.served?.keys,
+    });
+    const inside = ownership.served === undefined ? [] : ownerSocket(place, telemetry);
+    return await startServer({
+      ...plan,
+      lockd: () => ownership.owned().lockd(),
+      gate: ownership,
+      ...(writer && { writer }),
+      tls: certificates?.tlsOptions(defaultNamespace),
+      guard: await openGuard(plan, { clock, telemetry, measures }),
+      observer: observers.requests,
+      onDrained: (drain) => noteDrain(measures, drain),
+      clock,
+      random,
+      telemetry,
+      listeners: [plan.listen, ...inside],
+      onBug,
+    });
+  }
+
+  /** After a takeover: the socket in the store directory is the owner's alone. */
+  #listenInside(place: StorePlace): void {
+    const { telemetry } = this.#parts.observers;
+    const server = this.#server;
+    if (server === undefined) return;
+    for (const address of ownerSocket(place, telemetry)) {
+      server.listenOn(address).catch((error: unknown) => {
+        telemetry.warn("server.lifecycle.core", "owner_socket.failed", { error: reasonOf(error) });
+      });
+    }
+  }
+}
+
+/** A local store does not say where its owner listens, so nothing can be handed on. */
+function haOn(place: StorePlace, { ha }: ServePlan, telemetry: Telemetry): ServePlan["ha"] {
+  if (place.kind === "log" || ha.mode !== "concurrent") return ha;
+  const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
+  telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
+  return { ...ha, mode: "failover" };
+}
+
+function ownerSocket(place: StorePlace, telemetry: Telemetry): ListenPlan[] {
+  if (place.kind !== "sqlite") return [];
+  const path = `${place.directory}/${ownerSocketName}`;
+  if (Buffer.byteLength(path) < socketPathBytesMax) return [{ proto: "unix", path }];
+  telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
+  return [];
+}
+
+async function openGuard({ guard: limits }: ServePlan, parts: Omit<GuardParts, "limits">) {
+  if (limits === undefined) return undefined;
+  const { ConnectionGuard } = await import("../../server/protection/connection-guard.ts");
+  return new ConnectionGuard({ ...parts, limits });
+}
+
+/** Records the drain histograms; only a scrape during shutdown sees them. */
+function noteDrain(measures: LockdMetrics | undefined, drain: DrainSummary): void {
+  if (measures === undefined) return;
+  measures.observe("lockd.shutdown.drain.active_leases", drain.activeLeases, {});
+  measures.observe("lockd.shutdown.drain.remaining_leases", drain.remainingLeases, {});
+  measures.observe("lockd.shutdown.drain.elapsed_seconds", drain.elapsedMs / 1000, {});
+}
+
+interface IdleSweepParts {
+  readonly plan: ServePlan;
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly ownership: Ownership;
+  readonly idleMs: () => number;
+}
+
+/** Runs the sweeper while the owner is idle, and stops it as soon as a request arrives. */
+async function idleSweep(parts: IdleSweepParts, ended: AbortSignal): Promise<void> {
+  const { plan, clock, telemetry, ownership, idleMs } = parts;
+  while (!ended.aborted) {
+    await pause(clock, plan.sweepIntervalMs, ended);
+    if (ended.aborted || idleMs() < plan.sweepGraceMs || plan.sweepOpsMax === 0) continue;
+    const { served } = ownership;
+    if (served === undefined || served.isRestoring()) continue;
+    const startedMs = clock.monotonicMs();
+    const signal = {
+      get aborted() {
+        if (ended.aborted || ownership.served !== served || served.isRestoring()) return true;
+        // A request arrived after this sweep started.
+        return idleMs() < clock.monotonicMs() - startedMs;
+      },
+    };
+    const budget = { opsMax: plan.sweepOpsMax, runtimeMsMax: plan.sweepRuntimeMsMax, signal };
+    try {
+      const summary = await served.engine.sweep(budget);
+      telemetry.debug("server.lifecycle.core", "sweeper.summary", { ...summary });
+    } catch (error) {
+      telemetry.warn("server.lifecycle.core", "sweeper.failed", { error: String(error) });
+    }
+  }
+}

@@ -1,0 +1,27 @@
+import type { LockdError } from "../api/errors.ts";
+import type { HaStatus } from "../api/observation.ts";
+
+/** Another server has to answer. */
+export interface Elsewhere {
+  /** The `node_passive` for the client. */
+  readonly refusal: LockdError;
+  /** Set if the request may be handed on. */
+  readonly owner?: KnownOwner | undefined;
+}
+
+export interface KnownOwner {
+  readonly endpoints: readonly string[];
+  /** Aborts once that server no longer owns the store. */
+  readonly replaced: AbortSignal;
+}
+
+/** Decides for each request whether this server may answer it. Its promises never reject. */
+export interface Gate {
+  /** Undefined, at once or after a wait, if this server owns the store and is up to date. */
+  admit(): Promise<Elsewhere | undefined> | undefined;
+  /** Looks at the store, for a bounded time. Undefined if this server turns out to own it. */
+  look(): Promise<Elsewhere | undefined>;
+  /** True if a call failed because this server has lost the store or given it up. */
+  isLoss(error: unknown): boolean;
+  status(): HaStatus;
+}

@@ -1,0 +1,123 @@
+/** A server's place at a store of any kind: it waits there until it may own the store. */
+import { LockdError } from "../api/errors.ts";
+import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
+import { LogOwned, type Store } from "../engine/ports/store.ts";
+import {
+  foundingNoteOf,
+  type OpenStoreOptions,
+  openStore,
+  storedKeyNote,
+  withEncryption,
+} from "./open.ts";
+import { placeOf, type StorePlace } from "./store-place.ts";
+import { type LogUrl, storeLabel } from "./store-url.ts";
+
+type StandbyOptions = Omit<OpenStoreOptions, "gear">;
+
+/** Somebody else owns the store. */
+export interface Occupied {
+  /** Says who. */
+  readonly detail: string;
+  /** Only a shared log has these. */
+  readonly owner?: LogOwner;
+  readonly freeInMs?: number | undefined;
+}
+
+export interface Standby {
+  readonly place: StorePlace;
+  /** Identifies this process in a shared log. */
+  readonly writer?: string;
+  /** For a start: throws if this server could never use the store. Claims nothing. */
+  check(leaseMs: number): Promise<void>;
+  /**
+   * Looks once, and takes the store if it is free; closing the store gives it up again. One call
+   * at a time. Only a shared log records the claim.
+   * @throws as `openStore`
+   */
+  take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
+  /** Undefined unless the store is a shared log that has been read. */
+  status(): LogStatus | undefined;
+  /** Ends a look that is under way. Not while a store that was taken is open. */
+  interrupt(): void;
+  close(): Promise<void>;
+}
+
+/** @throws invalid_store */
+export async function openStandby(url: string, options: StandbyOptions): Promise<Standby> {
+  const place = await placeOf(url);
+  if (place.kind === "log") return { place, ...(await atLog(place.url, options)) };
+  return {
+    place,
+    check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
+    async take() {
+      try {
+        return { store: await openStore(url, { ...options, gear: "exclusive" }) };
+      } catch (error) {
+        if (!(error instanceof LockdError) || error.code !== "store_owned") throw error;
+        return { detail: error.message };
+      }
+    },
+    status: () => undefined,
+    interrupt() {},
+    async close() {},
+  };
+}
+
+async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby, "place">> {
+  const [{ openNode, unopened }, { LogStandby }, { verifyAtStart }] = await Promise.all([
+    import("./log/open-log.ts"),
+    import("./log/log-standby.ts"),
+    import("./log/create-once.ts"),
+  ]);
+  const { encryption = {} } = options;
+  const foundingNote = () => foundingNoteOf(encryption);
+  const node = await openNode(url, { ...options, gear: "exclusive", foundingNote });
+  const standby = new LogStandby(node, node.founding);
+  const failed = (error: unknown) => Promise.reject(unopened(error));
+  const interrupted = new AbortController();
+  let unlockedNote: string | undefined;
+
+  function interrupt(): void {
+    interrupted.abort();
+    standby.stop();
+  }
+
+  async function readAndUnlock(): Promise<void> {
+    const { label, mark } = await standby.follow();
+    await refuseLocked(label, mark.keyNote, options);
+    unlockedNote = mark.keyNote;
+  }
+
+  async function take(claim: LogClaim) {
+    // A server that lacks a new key must not keep the log from those that have it.
+    if (node.replica.mark.keyNote !== unlockedNote) await readAndUnlock();
+    const taken = await standby.take(claim);
+    if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
+    return { detail: taken.message, owner: taken.owner, freeInMs: taken.seen?.freeInMs };
+  }
+
+  return {
+    writer: node.writer,
+    check: (leaseMs) =>
+      verifyAtStart(node, { leaseMs, signal: interrupted.signal })
+        .then(readAndUnlock)
+        .catch(failed),
+    take: (claim) => take(claim).catch(failed),
+    status: () => standby.status(),
+    interrupt,
+    async close() {
+      interrupt();
+      await node.close();
+    },
+  };
+}
+
+/** @throws what `unlock` throws */
+async function refuseLocked(
+  label: string,
+  keyNote: string | undefined,
+  { encryption = {} }: StandbyOptions,
+): Promise<void> {
+  if (keyNote === undefined) return;
+  (await import("./encryption/open-encrypted.ts")).unlock({ label, keyNote }, encryption);
+}
