@@ -14,6 +14,7 @@ import type { DrainListener } from "./sdk/client-base.ts";
 import { needNativeNode } from "./sdk/old-node.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts";
 import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
+import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
 export { isValidCorrelationId } from "./api/correlation-id.ts";
 export type { BundleOptions, Credentials } from "./api/credentials.ts";
@@ -46,6 +47,7 @@ export type * from "./sdk/queue/queue-types.ts";
 export type * from "./sdk/txn/txn-types.ts";
 export type * from "./sdk/types.ts";
 export { loadBundle } from "./security/client-credentials.ts";
+export type { BlobSettings };
 
 /**
  * A client over HTTP, or over the transport that is given. Makes no request.
@@ -80,8 +82,15 @@ export { createClient as connect };
  * in the config directory.
  */
 export interface OpenOptions extends SessionOptions, BundleOptions {
-  /** Store URL: `disk:///var/lib/lockd`, or `mem://` for one that ends with the process. */
+  /**
+   * Store URL: `disk:///var/lib/lockd`, a shared one such as `aws://bucket/prefix`, or `mem://` for
+   * one that ends with the process.
+   */
   store: string;
+  /** How to reach a bucket. Credentials come from the environment, or from `env` in here. */
+  blobs?: BlobSettings | undefined;
+  /** Presented to a server that owns a shared store and uses mutual TLS. */
+  clientBundle?: BundleOptions | undefined;
   /** Largest state in bytes. Default: 100 MiB. */
   jsonBytesMax?: number | undefined;
   /** Lease time in ms when a renewal names none. Default: 30 000. */
@@ -91,8 +100,9 @@ export interface OpenOptions extends SessionOptions, BundleOptions {
 }
 
 /**
- * A client of a store on this machine. While a server owns the store, calls go through the server's
- * socket in the store directory; else this process does the work itself, safely beside others.
+ * A client of a store. While a server owns the store, calls go through that server: by its socket
+ * in the store directory, or at the endpoints it has left in a shared store. Else this process does
+ * the work itself, safely beside others.
  *
  * @example
  *   const lockd = await openLockd({ store: "disk:///var/lib/lockd" });
@@ -101,11 +111,17 @@ export interface OpenOptions extends SessionOptions, BundleOptions {
  *   await lease.release();
  *   await lockd.close();
  * @throws LockdError with code invalid_store, store_unusable, store_version_unknown,
- *   store_encrypted, invalid_bundle or node_too_old
+ *   store_encrypted, store_owned, invalid_bundle or node_too_old
  */
 export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   const { LocalLockd } = await import("./local/local-lockd.ts");
-  const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, ...rest } = options;
+  const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
+  // A copy, because `process.env` cannot be handed to a thread.
+  const log = { settings: { ...blobs, env: blobs?.env && { ...blobs.env } } };
+  const access = {
+    credentials: clientBundle && namedCredentials(clientBundle),
+    bundleAdvice: "an owner with mutual TLS needs the option clientBundle",
+  };
   const encryption = {
     bundle: namedBundleText(options),
     defaultBundle: `${process.env.LOCKD_CONFIG_DIR || "~/.lockd"}/server.pem`,
@@ -118,11 +134,13 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
     local = new LocalLockd({
       store,
       encryption,
+      log,
       jsonBytesMax,
       clock,
       defaultTtlSeconds: seconds(defaultTtlMs),
       maxTtlSeconds: seconds(maxTtlMs),
       owner: {
+        ...access,
         closeTimeoutMs,
         keepAliveTimeoutMs,
         random,
@@ -135,7 +153,8 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   // The thread that extends messages cannot reach a store in this thread's memory.
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
-  const client = clientOver(open, rest, alone ? undefined : { kind: "local", store, encryption });
+  const extending = { kind: "local" as const, store, encryption, log, owner: access };
+  const client = clientOver(open, rest, alone ? undefined : extending);
   try {
     await local?.open();
   } catch (error) {

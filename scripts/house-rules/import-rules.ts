@@ -58,7 +58,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
     "~tui",
   ],
   tui: ["cli", "api"],
-  index: ["api", "lql", "security", "http", "sdk", "local", "host"],
+  index: ["api", "lql", "security", "http", "sdk", "local", "host", "~storage"],
 };
 
 function layerOf(file: string): string {

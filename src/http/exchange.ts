@@ -52,6 +52,8 @@ export interface ExchangeLimits {
   readonly limitMs: number | undefined;
   /** True when the limit also holds while a streamed body is read. */
   readonly limitCoversStream: boolean;
+  /** Gets a function that breaks the connection; returns one to call when it is over. */
+  readonly watch?: ((cut: (cause: Error) => void) => () => void) | undefined;
 }
 
 /** A complete answer, or the head of a streamed one. */
@@ -100,12 +102,14 @@ class RunningExchange implements AnswerHandler {
   #controller: AnswerController | undefined;
   #started = false;
   readonly #timer: { cancel(): void } | undefined;
+  readonly #unwatch: (() => void) | undefined;
 
   constructor(limits: ExchangeLimits) {
     this.#limits = limits;
     const { clock, limitMs, signal } = limits;
     signal?.addEventListener("abort", this.#aborted, { once: true });
     if (limitMs !== undefined) this.#timer = clock.schedule(limitMs, this.#timedOut);
+    this.#unwatch = limits.watch?.((cause) => this.#cut("connection", cause));
   }
 
   onRequestStart(controller: AnswerController): void {
@@ -172,15 +176,18 @@ class RunningExchange implements AnswerHandler {
   };
 
   readonly #timedOut = (): void => {
-    const cause = new Error(`no complete answer within ${this.#limits.limitMs} ms`);
+    this.#cut("time", new Error(`no complete answer within ${this.#limits.limitMs} ms`));
+  };
+
+  #cut(reason: ExchangeFault["reason"], cause: Error): void {
     if (this.#mode.kind === "streaming") {
       this.#giveUp(new LockdTransportError("truncated", cause.message));
       return;
     }
     if (this.#mode.kind === "over") return;
-    this.outcome.resolve({ kind: "fault", sent: this.#started, reason: "time", cause });
+    this.outcome.resolve({ kind: "fault", sent: this.#started, reason, cause });
     this.#giveUp(cause);
-  };
+  }
 
   /** Ends this exchange from our side: the reader gets `reason`, the connection is cut. */
   #giveUp(reason: unknown): void {
@@ -195,6 +202,7 @@ class RunningExchange implements AnswerHandler {
 
   #release(): void {
     this.#timer?.cancel();
+    this.#unwatch?.();
     this.#limits.signal?.removeEventListener("abort", this.#aborted);
   }
 }

@@ -2,19 +2,23 @@ import { type CarrierCall, closedError } from "../api/carrier-call.ts";
 import { callerCorrelationId } from "../api/correlation-id.ts";
 import { LockdConfigError, LockdProtocolError } from "../api/errors.ts";
 import type { Carry, Operation } from "../api/operations/operation.ts";
+import { ownerPath } from "../api/owner-path.ts";
 import { pause } from "../host/pause.ts";
 import { traceHeaders } from "../host/trace-context.ts";
 import { errorOfAnswer } from "./answer-error.ts";
 import { Connections } from "./connections.ts";
+import { EndpointWatch } from "./endpoint-watch.ts";
 import type { Endpoint } from "./endpoints.ts";
-import { type ExchangeFault, exchange, type HttpAnswer } from "./exchange.ts";
+import { exchange, type HttpAnswer } from "./exchange.ts";
+import { firstAnswer, type Outcome, unavailable } from "./failover.ts";
 import {
   type HttpLockdOptions,
   type ResolvedHttpOptions,
   resolveHttpOptions,
 } from "./http-options.ts";
+import { notTheOwner } from "./not-the-owner.ts";
 import { headerText, readAnswer } from "./read-answer.ts";
-import { type CallProgress, firstAnswer, persist } from "./retry.ts";
+import { type CallProgress, persist } from "./retry.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
 import { type CallDetails, type WireCall, wireCall } from "./wire-call.ts";
 
@@ -26,9 +30,20 @@ export interface Sending<Result> extends CallDetails {
   readonly persistent?: boolean;
 }
 
+const readiness: Operation<object, object> = {
+  name: "probe",
+  path: "/readyz?serving=1",
+  method: "GET",
+  access: () => [],
+  changes: false,
+  request: {},
+  answer: {},
+};
+
 export class HttpCarrier {
   readonly options: ResolvedHttpOptions;
   readonly #connections: Connections;
+  readonly #watch: EndpointWatch;
   /** Aborts when the client closes; ends calls that may wait for long. */
   readonly closing = new AbortController();
   #closed: Promise<void> | undefined;
@@ -37,6 +52,11 @@ export class HttpCarrier {
   constructor(options: HttpLockdOptions) {
     this.options = resolveHttpOptions(options);
     this.#connections = new Connections(this.options);
+    this.#watch = new EndpointWatch({
+      clock: this.options.clock,
+      probe: (endpoint, limitMs) => this.#serves(endpoint, limitMs),
+      isReplaced: (silent) => this.options.owner?.isReplaced() ?? this.#otherServes(silent),
+    });
   }
 
   /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
@@ -72,7 +92,17 @@ export class HttpCarrier {
       deadlineMs: timeoutMs === undefined ? undefined : clock.monotonicMs() + timeoutMs,
       outcomeUnknown: false,
       rotation: 0,
+      takeoverEndsMs: undefined,
     };
+  }
+
+  /** Resolves if a lockd that takes calls answers in time. @throws as any call */
+  ready(call: CarrierCall): Promise<void> {
+    const read = ({ body }: HttpAnswer): void => {
+      if (body instanceof Uint8Array && body.byteLength === 0) return;
+      throw new LockdProtocolError("protocol", "something other than lockd answers there");
+    };
+    return this.call(readiness, {}, call, { read });
   }
 
   /** Makes any call of the table that is JSON both ways. */
@@ -117,8 +147,15 @@ export class HttpCarrier {
       context === undefined
         ? wire
         : { ...wire, headers: [...wire.headers, ...traceHeaders(await context)] };
-    const answer = await firstAnswer(this.options, traced, progress, (endpoint, limitMs) =>
-      this.#exchange(traced, progress, endpoint, limitMs),
+    const answer = await firstAnswer(
+      {
+        options: this.options,
+        watch: this.#watch,
+        send: (endpoint, limitMs) => this.#tried(traced, progress, endpoint, limitMs),
+        probe: (endpoint, limitMs) => this.#probe(endpoint, limitMs, progress.signal),
+      },
+      traced,
+      progress,
     );
     const { correlationId } = progress.call;
     const details = { operation: wire.operation, endpoint: answer.endpoint, correlationId };
@@ -137,20 +174,60 @@ export class HttpCarrier {
     }
   }
 
-  async #exchange(
+  async #otherServes(silent: Endpoint): Promise<boolean> {
+    const others = this.options.endpoints.filter((endpoint) => endpoint !== silent);
+    return (await Promise.all(others.map((endpoint) => this.#serves(endpoint)))).includes(true);
+  }
+
+  /** A probe that no call waits for; closing ends it. */
+  async #serves(endpoint: Endpoint, limitMs = this.options.httpTimeoutMs): Promise<boolean> {
+    if (this.closing.signal.aborted) return false;
+    const probed = await this.#probe(endpoint, limitMs, this.closing.signal).catch(() => undefined);
+    return probed !== undefined && !("kind" in probed) && probed.status === 200;
+  }
+
+  #probe(endpoint: Endpoint, limitMs: number, signal: AbortSignal | undefined): Promise<Outcome> {
+    const progress = { signal, deadlineMs: undefined, call: {} };
+    return this.#tried(wireCall(readiness, {}), progress, endpoint, limitMs);
+  }
+
+  /** One request, and what it shows about the endpoint. */
+  async #tried(
     wire: WireCall,
-    { signal, deadlineMs, call }: CallProgress,
+    progress: Pick<CallProgress, "signal" | "deadlineMs" | "call">,
     endpoint: Endpoint,
     limitMs: number | undefined,
-  ): Promise<HttpAnswer | ExchangeFault> {
-    const { clock, onDraining } = this.options;
+  ): Promise<Outcome> {
+    const { owner } = this.options;
+    const answered = await this.#exchange(wire, progress, endpoint, limitMs);
+    const outcome = (owner && notTheOwner(answered, owner)) ?? answered;
+    if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
+    else {
+      const isPassive = unavailable(outcome)?.code === "node_passive";
+      this.#watch.heard(endpoint, isPassive ? "passive" : "serving");
+    }
+    return outcome;
+  }
+
+  async #exchange(
+    wire: WireCall,
+    { signal, deadlineMs, call }: Pick<CallProgress, "signal" | "deadlineMs" | "call">,
+    endpoint: Endpoint,
+    limitMs: number | undefined,
+  ): Promise<Outcome> {
+    const { clock, onDraining, owner, endpoints } = this.options;
     const { method, headers, collectBytesMax, mayStream } = wire;
-    const path = endpoint.basePath + wire.path;
+    const path = endpoint.basePath + (owner ? ownerPath(owner.writer) : "") + wire.path;
+    const mayBeReplaced = endpoints.length > 1 || owner !== undefined;
+    const watch =
+      mayBeReplaced && wire.operation !== readiness.name
+        ? (cut: (cause: Error) => void) => this.#watch.during(endpoint, cut)
+        : undefined;
     const limitCoversStream = deadlineMs !== undefined;
     const outcome = await exchange(
       await this.#connections.to(endpoint),
       { method, path, headers, body: wire.body?.open() ?? null },
-      { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream },
+      { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch },
     );
     if ("kind" in outcome) {
       const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();

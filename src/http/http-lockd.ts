@@ -147,6 +147,11 @@ export class HttpLockd implements Lockd {
     return statusOfDescription(description, this.#carrier.options.clock.wallMs());
   };
 
+  /** Resolves if a lockd that takes calls answers in time. @throws as any call */
+  ready(call: CarrierCall): Promise<void> {
+    return this.#carrier.ready(call);
+  }
+
   /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */
   close(): Promise<void> {
     return this.#carrier.close();

@@ -16,6 +16,13 @@ const httpTimeoutMsDefault = 15_000;
 /** The same with several endpoints: the next one may answer sooner than a slow one. */
 const httpTimeoutMsSeveral = 3_000;
 
+/** The one server process that calls are meant for: the owner that a shared log names. */
+export interface NamedOwner {
+  readonly writer: string;
+  /** Asked while it is silent; true ends the open calls. Never rejects. */
+  readonly isReplaced: () => Promise<boolean>;
+}
+
 /** Everything but the endpoints has a default. */
 export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   /** Path of a unix socket, taken as it is, in place of endpoints. */
@@ -30,13 +37,15 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly backoff?: Partial<AcquireBackoff> | undefined;
   /** Called with an endpoint whose answer announces its shutdown. */
   readonly onDraining?: ((endpoint: string) => void) | undefined;
+  /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
+  readonly owner?: NamedOwner | undefined;
 }
 
 /** The options, validated and with defaults applied. */
 export interface ResolvedHttpOptions
   extends ResolvedCommonOptions,
     Complete<Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">>,
-    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials"> {
+    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner"> {
   readonly endpoints: readonly Endpoint[];
 }
 
@@ -61,6 +70,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
+    owner: options.owner,
     traceContext: options.traceContext,
   };
 }

@@ -3,13 +3,14 @@
  *
  * | call               | sent again after                                  | how often           |
  * |--------------------|---------------------------------------------------|---------------------|
- * | any                | no connection, a passive node                     | once each endpoint  |
- * | any repeatable one | a lost answer                                     | once each endpoint  |
+ * | any                | no connection, a passive or draining node         | once each endpoint  |
+ * | any repeatable one | a lost answer, a node without its store           | once each endpoint  |
+ * | the same           | of several nodes none served and one was passive  | until a takeover    |
  * | acquire that waits | a held key, a busy or failing server              | until its wait ends |
  * |                    | no endpoint could be reached                      | `failureRetries`    |
  * | persistent ones    | no endpoint could be reached, or all were passive | `failureRetries`    |
  *
- * `firstAnswer` implements the first two rows, `acquireWaiting` and `persist` the rest; all other
+ * `failover.ts` implements the first three rows, `acquireWaiting` and `persist` the rest; all other
  * failures go to the caller. Update, mutate, transaction decisions and enqueue with a dedupe key
  * persist. The operation table (`src/api/operations`) says which calls are `repeatable` and
  * `persistent`, and `src/host/backoff.ts` how long the pauses are.
@@ -23,17 +24,14 @@ import { AlreadyExistsError, LockdApiError, LockdTransportError } from "../api/e
 import type { MutateRequest } from "../api/lockd.ts";
 import type { EnqueueRequest } from "../api/queues.ts";
 import { AcquirePauses, updatePauseMs } from "../host/backoff.ts";
-import type { ClientClock } from "../host/client-ports.ts";
 import { pause } from "../host/pause.ts";
 import { hasStep } from "../lql/mutation/mutation.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
-import { isPassiveAnswer } from "./answer-error.ts";
-import type { Endpoint } from "./endpoints.ts";
-import type { ExchangeFault, HttpAnswer } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
-import { TlsRefusal } from "./tls-refusal.ts";
-import { transportFailure } from "./transport-failure.ts";
 import type { WireCall } from "./wire-call.ts";
+
+/** Pause of a waiting acquire while the store changes hands, whatever the servers' hint says. */
+const successorPollMs = 250;
 
 /** The state of one call across all its attempts. */
 export interface CallProgress {
@@ -48,81 +46,8 @@ export interface CallProgress {
   outcomeUnknown: boolean;
   /** How far to rotate the endpoint order; grows with each 5xx response to a waiting acquire. */
   rotation: number;
-}
-
-/** Sends a call to one endpoint, with a timeout. */
-type Send = (
-  endpoint: Endpoint,
-  limitMs: number | undefined,
-) => Promise<HttpAnswer | ExchangeFault>;
-
-/**
- * One attempt: every endpoint at most once, until one takes the call.
- * @throws LockdTransportError, LockdTimeoutError, or the reason of an abort
- */
-export async function firstAnswer(
-  options: ResolvedHttpOptions,
-  wire: WireCall,
-  progress: CallProgress,
-  send: Send,
-): Promise<HttpAnswer> {
-  const order = endpointOrder(options, progress);
-  const tried: string[] = [];
-  let last: ExchangeFault | undefined;
-  for (const [index, endpoint] of order.entries()) {
-    const limitMs = tryLimitMs(options.clock, wire, progress, order.length - index);
-    if (limitMs !== undefined && limitMs <= 0) break;
-    tried.push(endpoint.url);
-    const outcome = await send(endpoint, limitMs);
-    const isSpent = wire.body?.sendable === false;
-    if (!("kind" in outcome)) {
-      const { body } = outcome;
-      const isPassive = body instanceof Uint8Array && isPassiveAnswer({ ...outcome, body });
-      if (isPassive && index < order.length - 1 && !isSpent) continue;
-      return outcome;
-    }
-    if (wire.body?.failure !== undefined) throw wire.body.failure.cause;
-    last = outcome;
-    if (outcome.sent && wire.changes) progress.outcomeUnknown = true;
-    if (outcome.cause instanceof TlsRefusal) break;
-    if (outcome.sent && (!wire.repeatable || isSpent)) break;
-  }
-  const { operation } = wire;
-  const { outcomeUnknown, call } = progress;
-  const { correlationId } = call;
-  throw transportFailure({ operation, endpoints: tried, outcomeUnknown, correlationId }, last);
-}
-
-function endpointOrder(
-  { endpoints, shuffle, random }: ResolvedHttpOptions,
-  { call, rotation }: CallProgress,
-): readonly Endpoint[] {
-  if (endpoints.length === 1) return endpoints;
-  const order = endpoints
-    .map((endpoint) => ({ endpoint, place: shuffle ? random.fraction() : 0 }))
-    .sort((a, b) => a.place - b.place)
-    .map(({ endpoint }) => endpoint);
-  order.push(...order.splice(0, rotation % order.length));
-  const preferred = order.findIndex(({ url }) => url === call.preferEndpoint);
-  if (preferred > 0) order.unshift(...order.splice(preferred, 1));
-  return order;
-}
-
-/**
- * The caller's limit replaces the built-in one, but is divided among the endpoints that are left:
- * a hung first one must not use up the time of a healthy second.
- */
-function tryLimitMs(
-  clock: ClientClock,
-  wire: WireCall,
-  { deadlineMs }: CallProgress,
-  left: number,
-): number | undefined {
-  if (deadlineMs === undefined) return wire.tryLimitMs;
-  const remainingMs = deadlineMs - clock.monotonicMs();
-  if (!Number.isFinite(remainingMs)) return undefined;
-  if (left === 1 || wire.tryLimitMs === undefined) return remainingMs;
-  return Math.min(wire.tryLimitMs, remainingMs / left);
+  /** Monotonic end of the wait for a takeover, once that has begun. */
+  takeoverEndsMs: number | undefined;
 }
 
 /**
@@ -132,7 +57,7 @@ function tryLimitMs(
  * `attempt` is passed the remaining seconds.
  */
 export async function acquireWaiting<T>(
-  { clock, random }: ResolvedHttpOptions,
+  { clock, random, endpoints, owner }: ResolvedHttpOptions,
   backoff: AcquireBackoff,
   { progress, blockSeconds = 0 }: { progress: CallProgress; blockSeconds: number | undefined },
   attempt: (blockSeconds: number) => Promise<T>,
@@ -159,7 +84,10 @@ export async function acquireWaiting<T>(
     if (failure instanceof LockdApiError && failure.status >= 500) progress.rotation += 1;
     const leftMs = endMs - clock.monotonicMs();
     if (leftMs <= 0) throw failure;
-    await pause(clock, Math.min(pauses.next(hintOf(failure)), leftMs), progress.signal);
+    progress.takeoverEndsMs = undefined;
+    const hasSuccessor = (endpoints.length > 1 || owner !== undefined) && isLeaving(failure);
+    const pauseMs = hasSuccessor ? successorPollMs : pauses.next(hintOf(failure));
+    await pause(clock, Math.min(pauseMs, leftMs), progress.signal);
     if (clock.monotonicMs() >= endMs) throw failure;
   }
 }
@@ -194,6 +122,12 @@ export async function persist<T>(
     if (pauseMs >= leftMs) throw failure;
     await pause(clock, pauseMs, progress.signal);
   }
+}
+
+/** True if the server has given up the store, or is about to. */
+export function isLeaving(failure: unknown): boolean {
+  if (!(failure instanceof LockdApiError)) return false;
+  return failure.code === "node_passive" || failure.code === "shutdown_draining";
 }
 
 function isUnreached(failure: unknown): boolean {

@@ -1,9 +1,11 @@
-import { LockdApiError } from "../api/errors.ts";
+import { type LockdApiError, LockdError } from "../api/errors.ts";
 import type { Engine } from "../engine/engine.ts";
-import type { StoreFailure } from "../engine/ports/store.ts";
+import type { SharedLog } from "../engine/ports/shared-log.ts";
+import type { Store, StoreFailure } from "../engine/ports/store.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
 import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
+import type { LogOptions } from "../storage/lasting-store.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
@@ -11,6 +13,17 @@ export interface InlineOptions {
   readonly defaultTtlSeconds?: number | undefined;
   readonly maxTtlSeconds?: number | undefined;
   readonly encryption?: EncryptionOptions | undefined;
+  /** For a store that is a shared log. */
+  readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner"> | undefined;
+  /** Called with what the user should know, as a sentence. */
+  readonly onNotice?: ((text: string) => void) | undefined;
+}
+
+export interface InlineEngine {
+  readonly lockd: Engine;
+  readonly log: SharedLog | undefined;
+  /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
+  catchUp(): Promise<void>;
 }
 
 /**
@@ -18,16 +31,32 @@ export interface InlineOptions {
  * that a program that talks to a server never pays for it.
  * @throws invalid_store, store_unusable, store_version_unknown
  */
-export async function openInlineEngine(store: string, options: InlineOptions): Promise<Engine> {
-  const [
-    engine,
-    { openClock },
-    limits,
-    { openStore, backendHash },
-    { systemRandom },
-    indexing,
-    { onlyRestorable, readRestoreMark, unfinished },
-  ] = await Promise.all([
+export async function openInlineEngine(
+  store: string,
+  options: InlineOptions,
+): Promise<InlineEngine> {
+  const [{ openStore }, parts] = await Promise.all([import("../storage/open.ts"), engineCode()]);
+  const opened = await openStore(store, {
+    gear: "shared",
+    encryption: options.encryption,
+    log: { ...options.log, catchesUp: true },
+    onNotice(event, { message }) {
+      if (event === "storage.log.wants_server") options.onNotice?.(String(message));
+    },
+  });
+  try {
+    const lockd = await engineOver({ store, opened }, options, parts);
+    const { log } = opened;
+    return { lockd, log, catchUp: () => parts.failures.callStore(async () => log?.catchUp()) };
+  } catch (error) {
+    await opened.close();
+    throw error;
+  }
+}
+
+/** Loaded before the store is opened: what was read of a shared log is fresh only briefly. */
+async function engineCode() {
+  const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../engine/engine.ts"),
     import("../engine/time/store-clock.ts"),
     import("../engine/limits.ts"),
@@ -35,12 +64,22 @@ export async function openInlineEngine(store: string, options: InlineOptions): P
     import("../host/random.ts"),
     import("../indexing/open-index.ts"),
     import("../engine/backup/restore-mark.ts"),
+    import("../engine/store-failure.ts"),
   ]);
+  return { engine, clocks, limits, stores, random, indexing, marks, failures };
+}
+
+async function engineOver(
+  { store, opened }: { readonly store: string; readonly opened: Store },
+  options: InlineOptions,
+  code: Awaited<ReturnType<typeof engineCode>>,
+): Promise<Engine> {
+  const { engine, limits, indexing } = code;
+  const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
   const { encryption } = options;
-  const opened = await openStore(store, { gear: "shared", encryption });
-  const clock = await openClock({ store: opened, machine: new SystemClock() });
-  const random = systemRandom();
-  const island = await backendHash({ store: opened, storeUrl: store, random });
+  const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
+  const random = code.random.systemRandom();
+  const island = await code.stores.backendHash({ store: opened, storeUrl: store, random });
   // The index is updated only on demand, as most inline processes are short-lived.
   const index = {
     store: opened,
@@ -93,6 +132,11 @@ export async function finishForDeadOwner(store: string): Promise<void> {
 
 /** The store was encrypted, or got other keys, after an engine had opened it. */
 export function isRekeyed(error: unknown): error is LockdApiError {
-  if (!(error instanceof LockdApiError)) return false;
-  return (error.cause as Partial<StoreFailure> | undefined)?.kind === "rekeyed";
+  return storeFailureIn(error)?.kind === "rekeyed";
+}
+
+/** The failure of the store that an engine's error reports, if it does. */
+export function storeFailureIn(error: unknown): StoreFailure | undefined {
+  if (!(error instanceof LockdError) || !(error.cause instanceof Error)) return undefined;
+  return error.cause.name === "StoreFailure" ? (error.cause as StoreFailure) : undefined;
 }

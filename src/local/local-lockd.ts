@@ -11,11 +11,12 @@ import type { DocumentRow, Queries, QueryDocuments } from "../api/queries.ts";
 import type { Queues } from "../api/queues.ts";
 import type { Transactions } from "../api/transactions.ts";
 import { isRepeatableMutate } from "../http/retry.ts";
-import { LocalCarrier, type LocalLockdOptions } from "./local-carrier.ts";
+import { LocalCarrier } from "./local-carrier.ts";
+import type { LocalLockdOptions } from "./local-options.ts";
 import { localQueues } from "./local-queues.ts";
 
 /**
- * One store on this machine: through the server that owns it, or in this process.
+ * One store: through the server that owns it, or in this process.
  *
  * @example const lockd = new LocalLockd({ store: "disk:///var/lib/lockd" });
  */
@@ -125,11 +126,10 @@ function localObservation(carrier: LocalCarrier): Observation {
   const streamed: Pick<Observation, "changes"> = {
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async changes(request, call) {
-      const owned = await carrier.hasOwner();
       const stream = await carrier.read("changes", call, ({ observation }, limited) =>
         observation.changes(request, limited),
       );
-      const events = carrier.untilMoved(stream, owned);
+      const events = carrier.untilMoved(stream);
       return { close: () => stream.close(), [Symbol.asyncIterator]: () => events };
     },
   };

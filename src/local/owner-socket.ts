@@ -1,12 +1,19 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import { LockdTransportError } from "../api/errors.ts";
+import { LockdApiError, type LockdError, LockdTransportError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
+import { withDetails } from "../api/with-details.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
-import type { HttpLockdOptions } from "../http/http-options.ts";
+import type { OwnerFailure, OwnerLink, OwnerOptions } from "./owner-link.ts";
 
 /** Name of the socket that a server keeps inside the store directory it owns. */
 const socketName = "lockd.sock";
+
+/** Milliseconds that a write waits for an owner that has no socket, as it starts or stops. */
+const ownerAppearsMs = 3_000;
+
+/** Milliseconds between checks for that owner's socket. */
+const ownerPollMs = 50;
 
 /** Failures to connect: nobody listens, or access is denied. Nothing was sent in either case. */
 const unreachableCodes = new Set([
@@ -21,16 +28,18 @@ const unreachableCodes = new Set([
 ]);
 
 /** The connection to the server that owns a store directory, if there is one. */
-export class OwnerSocket {
+export class OwnerSocket implements OwnerLink {
   readonly path: string;
-  readonly #options: Omit<HttpLockdOptions, "endpoints" | "socketPath">;
+  readonly #options: OwnerOptions;
+  readonly #onDied: () => void;
   #lockd: HttpLockd | undefined;
   /** Identity of a socket file that nobody listened on; a new server makes a new file. */
   #dead: string | undefined;
 
-  constructor(directory: string, options: Omit<HttpLockdOptions, "endpoints" | "socketPath">) {
+  constructor(directory: string, options: OwnerOptions, onDied: () => void) {
     this.path = join(directory, socketName);
     this.#options = options;
+    this.#onDied = onDied;
   }
 
   /** The carrier through the socket; undefined when certainly nobody listens. One `stat` a call. */
@@ -46,11 +55,20 @@ export class OwnerSocket {
     return this.#lockd;
   }
 
-  /** True when `error` means that nobody listens; this socket file is ignored from then on. */
-  foundDead(error: unknown): boolean {
-    if (!(error instanceof LockdTransportError) || !isUnreachable(error.cause)) return false;
+  /** When nobody listens, this socket file is ignored from then on. */
+  failed(error: unknown): OwnerFailure | undefined {
+    if (!(error instanceof LockdTransportError) || error.fatal) return undefined;
+    if (!isUnreachable(error.cause)) return "broken";
     this.#dead = this.#identity();
-    return true;
+    this.#onDied();
+    return "moved";
+  }
+
+  refused(error: LockdError, elapsedMs: number): number | LockdError {
+    if (!(error instanceof LockdApiError) || error.code !== "store_owned") return error;
+    if (elapsedMs <= ownerAppearsMs) return ownerPollMs;
+    const where = `its socket ${this.path} cannot be reached`;
+    return withDetails(error, { detail: `${error.detail} and ${where}; use its address instead` });
   }
 
   async close(): Promise<void> {

@@ -9,7 +9,7 @@ import type { Readable } from "node:stream";
 /** Ends only after a complete body; a body that breaks off destroys it with an error. */
 export interface HttpRequest extends Readable {
   readonly method?: string | undefined;
-  readonly url?: string | undefined;
+  url?: string | undefined;
   readonly httpVersion: string;
   headers: IncomingHttpHeaders;
   rawHeaders: string[];

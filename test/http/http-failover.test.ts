@@ -29,25 +29,25 @@ describe("failover", () => {
     expect(b.requests).toHaveLength(1);
   });
 
-  it("moves on from a passive node; two passive ones give NodePassiveError", async () => {
+  it("moves on from a passive node; without retries, two give NodePassiveError", async () => {
     const a = await serve([passive, passive]);
     const b = await serve([ok(described), passive]);
-    const lockd = carrier([a.url, b.url]);
+    const lockd = carrier([a.url, b.url], { failureRetries: 0 });
     await lockd.describe({ key: "k" });
     const error = await failureOf(lockd.describe({ key: "k" }));
     expect(error).toBeInstanceOf(NodePassiveError);
-    expect(error).toMatchObject({ retryAfterMs: 3_000, status: 503, endpoint: b.url });
+    expect(error).toMatchObject({ retryAfterMs: 3_000, status: 503, endpoint: a.url });
   });
 
-  it("an empty 503 moves on, a drain answer does not", async () => {
-    const a = await serve([{ kind: "answer", status: 503 }, failed(503, "shutdown_draining")]);
-    const b = await serve([ok(described)]);
-    const lockd = carrier([a.url, b.url]);
-    await lockd.describe({ key: "k" });
-    const error = await failureOf(lockd.describe({ key: "k" }));
-    expect(error).toMatchObject({ code: "shutdown_draining", endpoint: a.url });
-    expect(b.requests).toHaveLength(1);
-  });
+  it.each([{ kind: "answer", status: 503 } as const, failed(503, "shutdown_draining")])(
+    "moves on from an empty 503 and from a drain answer: %#",
+    async (answer) => {
+      const a = await serve([answer]);
+      const b = await serve([ok(described)]);
+      await carrier([a.url, b.url]).describe({ key: "k" });
+      expect([a.requests.length, b.requests.length]).toEqual([1, 1]);
+    },
+  );
 
   it("names all endpoints when all refuse", async () => {
     const urls = [await refusingUrl(), await refusingUrl()];

@@ -58,6 +58,8 @@ export const hang: Step = { kind: "hang" };
 /** A server that plays a script and remembers what it was asked. */
 export class ScriptedServer {
   readonly requests: RecordedRequest[] = [];
+  /** The answer to clients that ask whether calls are served; it is not part of the script. */
+  readiness: Step = { kind: "answer" };
   readonly #script: Script;
   readonly #server = createServer({ keepAliveTimeout: 60_000 });
   #arrivals: (() => void)[] = [];
@@ -103,6 +105,7 @@ export class ScriptedServer {
 
   async #play(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = new URL(request.url ?? "/", "http://unix");
+    if (url.searchParams.has("serving")) return act(this.readiness, request, response);
     const closed = new Promise<void>((resolve) => {
       response.once("close", resolve);
     });

@@ -22,6 +22,7 @@ import {
 } from "./config-file.ts";
 import { type ActiveContext, activeContext } from "./contexts.ts";
 import { handedOff, type Variables } from "./hand-off.ts";
+import { routeTo } from "./server-route.ts";
 
 /** The global flags as parsed, environment included. */
 export type ConnectFlags = Given<typeof globalFlags>;
@@ -64,7 +65,9 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const config = await clientConfig(input);
   const mode = selectMode(input, config);
   if (input.flags.verbose === true) {
-    const place = mode.kind === "inline" ? `store ${mode.storeUrl}` : `endpoints ${mode.endpoints}`;
+    const { storeLabel } = await import("../../storage/store-url.ts");
+    const place =
+      mode.kind === "inline" ? `store ${storeLabel(mode.storeUrl)}` : `endpoints ${mode.endpoints}`;
     note(`client.mode mode=${mode.kind} source=${mode.source} ${place}`);
   }
   // Validated in inline mode too, so that a bad value fails early.
@@ -99,45 +102,6 @@ function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: strin
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
 }
 
-interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
-  readonly endpoints: string;
-  readonly variables: Variables;
-}
-
-/** Whether to use mutual TLS, and with which bundle; loads its code only for `https://`. */
-async function routeTo(
-  input: ConnectInput,
-  config: LoadedConfig,
-  mode: Mode & { readonly kind: "server" },
-): Promise<Route> {
-  const { parseEndpoints } = await import("../../http/endpoints.ts");
-  const disableMtls = isMtlsDisabled(input, config, mode.island);
-  const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
-  // With their schemes spelled out, they mean the same to a command without the switch.
-  const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
-  if (!urls.some((url) => url.startsWith("https:"))) return { endpoints, variables: {} };
-  if (disableMtls) {
-    const bundleAdvice = "no bundle is used, because mutual TLS is disabled (--disable-mtls)";
-    return { endpoints, bundleAdvice, variables: { LOCKD_CLIENT_DISABLE_MTLS: "1" } };
-  }
-  const { findClientBundle } = await import("./client-bundle.ts");
-  const { credentials, source, problems } = findClientBundle(input, config, mode);
-  if (credentials === undefined) {
-    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
-    return { endpoints, bundleAdvice, variables: {} };
-  }
-  if (input.flags.verbose === true) note(`client.bundle source=${source} ${credentials.source}`);
-  return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
-}
-
-function isMtlsDisabled({ flags }: ConnectInput, config: LoadedConfig, island?: string): boolean {
-  if (flags["disable-mtls"] === true) return true;
-  const key = `islands.${island}.disable-mtls`;
-  const ofIsland = island === undefined ? undefined : clientValue(config, key);
-  if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);
-  return parseSwitch(clientSetting(config, "disable-mtls") ?? "false", "client.disable_mtls");
-}
-
 /** In milliseconds; unset or 0 gives undefined, meaning the default. @throws UsageError */
 function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
   const limit = (name: "timeout" | "close-timeout" | "keepalive-timeout"): number | undefined => {
@@ -157,22 +121,35 @@ async function openInline(
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
   const { inlineKeys } = await import("./inline-keys.ts");
-  const { encryption, variables, ignored } = await inlineKeys(input, config);
-  if (ignored !== undefined && input.typed.has("bundle")) noteClientBundle(input, config, ignored);
+  const { placeOf } = await import("../../storage/store-place.ts");
+  const keys = await inlineKeys(input, config);
+  const { encryption, ignored } = keys;
+  // A wrong URL shows with the first call.
+  const place = await placeOf(mode.storeUrl).catch(() => undefined);
+  const shared =
+    place?.kind === "log"
+      ? (await import("./shared-store.ts")).sharedStore(input, config, { mode, client: ignored })
+      : undefined;
+  if (ignored !== undefined && shared === undefined && input.typed.has("bundle")) {
+    noteClientBundle(input, config, ignored);
+  }
   noteServersMemory(input, config, mode.storeUrl);
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
+  const traceContext = inheritedTraceContext(process.env);
   let inline = true;
   const lockd = new LocalLockd({
+    ...shared?.options,
     store: mode.storeUrl,
     encryption,
-    owner: { httpLibrary: "node", traceContext: inheritedTraceContext(process.env) },
+    owner: { ...(shared && timeLimits(input.flags, config)), httpLibrary: "node", traceContext },
     onCarrier: (carrier) => {
       inline = carrier === "inline";
     },
+    onRoute: input.flags.verbose === true ? (text) => note(`client.route ${text}`) : undefined,
   });
-  const used = { ...mode, variables: handedOff(variables, input.env) };
-  return { lockd, mode: used, worksInline: () => inline };
+  const variables = handedOff({ ...keys.variables, ...shared?.variables }, input.env);
+  return { lockd, mode: { ...mode, variables }, worksInline: () => inline };
 }
 
 async function openServer(

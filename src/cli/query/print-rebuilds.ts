@@ -24,7 +24,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
     throw failure("not_found", `${store}: there is no store yet`);
   }
   const { openInlineEngine } = await import("../../local/inline-engine.ts");
-  const engine = await openInlineEngine(store, { encryption: plan.encryption });
+  const { lockd: engine } = await openInlineEngine(store, { encryption: plan.encryption });
   try {
     const names = namespace === undefined ? await engine.namespaces() : [namespace];
     if (names.length === 0) throw failure("not_found", `${store} has no namespaces yet`);

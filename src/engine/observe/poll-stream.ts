@@ -33,6 +33,9 @@ const watchedKeysMax = 100_000;
 const pollPauseMsMin = 200;
 const pollPauseMsMax = 5_000;
 
+/** The least pause on a shared log, where each poll costs a request. */
+const logPollPauseMsMin = 1_000;
+
 /** The pause is this multiple of a poll's duration: polling takes a fifth of the time at most. */
 const pollPauseShare = 4;
 
@@ -66,12 +69,13 @@ export class PollStream {
 
   /** If polling is cheap, a change notification ends the pause early. */
   async #pause(busyMs: number): Promise<void> {
-    const { clock, ring } = this.#parts;
+    const { clock, ring, store } = this.#parts;
     const news = new AbortController();
     const forget = ring.onNext(() => {
       if (busyMs < pollPauseMsMin) news.abort();
     });
-    const pauseMs = Math.min(Math.max(busyMs, pollPauseMsMin), pollPauseMsMax);
+    const leastMs = store.log === undefined ? pollPauseMsMin : logPollPauseMsMin;
+    const pauseMs = Math.min(Math.max(busyMs, leastMs), pollPauseMsMax);
     await pause(clock, pauseMs, news.signal);
     forget();
   }

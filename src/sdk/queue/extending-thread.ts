@@ -21,6 +21,9 @@ export type ExtendingCarrier =
       readonly store: string;
       /** Where the store's key is: a bundle's text, and the path of another. */
       readonly encryption?: { readonly bundle: string | undefined; readonly defaultBundle: string };
+      /** The settings of a shared store, and what its owner is shown. */
+      readonly log?: { readonly settings: object };
+      readonly owner?: { readonly credentials: Credentials | undefined };
     };
 
 /** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */

@@ -11,7 +11,7 @@ import type { HttpRequest } from "../http-messages.ts";
  */
 export class StreamRequest extends Readable implements HttpRequest {
   readonly method: string | undefined;
-  readonly url: string | undefined;
+  url: string | undefined;
   readonly httpVersion = "2.0";
   readonly socket: Socket;
   headers: IncomingHttpHeaders;

@@ -1,0 +1,46 @@
+/** What a command presents to the servers at some endpoints. */
+import type { HttpLockdOptions } from "../../http/http-options.ts";
+import { note } from "../output/output.ts";
+import { parseSwitch } from "../values.ts";
+import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
+import type { ConnectInput, Mode } from "./connect.ts";
+import type { Variables } from "./hand-off.ts";
+
+interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
+  readonly endpoints: string;
+  readonly variables: Variables;
+}
+
+/** Whether to use mutual TLS, and with which bundle; loads its code only for `https://`. */
+export async function routeTo(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "server" },
+): Promise<Route> {
+  const { parseEndpoints } = await import("../../http/endpoints.ts");
+  const disableMtls = isMtlsDisabled(input, config, mode.island);
+  const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
+  // With their schemes spelled out, they mean the same to a command without the switch.
+  const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
+  if (!urls.some((url) => url.startsWith("https:"))) return { endpoints, variables: {} };
+  if (disableMtls) {
+    const bundleAdvice = "no bundle is used, because mutual TLS is disabled (--disable-mtls)";
+    return { endpoints, bundleAdvice, variables: { LOCKD_CLIENT_DISABLE_MTLS: "1" } };
+  }
+  const { findClientBundle } = await import("./client-bundle.ts");
+  const { credentials, source, problems } = findClientBundle(input, config, mode);
+  if (credentials === undefined) {
+    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
+    return { endpoints, bundleAdvice, variables: {} };
+  }
+  if (input.flags.verbose === true) note(`client.bundle source=${source} ${credentials.source}`);
+  return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
+}
+
+function isMtlsDisabled({ flags }: ConnectInput, config: LoadedConfig, island?: string): boolean {
+  if (flags["disable-mtls"] === true) return true;
+  const key = `islands.${island}.disable-mtls`;
+  const ofIsland = island === undefined ? undefined : clientValue(config, key);
+  if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);
+  return parseSwitch(clientSetting(config, "disable-mtls") ?? "false", "client.disable_mtls");
+}

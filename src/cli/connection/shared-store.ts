@@ -1,0 +1,42 @@
+/** What a command needs for a store that is a shared log: the way to it, and to its owner. */
+import type { LocalLockdOptions } from "../../local/local-options.ts";
+import { note } from "../output/output.ts";
+import { plainText } from "../output/plain-text.ts";
+import { commandBlobSettings } from "../store/blob-settings.ts";
+import type { LoadedConfig } from "./config-file.ts";
+import type { ConnectInput, Mode } from "./connect.ts";
+import type { Variables } from "./hand-off.ts";
+import { routeTo } from "./server-route.ts";
+
+interface SharedStore {
+  readonly options: Pick<LocalLockdOptions, "log" | "ownerAccess" | "onNotice">;
+  readonly variables: Variables;
+}
+
+/**
+ * @param given `client` is the bundle that was named, if it is a client's
+ * @throws UsageError
+ */
+export function sharedStore(
+  input: ConnectInput,
+  config: LoadedConfig,
+  given: { readonly mode: Mode; readonly client: string | undefined },
+): SharedStore {
+  const { mode, client } = given;
+  // A server bundle was named for the store's key, and is not presented to anybody.
+  const asClient = { ...input, flags: { ...input.flags, bundle: client } };
+  const noted = new Set<string>();
+  const options: SharedStore["options"] = {
+    log: { settings: commandBlobSettings(config, input.env) },
+    async ownerAccess(endpoint) {
+      const server = { kind: "server", source: mode.source, endpoints: endpoint } as const;
+      const { credentials, bundleAdvice } = await routeTo(asClient, config, server);
+      return { credentials, bundleAdvice };
+    },
+    onNotice(text) {
+      if (!noted.has(text)) note(`note: ${plainText(text)}`);
+      noted.add(text);
+    },
+  };
+  return { options, variables: client === undefined ? {} : { LOCKD_CLIENT_BUNDLE: client } };
+}

@@ -1,0 +1,116 @@
+import {
+  finishForDeadOwner,
+  type InlineEngine,
+  type InlineOptions,
+  isRekeyed,
+  openInlineEngine,
+  storeFailureIn,
+} from "./inline-engine.ts";
+
+/** While something waits, a shared log is read at least this often, to see an owner come. */
+const logWatchMs = 1_000;
+
+/** The engine of this process: opened when it is needed, and replaced when its store has ended. */
+export class InlineEngines {
+  readonly #store: string;
+  readonly #options: () => InlineOptions;
+  #opening: Promise<InlineEngine> | undefined;
+  #current: InlineEngine | undefined;
+  /** Engines that were opened before the store's keys changed; their calls may still be ending. */
+  readonly #outdated: InlineEngine[] = [];
+  readonly #closing = new Set<Promise<void>>();
+  /** True when an owner died whose journal the open engine may not have seen yet. */
+  #deadOwner = false;
+  #finishing: Promise<void> | undefined;
+
+  constructor(store: string, options: () => InlineOptions) {
+    this.#store = store;
+    this.#options = options;
+  }
+
+  /** An engine that has seen all that anybody was told before this call. */
+  async current(): Promise<InlineEngine> {
+    // Opening reads to the end of the log; an opening that began earlier may have missed a write.
+    const opens = this.#opening === undefined;
+    this.#opening ??= this.#open();
+    const engine = await this.#opening;
+    while (this.#deadOwner) await this.#finishForDeadOwner();
+    if (!opens && engine.log !== undefined) await this.#catchUp(engine);
+    return engine;
+  }
+
+  /** False once calls have to move on from this engine. May read the log; never rejects. */
+  async isCurrent(engine: InlineEngine): Promise<boolean> {
+    const { log } = engine;
+    if (log === undefined) return true;
+    if (engine === this.#current && log.status().behindMs >= logWatchMs) {
+      await this.#catchUp(engine).catch(() => {});
+    }
+    return engine === this.#current;
+  }
+
+  /** Gives the engine up if the error shows that it is of no more use. */
+  failed(engine: InlineEngine, error: unknown): void {
+    const { log } = engine;
+    const isOver =
+      log === undefined
+        ? isRekeyed(error)
+        : log.ended.aborted || storeFailureIn(error)?.kind === "owned";
+    if (!isOver || engine !== this.#current) return;
+    this.#current = undefined;
+    this.#opening = undefined;
+    if (log === undefined) this.#outdated.push(engine);
+    else this.#retire(engine);
+  }
+
+  /** An owner's last commits may exist only in its journal, and the next read must see them. */
+  ownerDied(): void {
+    this.#deadOwner ||= this.#opening !== undefined;
+  }
+
+  async close(): Promise<void> {
+    const engine = await this.#opening?.catch(() => undefined);
+    const open = [engine, ...this.#outdated].map((one) => one?.lockd.close());
+    await Promise.all([...open, ...this.#closing]);
+  }
+
+  async #catchUp(engine: InlineEngine): Promise<void> {
+    try {
+      await engine.catchUp();
+    } catch (error) {
+      this.failed(engine, error);
+      throw error;
+    }
+  }
+
+  /** What it cannot tidy up any more is left to the next process. */
+  #retire({ lockd }: InlineEngine): void {
+    const closing = lockd.close().catch(() => {});
+    this.#closing.add(closing);
+    void closing.then(() => this.#closing.delete(closing));
+  }
+
+  async #open(): Promise<InlineEngine> {
+    try {
+      await Promise.all(this.#closing);
+      this.#current = await openInlineEngine(this.#store, this.#options());
+      return this.#current;
+    } catch (error) {
+      // Do not cache the failure: the store may be repaired before the next call.
+      this.#opening = undefined;
+      throw error;
+    }
+  }
+
+  /** Concurrent calls share one replay; if it fails, the next call tries again. */
+  #finishForDeadOwner(): Promise<void> {
+    this.#finishing ??= finishForDeadOwner(this.#store)
+      .then(() => {
+        this.#deadOwner = false;
+      })
+      .finally(() => {
+        this.#finishing = undefined;
+      });
+    return this.#finishing;
+  }
+}
