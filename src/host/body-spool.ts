@@ -49,8 +49,9 @@ export async function keepBody(
   return { body: fileBody(handle, bytes, cut), dispose: () => handle.close() };
 }
 
-async function openUnnamed(): Promise<FileHandle> {
-  const path = join(tmpdir(), `lockd-body-${randomUUID()}`);
+/** A private temporary file that has no name any more. */
+export async function openUnnamed(directory = tmpdir()): Promise<FileHandle> {
+  const path = join(directory, `lockd-body-${randomUUID()}`);
   const file = await open(path, "wx+", 0o600);
   await unlink(path);
   return file;

@@ -14,6 +14,8 @@ export interface LogOptions {
   readonly settings?: BlobSettings | undefined;
   /** Replace those of this machine. */
   readonly ports?: Partial<LogPorts> | undefined;
+  /** Holds the local caches. The user's by default, and none if `ports` bring their own blobs. */
+  readonly cacheDirectory?: string | undefined;
   /** Shared gear: fails at once if the newest checkpoint names an owner, to call it instead. */
   readonly stopsAtOwner?: boolean | undefined;
   /** Shared gear: the user awaits `log.catchUp` before each call, so reads need no request each. */

@@ -29,8 +29,12 @@ async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<Opene
   };
 }
 
-async function onLog(gear: Gear, encryption?: EncryptionOptions): Promise<OpenedStore> {
-  const log = { ports: { blobs: new MemoryBlobs(Date.now) } };
+async function onLog(
+  gear: Gear,
+  encryption?: EncryptionOptions,
+  cacheDirectory?: string,
+): Promise<OpenedStore> {
+  const log = { ports: { blobs: new MemoryBlobs(Date.now) }, cacheDirectory };
   let store = await openStore("aws://unused", { gear, encryption, log });
   return {
     store,
@@ -41,6 +45,17 @@ async function onLog(gear: Gear, encryption?: EncryptionOptions): Promise<Opened
     },
     close: () => store.close(),
   };
+}
+
+/** The log's owner with its cache in a file, which `reopen` continues. */
+async function onCachedLog(): Promise<OpenedStore> {
+  const cacheDirectory = await mkdtemp(path.join(tmpdir(), "lockd-cache-"));
+  const opened = await onLog("exclusive", undefined, cacheDirectory);
+  const close = async (): Promise<void> => {
+    await opened.close();
+    await rm(cacheDirectory, { recursive: true });
+  };
+  return { ...opened, close };
 }
 
 function inMemory(store: MemoryStore): OpenedStore {
@@ -63,6 +78,7 @@ describeStore("disk://, encrypted", async () => {
 });
 describeStore("a shared log, as a command", () => onLog("shared"));
 describeStore("a shared log, as its owner", () => onLog("exclusive"));
+describeStore("a shared log, cached in a file", onCachedLog);
 describeStore("a shared log, encrypted", async () => {
   const { pem } = await (await TestCa.make()).server();
   return onLog("exclusive", { bundle: pem });

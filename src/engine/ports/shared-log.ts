@@ -29,7 +29,17 @@ export interface LogStatus {
   readonly behindMs: number;
 }
 
+/** The files in which one process keeps its copy of the log's records. */
+export interface LogCache {
+  /** For what is derived from the records. It is deleted whenever the copy starts over. */
+  readonly directory: string;
+  /** Resolves when the files hold all that has been read so far. @throws StoreFailure */
+  saved(): Promise<void>;
+}
+
 export interface SharedLog {
+  /** Undefined if the records are only in memory. */
+  readonly cache?: LogCache | undefined;
   /** The time that all users of the store agree on. It never goes back. */
   readonly clock: Clock;
   /**

@@ -80,6 +80,9 @@ const setMeta =
   "INSERT INTO meta(key, value) VALUES(?, ?) " +
   "ON CONFLICT(key) DO UPDATE SET value = excluded.value";
 
+/** Above every name with the prefix, also one that goes on with the last character. */
+const prefixEnd = "@prefix || x'ff'";
+
 const texts = (objects: string) => ({
   begin: "BEGIN IMMEDIATE",
   view: "BEGIN",
@@ -93,11 +96,12 @@ const texts = (objects: string) => ({
     ON CONFLICT(name) DO UPDATE SET seq = excluded.seq, bytes = excluded.bytes`,
   delete: `DELETE FROM ${objects} WHERE name = ?`,
   list: `SELECT name FROM ${objects} WHERE name >= @from AND name > @after
-    AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit`,
+    AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,
   scan: `SELECT name, seq, bytes FROM ${objects} WHERE name >= @from AND name > @after
-    AND name < @prefix || char(1114111) ORDER BY name LIMIT @limit`,
+    AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,
   changes: `SELECT name, seq, bytes FROM ${objects}
     WHERE seq > ? AND ${isTracked} ORDER BY seq LIMIT ?`,
+  trackedAt: `SELECT 1 FROM ${objects} WHERE seq > 0 AND ${isTracked} LIMIT 1 OFFSET ?`,
   meta: "SELECT value FROM meta WHERE key = ?",
   setMeta,
   deleteMeta: "DELETE FROM meta WHERE key = ?",

@@ -41,6 +41,12 @@ interface Row {
   readonly seq: number;
 }
 
+interface MetaChange {
+  readonly key: string;
+  readonly from: string | undefined;
+  readonly to: string;
+}
+
 export class SqliteRows {
   readonly path: string;
   readonly #db: Database.Database;
@@ -157,9 +163,11 @@ export class SqliteRows {
   /**
    * Writes journal entries into the database. Those up to its last sequence are skipped: writing
    * them again could bring back what was changed or deleted since.
+   * @param change made in the same transaction, which fails as "corrupt" if the value is another
    */
-  writeMoved(rows: Iterable<JournalEntry>, lastSeq: number): void {
+  writeMoved(rows: Iterable<JournalEntry>, lastSeq: number, change?: MetaChange): void {
     this.#write(() => {
+      if (change !== undefined) this.#changeMeta(change);
       const known = this.lastSeq();
       for (const { name, bytes, seq } of rows) {
         if (seq <= known) continue;
@@ -192,6 +200,11 @@ export class SqliteRows {
     return this.#call(() =>
       scanPage(objectsOf(this.#statements.changes.iterate(after, limit + 1)), limit),
     );
+  }
+
+  /** True if more than `count` objects are tracked. Visits at most that many. */
+  tracksMoreThan(count: number): boolean {
+    return this.#call(() => this.#statements.trackedAt.get(count)) !== undefined;
   }
 
   getMeta(key: string): string | undefined {
@@ -264,6 +277,13 @@ export class SqliteRows {
     if (this.#isAlone || !isMainThread || hasRoom(this.path, smallRoom)) this.#db.close();
     // Exit before Node.js's clean-up closes the database; the log is durable as it is.
     else process.once("exit", () => process.exit());
+  }
+
+  #changeMeta({ key, from, to }: MetaChange): void {
+    if (this.getMeta(key) !== from) {
+      throw new StoreFailure("corrupt", `${this.path} was changed by another process`);
+    }
+    this.#statements.setMeta.run(key, to);
   }
 
   #perform(step: Step, seq: number): VersionTag | undefined {

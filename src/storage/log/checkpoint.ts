@@ -7,7 +7,7 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { ExactReads } from "../../bytes/exact-reads.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
+import { type ObjectPage, StoreFailure } from "../../engine/ports/store.ts";
 import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
 import { decodeHeaded, encodeHeaded, type LogMark } from "./log-frame.ts";
 
@@ -35,6 +35,16 @@ export function* encodeCheckpoint(
   const last = Buffer.alloc(offsetBytes);
   last.writeUIntLE(offset, 0, offsetBytes);
   yield Buffer.concat([Buffer.alloc(lengthBytes), encodeBlock(index), last]);
+}
+
+/** The records of all pages, for `encodeCheckpoint`. */
+export function* recordsOf(scan: (after?: string) => ObjectPage): Generator<JournalEntry> {
+  for (let after: string | undefined, more = true; more; ) {
+    const page = scan(after);
+    for (const { name, bytes, tag } of page.objects) yield { name, bytes, seq: Number(tag) };
+    after = page.objects.at(-1)?.name;
+    more = page.more;
+  }
 }
 
 function* inBlocks(records: Iterable<JournalEntry>): Generator<JournalEntry[]> {

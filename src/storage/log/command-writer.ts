@@ -19,6 +19,9 @@ const backOffTripsMax = 8;
 /** Plans that have lost every number for this long fail. */
 const losingMsMax = 60_000;
 
+/** Numbers lost in a row that show more commands than a store without a server serves well. */
+const crowdedLosses = 10;
+
 export class CommandWriter extends LogWriter {
   readonly isOwner = false;
   readonly #catchesUp: boolean;
@@ -135,6 +138,7 @@ export class CommandWriter extends LogWriter {
     this.#hasMetOthers = true;
     this.#yieldTurn(0, Math.min(backOffTrips * this.#losses, backOffTripsMax));
     this.#losses += 1;
+    if (this.#losses === crowdedLosses) this.line.node.onCrowded?.();
     this.#losingSinceMs ??= beganMs;
     if (beganMs - this.#losingSinceMs < losingMsMax) return;
     const detail = `others were faster for ${losingMsMax / 1000} s; this store needs a server`;

@@ -31,6 +31,8 @@ export interface LogNode {
   readonly requests: LogRequests;
   readonly replica: Replica;
   readonly writer: string;
+  /** Called each time a command has lost many numbers in a row to others. */
+  readonly onCrowded?: (() => void) | undefined;
 }
 
 /** What the listing of checkpoints showed when the line was opened. */
@@ -66,6 +68,7 @@ export class LogLine {
     this.checkpoint = start.checkpoint;
     this.#trustedAt = start.at;
     this.#endUpMs = node.requests.clock.upMs();
+    node.replica.onLost = (reason) => void this.end(reason);
   }
 
   get mark(): LogMark {

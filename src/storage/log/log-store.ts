@@ -46,6 +46,7 @@ export class LogStore implements LastingStore {
     this.label = line.label;
     this.capabilities = { exclusive: writer.isOwner, watch: false };
     this.log = {
+      cache: line.node.replica.cache,
       clock: line.node.requests.clock,
       catchUp: () => writer.catchUp(),
       ended: line.ended,

@@ -10,7 +10,7 @@ import {
 } from "../../engine/ports/store.ts";
 import type { JournalEntry } from "../frames/entry-frame.ts";
 import { MemoryRecords } from "../memory/memory-records.ts";
-import { encodeCheckpoint } from "./checkpoint.ts";
+import { encodeCheckpoint, recordsOf } from "./checkpoint.ts";
 import { beforeFirstFrame, type LogMark } from "./log-frame.ts";
 import type { MadeCheckpoint, Replica, StillRecords } from "./replica.ts";
 
@@ -41,6 +41,10 @@ export class MemoryReplica implements Replica {
 
   changesSince(cursor: string | undefined, limit: number): ChangePage {
     return this.#records.changesSince(cursor, limit, "the shared log");
+  }
+
+  hasMoreKeysThan(count: number): boolean {
+    return this.#records.changes.size > count;
   }
 
   take(entries: readonly JournalEntry[], mark: LogMark): void {
@@ -79,18 +83,10 @@ export class MemoryReplica implements Replica {
   }
 
   async checkpoint(): Promise<MadeCheckpoint> {
-    const body = Buffer.concat([...encodeCheckpoint(this.mark, this.#entries())]);
+    const records = recordsOf((after) => this.scan("", { after, limit: listLimitMax }));
+    const body = Buffer.concat([...encodeCheckpoint(this.mark, records)]);
     return { number: this.mark.number, body, close: async () => {} };
   }
 
   async close(): Promise<void> {}
-
-  *#entries(): Generator<JournalEntry> {
-    for (let after: string | undefined, more = true; more; ) {
-      const page = this.scan("", { after, limit: listLimitMax });
-      for (const { name, bytes, tag } of page.objects) yield { name, bytes, seq: Number(tag) };
-      after = page.objects.at(-1)?.name;
-      more = page.more;
-    }
-  }
 }

@@ -5,17 +5,20 @@ import { silentTelemetry } from "../../engine/ports/telemetry.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
+import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import type { LogNode } from "./log-line.ts";
 import { type LogPorts, logTimes, type RetryPolicy } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { certain, LogStandby } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
-import { MemoryReplica } from "./memory-replica.ts";
 import { type OpenLineOptions, openLine } from "./open-line.ts";
 
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;
+
+/** With more keys than this, a command says that the store wants a server. */
+const commandKeysMax = 100_000;
 
 const lookEveryMs = 500;
 
@@ -53,7 +56,7 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     retry: { ...(isS3 ? s3RetryDefault : retryDefault), ...settings.retry },
     ...given,
   };
-  const replica = new MemoryReplica();
+  const replica = await openReplica(url, options);
   const requests = new LogRequests(ports);
   return {
     requests,
@@ -78,11 +81,40 @@ export async function openLogStore(
   const node = await openNode(url, options);
   try {
     if (options.gear === "exclusive") return await takeAlone(node);
-    const { stopsAtOwner, catchesUp = false } = options.log ?? {};
-    const line = await certain(openLine(node, { founding: node.founding, stopsAtOwner }));
-    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: node.close });
+    return await openAsCommand(node, options);
   } catch (error) {
     await node.close();
+    throw error;
+  }
+}
+
+async function openAsCommand(node: OpenNode, options: OpenLastingOptions): Promise<LogStore> {
+  const { stopsAtOwner, catchesUp = false } = options.log ?? {};
+  const store = node.requests.ports.blobs.label;
+  let isAdvised = false;
+  const advise = (reason: string): void => {
+    const message = `${store} ${reason}; start 'lockd serve' on it, and commands will use that`;
+    if (!isAdvised) options.onNotice?.("storage.log.wants_server", { store, reason, message });
+    isAdvised = true;
+  };
+  const onCrowded = (): void => advise("has too many commands at once to be fast without a server");
+  const line = await againIfOutdated(() =>
+    certain(openLine({ ...node, onCrowded }, { founding: node.founding, stopsAtOwner })),
+  );
+  if (options.onNotice !== undefined && node.replica.hasMoreKeysThan(commandKeysMax)) {
+    advise("has more than 100,000 keys, which every command without a server has to load");
+  }
+  // Its user may keep an ended store for long, and the one that replaces it wants the cache.
+  line.ended.addEventListener("abort", () => queueMicrotask(() => void node.replica.close()));
+  return new LogStore(new CommandWriter(line, catchesUp), { onClosed: node.close });
+}
+
+/** The first attempt may find that the local cache is of no use. */
+async function againIfOutdated<T>(open: () => Promise<T>): Promise<T> {
+  try {
+    return await open();
+  } catch (error) {
+    if (error instanceof StoreFailure && error.kind === "outdated") return open();
     throw error;
   }
 }
@@ -92,7 +124,7 @@ async function takeAlone(node: OpenNode): Promise<LogStore> {
   const standby = new LogStandby(node, node.founding);
   const claim = { node: `command ${node.writer}`, endpoints: [], leaseMs: commandLeaseMs };
   for (let first: LogOwned | undefined; ; ) {
-    const taken = await standby.take(claim, node.close);
+    const taken = await againIfOutdated(() => standby.take(claim, node.close));
     if (!(taken instanceof LogOwned)) return taken;
     first ??= taken;
     if (taken.seen?.frame !== first.seen?.frame) throw taken;
@@ -104,7 +136,7 @@ async function takeAlone(node: OpenNode): Promise<LogStore> {
 export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["log"]) {
   const node = await openNode(url, { gear: "shared", log: options });
   try {
-    return (await openLine(node, {})).mark.keyNote;
+    return (await againIfOutdated(() => openLine(node, {}))).mark.keyNote;
   } finally {
     await node.close();
   }

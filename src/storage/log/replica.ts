@@ -1,10 +1,12 @@
 /** A node's copy of what the log says. It is only a cache: losing it loses nothing. */
+import type { LogCache } from "../../engine/ports/shared-log.ts";
 import type {
   ChangePage,
   NamePage,
   ObjectPage,
   PageOptions,
   StoredObject,
+  StoreFailure,
   VersionTag,
 } from "../../engine/ports/store.ts";
 import type { BlobBody } from "../blobs/blobs.ts";
@@ -29,12 +31,21 @@ export interface MadeCheckpoint {
 export interface Replica {
   /** The last frame that it holds; `beforeFirstFrame` if it is empty. */
   readonly mark: LogMark;
+  /** Undefined while the records are only in memory. Another one after each `replace`. */
+  readonly cache?: LogCache | undefined;
+  /**
+   * Called, with a failure "outdated", when the replica turns out to be damaged. It is empty from
+   * then on, and of use again after `replace`.
+   */
+  onLost?: ((reason: StoreFailure) => void) | undefined;
   get(name: string): StoredObject | undefined;
   getMany(names: readonly string[]): readonly (StoredObject | undefined)[];
   tagOf(name: string): VersionTag | undefined;
   list(prefix: string, options: PageOptions): NamePage;
   scan(prefix: string, options: PageOptions): ObjectPage;
   changesSince(cursor: string | undefined, limit: number): ChangePage;
+  /** For advice only: it may miss the latest frames. */
+  hasMoreKeysThan(count: number): boolean;
   /**
    * Takes over one frame that counts, together with its mark. Never fails. The entries' bytes may
    * be views of a larger buffer, which nobody changes.

@@ -21,11 +21,12 @@ import {
   type JournalEntry,
   tagAfter,
 } from "../../frames/entry-frame.ts";
+import { isTransient } from "../../frames/move-queue.ts";
 import { storeFailureOf } from "../sqlite-failure.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";
 import { Overlay } from "./overlay.ts";
 import { moveSegment } from "./recover-journal.ts";
-import { isTransient, Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
+import { Mover, SealedSegments, type SegmentMover } from "./sealed-segments.ts";
 import {
   frameBytesLimit,
   type JournalFiles,

@@ -24,12 +24,17 @@ interface PageOf<T extends { readonly name: string }> {
   readonly more: boolean;
 }
 
+export type ReadRows = Pick<
+  SqliteRows,
+  "get" | "getMany" | "list" | "scan" | "changes" | "lastSeq"
+>;
+
 export class JournaledRows {
-  readonly #rows: SqliteRows;
+  readonly #rows: ReadRows;
   readonly #overlay: Overlay;
   readonly #label: string;
 
-  constructor(rows: SqliteRows, overlay: Overlay, label: string) {
+  constructor(rows: ReadRows, overlay: Overlay, label: string) {
     this.#rows = rows;
     this.#overlay = overlay;
     this.#label = label;

@@ -11,9 +11,10 @@ if (parentPort !== null) moveSegments(parentPort);
 function moveSegments(port: MessagePort): void {
   // Opened by the first request, so that a busy database fails that request and it is retried.
   let rows: SqliteRows | undefined;
-  answerRequests(port, databasePath, (request: MoveRequest) => {
+  answerRequests(port, databasePath, async (request: MoveRequest) => {
     if (request.kind === "stop") return rows?.close();
     rows ??= SqliteRows.open({ path: databasePath });
-    return moveSegment(request.file, rows);
+    if (request.kind === "move") return moveSegment(request.file, rows);
+    return (await import("../../log/cache/cache-file.ts")).performJob(rows, request.job);
   });
 }

@@ -12,11 +12,7 @@ import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts"
 import { queuedBytesMax } from "../../../../src/storage/disk/journal/journal-writer.ts";
 import { Overlay } from "../../../../src/storage/disk/journal/overlay.ts";
 import { moveSegment } from "../../../../src/storage/disk/journal/recover-journal.ts";
-import {
-  Mover,
-  type SegmentMover,
-  unmovedSegmentsMax,
-} from "../../../../src/storage/disk/journal/sealed-segments.ts";
+import { Mover, type SegmentMover } from "../../../../src/storage/disk/journal/sealed-segments.ts";
 import { segmentBytesDefault } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
   encodeSegmentHeader,
@@ -24,6 +20,7 @@ import {
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
+import { unmovedSegmentsMax } from "../../../../src/storage/frames/move-queue.ts";
 import { until } from "../../../support/until.ts";
 import { any, CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";
 

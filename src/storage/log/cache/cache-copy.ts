@@ -1,0 +1,301 @@
+/**
+ * One unbroken copy of a log's records in SQLite. Frames gather in an overlay and are moved in
+ * segments, each with its mark in one transaction. A crash therefore leaves the state after some
+ * earlier frame, and the log has the rest.
+ */
+import path from "node:path";
+import type { LogCache } from "../../../engine/ports/shared-log.ts";
+import { StoreFailure, type VersionTag } from "../../../engine/ports/store.ts";
+import { JournaledRows } from "../../disk/journal/journaled-rows.ts";
+import { Overlay } from "../../disk/journal/overlay.ts";
+import { hasMoverProgram, Mover } from "../../disk/journal/sealed-segments.ts";
+import { storeFailureOf, whenFree } from "../../disk/sqlite-failure.ts";
+import { SqliteRows } from "../../disk/sqlite-rows.ts";
+import { type JournalEntry, tagAfter } from "../../frames/entry-frame.ts";
+import { isTransient, MoveQueue } from "../../frames/move-queue.ts";
+import { sequenceOf } from "../../pages.ts";
+import { beforeFirstFrame, type LogMark } from "../log-frame.ts";
+import type { MadeCheckpoint, Replica, StillRecords } from "../replica.ts";
+import {
+  type CacheJob,
+  type CacheState,
+  checkedRows,
+  performJob,
+  stampCopy,
+  stateOf,
+  takeJob,
+  type WrittenCheckpoint,
+} from "./cache-file.ts";
+import { removeCopy } from "./cache-slot.ts";
+
+/** A segment is sealed at this weight, or this long after its first frame. */
+const segmentBytes = 2 * 1024 * 1024;
+const segmentMsMax = 2_000;
+
+/** What an entry costs in memory beyond its name and bytes. */
+const entryWeight = 128;
+
+interface Segment {
+  readonly path: string;
+  readonly entries: readonly JournalEntry[];
+  readonly from: CacheState | undefined;
+  readonly to: CacheState;
+}
+
+export class CacheCopy implements Omit<Replica, "replace"> {
+  readonly cache: LogCache;
+  mark: LogMark;
+  /** True from the start of `load` until it has succeeded. */
+  isLoading = false;
+  readonly #rows: SqliteRows;
+  readonly #overlay: Overlay;
+  readonly #stored: JournaledRows;
+  readonly #queue: MoveQueue<Segment>;
+  readonly #mover: Mover;
+  /** A thread of its own: frames have to be moved while a checkpoint is made. */
+  readonly #checkpointer: Mover;
+  readonly #lost: (cause: StoreFailure) => StoreFailure;
+  readonly #hasThreads = hasMoverProgram();
+  /** The segment that is being filled: the last write of each name. */
+  #open = new Map<string, JournalEntry>();
+  #openBytes = 0;
+  /** After the last sealed segment. */
+  #state: CacheState | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #isMoverStarted = false;
+  /** True from the store's first key note to its second, while plaintext is being replaced. */
+  #isConverting = false;
+  #isDiscarded = false;
+  #closed: Promise<void> | undefined;
+
+  /**
+   * @param parts `seq` is that of the rows once they are loaded. `lost` is called with damage, and
+   * returns what to throw.
+   */
+  constructor(
+    rows: SqliteRows,
+    parts: { readonly seq: number; lost(cause: StoreFailure): StoreFailure },
+  ) {
+    this.cache = { directory: path.dirname(rows.path), saved: () => this.#saved() };
+    this.#rows = rows;
+    this.#lost = parts.lost;
+    this.#state = stateOf(rows);
+    this.mark = this.#state?.mark ?? beforeFirstFrame;
+    this.#overlay = new Overlay(parts.seq);
+    this.#stored = new JournaledRows(checkedRows(rows), this.#overlay, "the shared log");
+    this.#mover = new Mover(rows.path);
+    this.#checkpointer = new Mover(rows.path);
+    this.#queue = new MoveQueue({
+      move: (segment) => this.#move(segment),
+      moved: ({ entries, to }) => {
+        const names = entries.map(({ name }) => name);
+        if (to.mark !== undefined) this.#overlay.drop(names, to.mark.seq);
+      },
+      stop: () => this.#mover.stop(),
+    });
+  }
+
+  get: Replica["get"] = (name) => this.#read(() => this.#stored.get(name));
+  getMany: Replica["getMany"] = (names) => this.#read(() => this.#stored.getMany(names));
+  list: Replica["list"] = (prefix, page) => this.#read(() => this.#stored.list(prefix, page));
+  scan: Replica["scan"] = (prefix, page) => this.#read(() => this.#stored.scan(prefix, page));
+
+  tagOf(name: string): VersionTag | undefined {
+    const fresh = this.#overlay.get(name);
+    return fresh === undefined ? this.#read(() => this.#rows.tagOf(name)) : tagAfter(fresh);
+  }
+
+  changesSince(cursor: string | undefined, limit: number): ReturnType<Replica["changesSince"]> {
+    // A foreign cursor is "corrupt" too, but no fault of the file.
+    sequenceOf(cursor, this.mark.seq, "the shared log");
+    return this.#read(() => this.#stored.changesSince(cursor, limit));
+  }
+
+  hasMoreKeysThan(count: number): boolean {
+    return this.mark.seq > count && this.#read(() => this.#rows.tracksMoreThan(count));
+  }
+
+  take(entries: readonly JournalEntry[], mark: LogMark): void {
+    if (this.#closed !== undefined) return;
+    const before = this.mark;
+    this.mark = mark;
+    for (const entry of entries) this.#overlay.add(entry);
+    this.#gather(entries);
+    const isRekeyed = before.keyNote !== mark.keyNote;
+    if (isRekeyed) this.#isConverting = before.keyNote === undefined && before.seq > 0;
+    if (isRekeyed || this.#openBytes >= segmentBytes) this.#seal(mark);
+    else this.#timer ??= setTimeout(() => this.#sealWhenIdle(), segmentMsMax).unref();
+  }
+
+  room(): Promise<void> | undefined {
+    return this.#queue.hasRoom ? undefined : this.#explained(this.#queue.room());
+  }
+
+  /** Fills a new copy. It has no mark, and is thus of no use after a crash, until the end. */
+  async load(...[{ mark }, blocks]: Parameters<Replica["replace"]>): Promise<void> {
+    this.isLoading = true;
+    for await (const block of blocks) {
+      this.#gather(block);
+      if (this.#openBytes < segmentBytes) continue;
+      this.#seal(undefined);
+      await this.room();
+    }
+    this.mark = mark;
+    await this.#saved();
+    this.isLoading = false;
+  }
+
+  async still(): Promise<StillRecords> {
+    await this.#saved();
+    const rows = await this.#explained(whenFree(() => this.#openStill()));
+    const checked = checkedRows(rows);
+    const read = <T>(look: () => T): T => this.#checked(look);
+    return {
+      get: (name) => read(() => checked.get(name)),
+      scan: (prefix, { after, limit }) => read(() => checked.scan(prefix, after, limit)),
+      close: () => rows.close(),
+    };
+  }
+
+  async checkpoint(): Promise<MadeCheckpoint> {
+    const { openUnnamed, fileBody } = await import("../../../host/body-spool.ts");
+    await this.#saved();
+    const file = await this.#explained(openUnnamed(this.cache.directory));
+    try {
+      this.#refuseWhenClosed();
+      const job: CacheJob = { kind: "checkpoint", descriptor: file.fd };
+      const written = this.#hasThreads ? this.#checkpointer.perform(job) : this.#performHere(job);
+      const { number, size } = (await this.#explained(written)) as WrittenCheckpoint;
+      const body = fileBody(file, size, () => new Error("the checkpoint's file became shorter"));
+      return { number, body: { size, open: () => body }, close: () => file.close() };
+    } catch (error) {
+      await file.close();
+      throw error;
+    }
+  }
+
+  /** Closes the copy and deletes it. Never fails. */
+  discard(): Promise<void> {
+    this.#isDiscarded = true;
+    return this.close();
+  }
+
+  /** Never fails: what cannot be saved is read from the log again. */
+  close(): Promise<void> {
+    this.#isDiscarded ||= this.#isConverting || this.isLoading;
+    this.#closed ??= Promise.resolve().then(() => this.#close());
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    if (this.#state?.mark !== this.mark) this.#seal(this.mark);
+    await Promise.all([this.#queue.close(), this.#checkpointer.stop()]);
+    this.#rows.close();
+    if (this.#isDiscarded) await removeCopy(this.cache.directory);
+    else stampCopy(this.cache.directory);
+  }
+
+  #gather(entries: readonly JournalEntry[]): void {
+    for (const entry of entries) {
+      this.#open.set(entry.name, entry);
+      this.#openBytes += entryWeight + entry.name.length + (entry.bytes?.length ?? 0);
+    }
+  }
+
+  #seal(mark: LogMark | undefined): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    const from = this.#state;
+    const entries = [...this.#open.values()];
+    this.#state = { moves: (from?.moves ?? 0) + 1, mark };
+    this.#open = new Map();
+    this.#openBytes = 0;
+    this.#queue.add({ path: this.#rows.path, entries, from, to: this.#state });
+  }
+
+  /** Small segments behind a slow one would only use up the room. */
+  #sealWhenIdle(): void {
+    if (this.#queue.isEmpty) this.#seal(this.mark);
+    else this.#timer?.refresh();
+  }
+
+  async #saved(): Promise<void> {
+    this.#refuseWhenClosed();
+    if (this.#state?.mark !== this.mark) {
+      await this.room();
+      this.#refuseWhenClosed();
+      if (this.#state?.mark !== this.mark) this.#seal(this.mark);
+    }
+    await this.#explained(this.#queue.moved());
+  }
+
+  async #move({ entries, from, to }: Segment): Promise<void> {
+    if (this.#isDiscarded) return;
+    const job = takeJob(entries, { from, to });
+    // Starting a thread takes longer than a short command's only segment, or an empty one.
+    const isBrief = this.#closed !== undefined || (from === undefined && entries.length === 0);
+    this.#isMoverStarted ||= this.#hasThreads && !isBrief;
+    try {
+      await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));
+      // If the file was deleted, the mover has written to another than the one that is read.
+      if (stateOf(this.#rows)?.moves !== to.moves) throw this.#replaced();
+    } catch (error) {
+      const failure = storeFailureOf(error, this.#rows.path);
+      throw isTransient(failure) ? failure : this.#lost(failure);
+    }
+  }
+
+  async #performHere(job: CacheJob): Promise<unknown> {
+    return performJob(this.#rows, job);
+  }
+
+  #openStill(): SqliteRows {
+    const rows = SqliteRows.open({ path: this.#rows.path, readonly: true });
+    try {
+      rows.standStill();
+      if (stateOf(rows)?.mark === undefined) throw this.#replaced();
+      return rows;
+    } catch (error) {
+      rows.close();
+      throw error;
+    }
+  }
+
+  #read<T>(look: () => T): T {
+    this.#refuseWhenClosed();
+    return this.#checked(look);
+  }
+
+  #checked<T>(look: () => T): T {
+    try {
+      return look();
+    } catch (error) {
+      throw this.#explain(error);
+    }
+  }
+
+  #explained<T>(work: Promise<T>): Promise<T> {
+    return work.catch((error: unknown) => Promise.reject(this.#explain(error)));
+  }
+
+  #explain(error: unknown): StoreFailure {
+    const failure = storeFailureOf(error, this.#rows.path);
+    if (failure.kind === "outdated" || failure.kind === "unavailable") return failure;
+    return failure.kind === "full" ? cacheFull(failure) : this.#lost(failure);
+  }
+
+  #replaced(): StoreFailure {
+    return new StoreFailure("corrupt", `${this.#rows.path} was deleted or replaced`);
+  }
+
+  #refuseWhenClosed(): void {
+    if (this.#closed === undefined) return;
+    throw new StoreFailure("outdated", `the local cache ${this.cache.directory} was closed`);
+  }
+}
+
+export function cacheFull(cause: StoreFailure): StoreFailure {
+  const advice = "the store has lost nothing; free some space, or set LOCKD_CACHE_DIR";
+  const detail = `no room for the local cache (${cause.message}); ${advice}`;
+  return new StoreFailure("full", detail, { cause });
+}

@@ -1,0 +1,200 @@
+/**
+ * The database of a cache: the rows of a disk store, with the log's mark beside them. Each row ends
+ * in a checksum, because a checkpoint would carry damage from here into the store for good.
+ */
+import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { crc32 } from "node:zlib";
+import { freeBytes } from "../../../bytes/free-bytes.ts";
+import {
+  listLimitMax,
+  type ObjectPage,
+  type StoredObject,
+  StoreFailure,
+} from "../../../engine/ports/store.ts";
+import type { ReadRows } from "../../disk/journal/journaled-rows.ts";
+import { noteWhereabouts } from "../../disk/ownership.ts";
+import { storeFailureOf } from "../../disk/sqlite-failure.ts";
+import { SqliteRows } from "../../disk/sqlite-rows.ts";
+import { decodeFrame, encodeFrame, type JournalEntry } from "../../frames/entry-frame.ts";
+import { encodeCheckpoint, recordsOf } from "../checkpoint.ts";
+import type { LogMark } from "../log-frame.ts";
+import { databaseOf, erasedFileOf, textOf } from "./cache-place.ts";
+
+/** Its value is a `CacheState` as JSON. A lockd that lays out its rows otherwise takes another. */
+const stateKey = "cache 1";
+const sumBytes = 4;
+const salt = 1;
+
+/** Changes with every transaction. Without a mark, a checkpoint is still being loaded. */
+export interface CacheState {
+  readonly moves: number;
+  readonly mark?: LogMark | undefined;
+}
+
+/** What takes too long for the event loop. */
+export type CacheJob =
+  | {
+      readonly kind: "take";
+      readonly frame: Uint8Array;
+      readonly from: CacheState | undefined;
+      readonly to: CacheState;
+    }
+  | { readonly kind: "checkpoint"; readonly descriptor: number };
+
+export interface WrittenCheckpoint {
+  readonly number: number;
+  readonly size: number;
+}
+
+export function takeJob(
+  entries: readonly JournalEntry[],
+  states: { readonly from: CacheState | undefined; readonly to: CacheState },
+): CacheJob {
+  return { kind: "take", frame: encodeFrame(entries, salt), ...states };
+}
+
+/** May be repeated after a failure. @throws StoreFailure, file system errors */
+export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint | undefined {
+  if (job.kind === "checkpoint") return rows.inOneView(() => writeCheckpoint(rows, job.descriptor));
+  const frame = Buffer.from(job.frame.buffer, job.frame.byteOffset, job.frame.length);
+  const entries = decodeFrame(frame, 0, salt)?.entries;
+  if (entries === undefined) throw damaged(rows);
+  const change = { key: stateKey, from: JSON.stringify(job.from), to: JSON.stringify(job.to) };
+  if (rows.getMeta(stateKey) !== change.to) {
+    rows.writeMoved(withSums(entries), job.to.mark?.seq ?? 0, change);
+  }
+  freeBytes(frame);
+  eraseOldData(rows, job.to.mark?.keyNote);
+  return undefined;
+}
+
+export function stateOf(rows: SqliteRows): CacheState | undefined {
+  const text = rows.getMeta(stateKey);
+  return text === undefined ? undefined : (JSON.parse(text) as CacheState);
+}
+
+/** @throws StoreFailure, file system errors */
+export function createCopy(copy: string, keyNote: string | undefined): SqliteRows {
+  if (keyNote !== undefined) writeFileSync(erasedFileOf(copy), keyNote, { mode: 0o600 });
+  const rows = SqliteRows.open({ path: databaseOf(copy) });
+  try {
+    noteWhereabouts(rows);
+    return rows;
+  } catch (error) {
+    rows.close();
+    throw error;
+  }
+}
+
+/** Undefined for one that is unfinished, damaged, copied, or was changed since it was closed. */
+export function reopenCopy(copy: string): SqliteRows | undefined {
+  let rows: SqliteRows | undefined;
+  try {
+    const stamp = stampOf(copy);
+    if ((textOf(stampFileOf(copy)) ?? stamp) !== stamp) return undefined;
+    rmSync(stampFileOf(copy), { force: true });
+    rows = SqliteRows.open({ path: databaseOf(copy) });
+    if (!noteWhereabouts(rows) && stateOf(rows)?.mark?.seq === rows.lastSeq()) return rows;
+  } catch {
+    // Whatever is wrong with it, the log has the same records.
+  }
+  rows?.close();
+  return undefined;
+}
+
+/** To be called when the last connection has been closed. Never fails. */
+export function stampCopy(copy: string): void {
+  try {
+    if (existsSync(`${databaseOf(copy)}-wal`)) return;
+    writeFileSync(stampFileOf(copy), stampOf(copy), { mode: 0o600 });
+  } catch {
+    // It then counts as a copy whose process has crashed.
+  }
+}
+
+/** The rows without their checksums. Reads throw StoreFailure "corrupt" where one does not fit. */
+export function checkedRows(rows: SqliteRows): ReadRows {
+  const checked = (name: string, { bytes, tag }: StoredObject): StoredObject => {
+    const end = bytes.length - sumBytes;
+    const value = bytes.subarray(0, end);
+    if (end < 0 || (bytes as Buffer).readUInt32LE(end) !== sumOf(name, Number(tag), value)) {
+      throw damaged(rows);
+    }
+    return { bytes: value, tag };
+  };
+  const page = ({ objects, more }: ObjectPage): ObjectPage => ({
+    objects: objects.map((one) => ({ name: one.name, ...checked(one.name, one) })),
+    more,
+  });
+  return {
+    get(name) {
+      const found = rows.get(name);
+      return found && checked(name, found);
+    },
+    getMany: (names) => rows.getMany(names).map((one, at) => one && checked(names[at] ?? "", one)),
+    list: (...given) => rows.list(...given),
+    scan: (...given) => page(rows.scan(...given)),
+    changes: (...given) => page(rows.changes(...given)),
+    lastSeq: () => rows.lastSeq(),
+  };
+}
+
+function* withSums(entries: readonly JournalEntry[]): Generator<JournalEntry> {
+  for (const { name, seq, bytes } of entries) {
+    const whole = bytes && Buffer.allocUnsafe(bytes.length + sumBytes);
+    if (bytes !== undefined) {
+      whole?.set(bytes);
+      whole?.writeUInt32LE(sumOf(name, seq, bytes), bytes.length);
+    }
+    yield { name, seq, bytes: whole };
+  }
+}
+
+function sumOf(name: string, seq: number, bytes: Uint8Array): number {
+  const ofName = crc32(name, seq >>> 0);
+  // zlib takes an empty buffer without memory behind it for a request to start over.
+  return bytes.length === 0 ? ofName : crc32(bytes, ofName);
+}
+
+function writeCheckpoint(rows: SqliteRows, descriptor: number): WrittenCheckpoint {
+  const mark = stateOf(rows)?.mark;
+  if (mark === undefined) throw damaged(rows);
+  const checked = checkedRows(rows);
+  const records = recordsOf((after) => checked.scan("", after, listLimitMax));
+  let size = 0;
+  for (const chunk of encodeCheckpoint(mark, records)) {
+    writeFileSync(descriptor, chunk);
+    size += chunk.length;
+  }
+  return { number: mark.number, size };
+}
+
+/** After the store's keys have changed. What a reader or a full disk prevents is tried again. */
+function eraseOldData(rows: SqliteRows, keyNote: string | undefined): void {
+  if (keyNote === undefined) return;
+  const copy = path.dirname(rows.path);
+  const erased = textOf(erasedFileOf(copy));
+  if (erased === keyNote) return;
+  try {
+    // Only an index from before the first key note is plaintext.
+    if (erased === undefined) rmSync(path.join(copy, "index"), { recursive: true, force: true });
+    rows.eraseOldData();
+    writeFileSync(erasedFileOf(copy), keyNote, { mode: 0o600 });
+  } catch (error) {
+    if (storeFailureOf(error, copy).kind === "corrupt") throw error;
+  }
+}
+
+function stampFileOf(copy: string): string {
+  return path.join(copy, "closed");
+}
+
+function stampOf(copy: string): string {
+  const { ino, size, ctimeNs } = statSync(databaseOf(copy), { bigint: true });
+  return `${ino}:${size}:${ctimeNs}`;
+}
+
+function damaged(rows: SqliteRows): StoreFailure {
+  return new StoreFailure("corrupt", `${rows.path} is damaged`);
+}

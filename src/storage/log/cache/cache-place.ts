@@ -1,0 +1,85 @@
+/**
+ * Where the caches of shared logs live: `<root>/<store>/<slot>/<copy>/lockd.db`. One process at a
+ * time holds a slot. A copy is never repaired or started over: the next one gets another name, so
+ * nothing that still has the old one open can touch it. Nothing in here loads SQLite.
+ */
+import { hash } from "node:crypto";
+import { readdirSync, readFileSync, statSync } from "node:fs";
+import path from "node:path";
+import type { LogUrl } from "../../store-url.ts";
+
+const storeName = /^[0-9a-f]{32}$/;
+const slotName = /^[0-9]+$/;
+const copyName = /^copy-/;
+
+/** Undefined for a user without a home. */
+export function cacheRoot(env: Readonly<Record<string, string | undefined>>): string | undefined {
+  const { LOCKD_CACHE_DIR: chosen, XDG_CACHE_HOME: base = "", HOME: home = "" } = env;
+  if (chosen) return path.resolve(chosen);
+  if (path.isAbsolute(base)) return path.join(base, "lockd");
+  return path.isAbsolute(home) ? path.join(home, ".cache", "lockd") : undefined;
+}
+
+/** The directory of one store's slots. A renewed SAS token leads to the same one. */
+export function storeDirectory(root: string, url: LogUrl): string {
+  return path.join(root, hash("sha256", JSON.stringify({ ...url, sas: undefined })).slice(0, 32));
+}
+
+export function storesIn(root: string): string[] {
+  return below(root, storeName);
+}
+
+export function slotOf(store: string, number: number): string {
+  return path.join(store, String(number));
+}
+
+export function slotsIn(store: string): string[] {
+  return below(store, slotName);
+}
+
+export function copiesIn(slot: string): string[] {
+  return below(slot, copyName);
+}
+
+export function databaseOf(copy: string): string {
+  return path.join(copy, "lockd.db");
+}
+
+/** Holds the key note since which the copy has no older data, not even in unused space. */
+export function erasedFileOf(copy: string): string {
+  return path.join(copy, "erased");
+}
+
+/** Undefined if the file cannot be read. */
+export function textOf(file: string): string | undefined {
+  try {
+    return readFileSync(file, "utf8");
+  } catch {
+    return undefined;
+  }
+}
+
+/** Bytes of the slot's database; 0 if it has none. */
+export function sizeOfSlot(slot: string): number {
+  const [copy] = copiesIn(slot);
+  try {
+    return copy === undefined ? 0 : statSync(databaseOf(copy)).size;
+  } catch {
+    return 0;
+  }
+}
+
+/** The slots that may hold plaintext, or data under keys that the store has given up. */
+export function slotsWithOldData(store: string, keyNote: string): string[] {
+  const isOld = (copy: string): boolean => textOf(erasedFileOf(copy)) !== keyNote;
+  return slotsIn(store).filter((slot) => copiesIn(slot).some(isOld));
+}
+
+function below(directory: string, name: RegExp): string[] {
+  try {
+    const names = readdirSync(directory).filter((one) => name.test(one));
+    return names.map((one) => path.join(directory, one));
+  } catch {
+    return [];
+  }
+}

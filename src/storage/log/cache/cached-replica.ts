@@ -1,0 +1,169 @@
+/**
+ * The replica of a process: in a file where that pays and is possible, else in memory. A server
+ * always wants the file. A command wants it only for a store so large that loading its checkpoint
+ * takes longer than loading SQLite.
+ */
+import type { LogCache } from "../../../engine/ports/shared-log.ts";
+import { StoreFailure } from "../../../engine/ports/store.ts";
+import type { OpenLastingOptions } from "../../lasting-store.ts";
+import type { LogUrl } from "../../store-url.ts";
+import type { LogMark } from "../log-frame.ts";
+import { MemoryReplica } from "../memory-replica.ts";
+import type { Replica } from "../replica.ts";
+import type { CacheCopy } from "./cache-copy.ts";
+import { cacheRoot, sizeOfSlot, slotOf, slotsWithOldData, storeDirectory } from "./cache-place.ts";
+import type { FileCache } from "./file-cache.ts";
+
+/** A command makes a cache for a checkpoint of this size, and opens a database of that size. */
+export const checkpointBytesMin = 256 * 1024;
+const databaseBytesMin = 256 * 1024;
+
+/** Servers of one store on one machine that get a file. Commands use only the first slot. */
+const slotsMax = 16;
+
+/** Never fails: a cache that cannot be had is done without. */
+export async function openReplica(url: LogUrl, options: OpenLastingOptions): Promise<Replica> {
+  const { cacheDirectory, ports, settings } = options.log ?? {};
+  // The URL says nothing about blobs that the caller brings along.
+  if (cacheDirectory === undefined && ports?.blobs !== undefined) return new MemoryReplica();
+  const root = cacheDirectory ?? cacheRoot(settings?.env ?? process.env);
+  if (root === undefined) {
+    noteUnusable(options, "there is no home directory");
+    return new MemoryReplica();
+  }
+  const replica = new CachedReplica(storeDirectory(root, url), options);
+  await replica.reopen();
+  return replica;
+}
+
+class CachedReplica implements Replica {
+  onLost: Replica["onLost"];
+  readonly #store: string;
+  readonly #options: OpenLastingOptions;
+  readonly #isCommand: boolean;
+  #records: Omit<Replica, "replace"> = new MemoryReplica();
+  #files: FileCache | undefined;
+  /** True once a new file has failed, so that the next attempt does without one. */
+  #hasGivenUp = false;
+  #sweeping: Promise<void> = Promise.resolve();
+  #closed: Promise<void> | undefined;
+
+  constructor(store: string, options: OpenLastingOptions) {
+    this.#store = store;
+    this.#options = options;
+    this.#isCommand = options.gear === "shared";
+  }
+
+  get mark(): LogMark {
+    return this.#records.mark;
+  }
+
+  get cache(): LogCache | undefined {
+    return this.#records.cache;
+  }
+
+  get: Replica["get"] = (name) => this.#records.get(name);
+  getMany: Replica["getMany"] = (names) => this.#records.getMany(names);
+  tagOf: Replica["tagOf"] = (name) => this.#records.tagOf(name);
+  list: Replica["list"] = (prefix, options) => this.#records.list(prefix, options);
+  scan: Replica["scan"] = (prefix, options) => this.#records.scan(prefix, options);
+  changesSince: Replica["changesSince"] = (...given) => this.#records.changesSince(...given);
+  hasMoreKeysThan: Replica["hasMoreKeysThan"] = (count) => this.#records.hasMoreKeysThan(count);
+  room: Replica["room"] = () => this.#records.room();
+  still: Replica["still"] = () => this.#records.still();
+  checkpoint: Replica["checkpoint"] = () => this.#records.checkpoint();
+
+  take(...[entries, mark]: Parameters<Replica["take"]>): void {
+    const isRekeyed = mark.keyNote !== this.mark.keyNote;
+    this.#records.take(entries, mark);
+    if (isRekeyed) this.#sweep(mark.keyNote);
+  }
+
+  async reopen(): Promise<void> {
+    if (this.#isCommand && sizeOfSlot(slotOf(this.#store, 0)) < databaseBytesMin) return;
+    // What stands in the way here does so again in `replace`, which reports it.
+    const copy = await this.#withFiles((files) => files.reopen()).catch(() => undefined);
+    this.#records = copy ?? this.#records;
+  }
+
+  async replace(...[checkpoint, blocks]: Parameters<Replica["replace"]>): Promise<void> {
+    const memory = new MemoryReplica();
+    this.#records = memory;
+    const copy = await this.#newCopy(checkpoint);
+    this.#sweep(checkpoint.mark.keyNote);
+    if (copy === undefined) return memory.replace(checkpoint, blocks);
+    try {
+      await copy.load(checkpoint, blocks);
+      this.#records = copy;
+    } catch (error) {
+      await copy.discard();
+      const isFull = error instanceof StoreFailure && error.kind === "full";
+      throw isFull && this.#isCommand ? this.#lost(copy, error) : error;
+    }
+  }
+
+  /** Never fails. */
+  close(): Promise<void> {
+    this.#closed ??= (async () => {
+      await this.#files?.close();
+      this.#sweep(this.mark.keyNote);
+      await this.#sweeping;
+    })();
+    return this.#closed;
+  }
+
+  async #newCopy({ mark, size }: Parameters<Replica["replace"]>[0]) {
+    const isWanted = !this.#isCommand || size >= checkpointBytesMin || this.#files !== undefined;
+    if (!isWanted || this.#hasGivenUp) return undefined;
+    try {
+      const copy = await this.#withFiles((files) => files.renew(mark));
+      if (this.#closed === undefined) return copy;
+    } catch (error) {
+      noteUnusable(this.#options, error instanceof Error ? error.message : String(error));
+    }
+    await this.#files?.close();
+    return undefined;
+  }
+
+  /** Loads SQLite, which an application that has bundled lockd may lack. */
+  async #withFiles<T>(use: (files: FileCache) => Promise<T>): Promise<T> {
+    const { FileCache } = await import("./file-cache.ts");
+    this.#files ??= new FileCache({
+      store: this.#store,
+      slots: this.#isCommand ? 1 : slotsMax,
+      lost: (copy, cause) => this.#lost(copy, cause),
+    });
+    return use(this.#files);
+  }
+
+  #lost(copy: CacheCopy, cause: StoreFailure): StoreFailure {
+    const detail = `the local cache was thrown away: ${cause.message}`;
+    const reason = new StoreFailure("outdated", detail, { cause });
+    if (copy === this.#records) {
+      this.#records = new MemoryReplica();
+      this.#options.onNotice?.("storage.log.cache_discarded", { reason: cause.message });
+      this.onLost?.(reason);
+    } else if (copy.isLoading && !this.#hasGivenUp) {
+      this.#hasGivenUp = true;
+      noteUnusable(this.#options, cause.message);
+    }
+    return reason;
+  }
+
+  /** Empties the caches of this store that nobody holds and that are older than its keys. */
+  #sweep(keyNote: string | undefined): void {
+    if (keyNote === undefined) return;
+    const sweep = async (): Promise<void> => {
+      const slots = slotsWithOldData(this.#store, keyNote);
+      if (slots.length > 0) await (await import("./cache-slot.ts")).emptySlots(slots);
+    };
+    this.#sweeping = this.#sweeping.then(sweep).catch(() => {});
+  }
+}
+
+/** Only worth saying for a server, which then needs memory for the whole store. */
+function noteUnusable({ gear, onNotice }: OpenLastingOptions, reason: string): void {
+  if (gear === "shared") return;
+  const advice = "all records are kept in memory; set LOCKD_CACHE_DIR to a local directory";
+  onNotice?.("storage.log.cache_unusable", { reason, advice });
+}

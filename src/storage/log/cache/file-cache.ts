@@ -1,0 +1,77 @@
+/** A process's cache of one store: the slot that it holds, and the copy in it. */
+import path from "node:path";
+import type { StoreFailure } from "../../../engine/ports/store.ts";
+import { storeFailureOf } from "../../disk/sqlite-failure.ts";
+import type { SqliteRows } from "../../disk/sqlite-rows.ts";
+import type { LogMark } from "../log-frame.ts";
+import { CacheCopy, cacheFull } from "./cache-copy.ts";
+import { createCopy, reopenCopy } from "./cache-file.ts";
+import { copiesIn } from "./cache-place.ts";
+import { CacheSlot, emptyUnusedSlots } from "./cache-slot.ts";
+
+interface FileCacheParts {
+  readonly store: string;
+  /** How many of the store's slots may be tried. */
+  readonly slots: number;
+  /** Called when a copy turns out to be damaged; returns what to throw. */
+  lost(copy: CacheCopy, cause: StoreFailure): StoreFailure;
+}
+
+export class FileCache {
+  readonly #parts: FileCacheParts;
+  #slot: CacheSlot | undefined;
+  #copy: CacheCopy | undefined;
+
+  constructor(parts: FileCacheParts) {
+    this.#parts = parts;
+  }
+
+  /** The copy that an earlier process has left, if it is sound. @throws StoreFailure */
+  async reopen(): Promise<CacheCopy | undefined> {
+    const slot = await this.#held();
+    const [copy, ...others] = copiesIn(slot.directory);
+    const rows = copy === undefined || others.length > 0 ? undefined : reopenCopy(copy);
+    if (rows !== undefined) return this.#use(rows, rows.lastSeq());
+    await slot.empty();
+    return undefined;
+  }
+
+  /** An empty copy in place of the last, to be loaded up to `mark`. @throws StoreFailure */
+  async renew(mark: LogMark): Promise<CacheCopy> {
+    await this.#copy?.discard();
+    const slot = await this.#held();
+    await slot.empty();
+    await emptyUnusedSlots(path.dirname(this.#parts.store));
+    try {
+      return this.#use(createCopy(slot.newCopy(), mark.keyNote), mark.seq);
+    } catch (error) {
+      const failure = storeFailureOf(error, slot.directory);
+      throw failure.kind === "full" ? cacheFull(failure) : failure;
+    }
+  }
+
+  /** Frees the slot. Never fails. */
+  async close(): Promise<void> {
+    await this.#copy?.close();
+    this.#slot?.release();
+    this.#slot = undefined;
+  }
+
+  async #held(): Promise<CacheSlot> {
+    if (this.#slot?.isHeld === true) return this.#slot;
+    this.#slot?.release();
+    this.#slot = undefined;
+    this.#slot = await CacheSlot.take(this.#parts.store, this.#parts.slots);
+    return this.#slot;
+  }
+
+  #use(rows: SqliteRows, seq: number): CacheCopy {
+    const lost = (cause: StoreFailure): StoreFailure => {
+      void copy.discard();
+      return this.#parts.lost(copy, cause);
+    };
+    const copy = new CacheCopy(rows, { seq, lost });
+    this.#copy = copy;
+    return copy;
+  }
+}
