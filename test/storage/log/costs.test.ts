@@ -46,9 +46,10 @@ test("a transaction of two keys is one frame for each call", async () => {
     const first = await engine.acquire({ key: "a", ...asked, txnId });
     const second = await engine.acquire({ key: "b", ...asked, txnId });
     await engine.update(first, Buffer.from("1"));
-    await engine.update({ ...second, release: "commit" }, Buffer.from("1"));
+    await engine.update(second, Buffer.from("1"));
+    await engine.release(second);
   });
-  expect(cost.frames).toBe(4);
+  expect(cost).toMatchObject({ frames: 5, get: 0 });
   expect(await log.run(() => engine.describe({ key: "a" }))).toMatchObject({ version: 1 });
 });
 
