@@ -4,6 +4,7 @@
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { AzureAccess } from "./azure-access.ts";
+import { NoAnswer } from "./http-link.ts";
 
 /** An answer with an error status. */
 export interface AzureRefusal {
@@ -51,10 +52,10 @@ export function refusalOf(error: unknown): AzureRefusal | undefined {
 
 /** For messages: a status, or what became of the connection. */
 export function whyOf(error: unknown): string {
-  if (error instanceof StoreFailure) return error.message;
+  if (error instanceof NoAnswer) return error.message;
   const refusal = refusalOf(error);
   if (refusal !== undefined) return `${refusal.status} ${refusal.code}`.trim();
-  return wordOf((error as SdkError | undefined)?.code) || "no complete answer";
+  return wordOf((error as SdkError | undefined)?.code) || "the request or its answer was malformed";
 }
 
 /** @param secret is only asked for a token's times and rights */
@@ -65,12 +66,8 @@ export function azureFailure(
 ): StoreFailure {
   const refusal = refusalOf(error);
   const what = `cannot ${verb} ${access.label} at ${access.endpoint}: ${whyOf(error)}`;
-  if (refusal === undefined || mayPass(refusal)) {
-    const fix = /CERT|SELF_SIGNED|LEAF/.test(whyOf(error))
-      ? "; name the endpoint's CA in NODE_EXTRA_CA_CERTS"
-      : "";
-    return new StoreFailure("unavailable", `${what}${fix}`);
-  }
+  if (error instanceof NoAnswer && error.isLasting) return new StoreFailure("failed", what);
+  if (refusal === undefined || mayPass(refusal)) return new StoreFailure("unavailable", what);
   const isDenied = refusal.status === 401 || refusal.status === 403;
   const denial = access.source === "sas_token" ? tokenFix : keyFix;
   const fix =
