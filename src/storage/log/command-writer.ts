@@ -3,7 +3,7 @@
  * takes turns with others, and neither reads nor appends while a server owns the log.
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
-import type { LogLine } from "./log-line.ts";
+import { type LogLine, OutcomeUnknown } from "./log-line.ts";
 import { LogWriter } from "./log-writer.ts";
 
 /** Within a call that has caught up, reads look at the log again after this time. */
@@ -62,7 +62,7 @@ export class CommandWriter extends LogWriter {
 
   protected override failAll(error: unknown): void {
     super.failAll(error);
-    this.#looks?.reject(error);
+    this.#looks?.reject(error instanceof OutcomeUnknown ? error.cause : error);
     this.#looks = undefined;
     this.#losingSinceMs = undefined;
   }
@@ -74,11 +74,14 @@ export class CommandWriter extends LogWriter {
     if (waitMs > 0 && !queue.isEmpty) await ports.pause(waitMs, line.ended);
     const isBlind = line.sinceEndMs() > blindMsMax || line.owned() !== undefined;
     const looks = this.#mustLook || this.#looks !== undefined || waitMs > 0 || isBlind;
+    // A look proves nothing to plans that arrive while it is on its way.
+    const covered = looks ? queue.length : 0;
     if (looks) await this.#look();
     if (queue.isEmpty) return;
     const batch = queue.decide();
     if (!batch.needsFrame) {
-      if (looks || this.#isFresh()) this.#answered(() => queue.answer(batch));
+      const results = this.#isFresh() ? batch.results : batch.results.slice(0, covered);
+      if (results.length > 0) this.#answered(() => queue.answer({ ...batch, results }));
       else this.#mustLook = true;
       return;
     }

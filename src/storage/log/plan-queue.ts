@@ -55,6 +55,10 @@ export class PlanQueue {
     this.#line = line;
   }
 
+  get length(): number {
+    return this.#queued.length;
+  }
+
   get isEmpty(): boolean {
     return this.#queued.length === 0;
   }

@@ -62,9 +62,9 @@ export class TimedLog {
     return { ...this.requests, ms: this.scheduler.now - fromMs };
   }
 
-  async command(wallAheadMs = 0): Promise<LogStore> {
+  async command(wallAheadMs = 0, catchesUp = true): Promise<LogStore> {
     const line = await openLine(this.#node(wallAheadMs), { founding });
-    return new LogStore(new CommandWriter(line, true), { onClosed: async () => {} });
+    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: async () => {} });
   }
 
   standby(): LogStandby {
