@@ -73,19 +73,19 @@ export function canHappen(
   return !(exclusive ? sharedOnly : exclusiveOnly).has(kind);
 }
 
-export class Faults {
+export class Faults<Kind extends string = FaultKind> {
   readonly #rng: Rng;
-  readonly counts = new Map<FaultKind, number>();
-  readonly #due = new Set<FaultKind>();
-  #rates: Map<FaultKind, number>;
+  readonly counts = new Map<Kind, number>();
+  readonly #due = new Set<Kind>();
+  #rates: Map<Kind, number>;
 
-  constructor(rng: Rng, rates: ReadonlyMap<FaultKind, number>) {
+  constructor(rng: Rng, rates: ReadonlyMap<Kind, number>) {
     this.#rng = rng;
     this.#rates = new Map(rates);
   }
 
   /** True when the fault happens now; counted. */
-  strikes(kind: FaultKind): boolean {
+  strikes(kind: Kind): boolean {
     const rate = this.#rates.get(kind) ?? 0;
     if (!this.#due.delete(kind) && (rate === 0 || !this.#rng.chance(rate))) return false;
     this.count(kind);
@@ -93,15 +93,15 @@ export class Faults {
   }
 
   /** Makes the fault happen at the next opportunity. */
-  provoke(kind: FaultKind): void {
+  provoke(kind: Kind): void {
     this.#due.add(kind);
   }
 
-  count(kind: FaultKind): void {
+  count(kind: Kind): void {
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
   }
 
-  isEnabled(kind: FaultKind): boolean {
+  isEnabled(kind: Kind): boolean {
     return (this.#rates.get(kind) ?? 0) > 0;
   }
 

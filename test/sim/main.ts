@@ -7,6 +7,7 @@ import { bankCampaign, replayBank } from "./bank/main.ts";
 import { keptSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
 import { coreWorld } from "./core-main.ts";
+import { runLogSeed } from "./log/world.ts";
 import { plainWorld } from "./plain-world.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
 import type { SimWorld } from "./seed-plan.ts";
@@ -32,6 +33,8 @@ const { values } = parseArgs({
     "txn-move-seeds": { type: "string", default: "100" },
     clock: { type: "boolean", default: false },
     "clock-seeds": { type: "string", default: "1000" },
+    log: { type: "boolean", default: false },
+    "log-seeds": { type: "string", default: "150" },
     trace: { type: "boolean", default: false },
   },
 });
@@ -102,6 +105,12 @@ const others: readonly Listed[] = [
     }),
     isChosen: values.clock,
     seeds: values["clock-seeds"],
+  },
+  {
+    flag: "log",
+    world: plainWorld({ flag: "log", run: runLogSeed, counts: ({ counts }) => counts }),
+    isChosen: values.log,
+    seeds: values["log-seeds"],
   },
 ];
 

@@ -1,0 +1,123 @@
+/** What a simulated bucket really holds, and what it does with a request that reaches it. */
+import type { BlobPage, ByteRange, Got, ListedBlob } from "../../../src/storage/blobs/blobs.ts";
+import type { Rng } from "../rng.ts";
+import type { Scheduler } from "../scheduler.ts";
+import { epochMs } from "../sim-clock.ts";
+import { lagMsMax } from "./troubles.ts";
+
+export interface Held extends ListedBlob {
+  readonly bytes: Buffer;
+  /** Virtual time from which it could be read. */
+  readonly sinceMs: number;
+}
+
+export interface BucketWatcher {
+  created(object: Held): void;
+  deleted(object: Held): void;
+}
+
+/** A request that nobody waits for any more. */
+interface Straggler {
+  readonly name: string;
+  land(): void;
+}
+
+export class Bucket {
+  objects = new Map<string, Held>();
+  readonly watchers: BucketWatcher[] = [];
+  readonly #scheduler: Scheduler;
+  readonly #rng: Rng;
+  readonly #tickMs: number;
+  /** How far the clocks of the store's own machines differ. */
+  readonly #spreadMs: number;
+  readonly #pageSize: number;
+  readonly #stragglers = new Set<Straggler>();
+  /** Deleted so recently that a listing may still show them. */
+  #gone: { readonly object: Held; readonly atMs: number }[] = [];
+  #era = 0;
+
+  constructor(scheduler: Scheduler, rng: Rng) {
+    this.#scheduler = scheduler;
+    this.#rng = rng;
+    this.#tickMs = rng.pick([1, 1_000, 1_000]);
+    this.#spreadMs = rng.pick([0, 0, 900]);
+    this.#pageSize = rng.pick([8, 1_000]);
+  }
+
+  /** What the store's clock showed, `agoMs` ago. */
+  clock(agoMs = 0): number {
+    const ms = epochMs + this.#scheduler.now - agoMs + this.#rng.between(0, this.#spreadMs);
+    return Math.floor(ms / this.#tickMs) * this.#tickMs;
+  }
+
+  /** Lets a request arrive after `delayMs`, unless the store is set back before. */
+  arrive(delayMs: number, land: () => void): void {
+    const era = this.#era;
+    this.#scheduler.after(delayMs, () => era === this.#era && land());
+  }
+
+  /** As `arrive`, but the request may also slip in just before a rival for its name. */
+  straggle(name: string, delayMs: number, land: () => void): void {
+    const straggler: Straggler = { name, land: () => this.#stragglers.delete(straggler) && land() };
+    this.#stragglers.add(straggler);
+    this.arrive(delayMs, straggler.land);
+  }
+
+  /** True if the name was free. @param agoMs by how much the object is dated back */
+  create(name: string, bytes: Buffer, agoMs = 0): boolean {
+    for (const rival of this.#stragglers) {
+      if (rival.name === name && this.#rng.chance(0.4)) rival.land();
+    }
+    if (this.objects.has(name)) return false;
+    const object = { name, bytes, written: this.clock(agoMs), sinceMs: this.#scheduler.now };
+    this.objects.set(name, object);
+    for (const watcher of this.watchers) watcher.created(object);
+    return true;
+  }
+
+  get(name: string, range: ByteRange | undefined): Got {
+    const found = this.objects.get(name);
+    if (found === undefined) return { at: this.clock(), blob: undefined };
+    const { bytes, written } = found;
+    const part = range ? bytes.subarray(range.from, range.from + range.length) : bytes;
+    return { at: this.clock(), blob: { bytes: Buffer.from(part), size: bytes.length, written } };
+  }
+
+  /** A page as it was `lagMs` ago, shuffled. */
+  list(prefix: string, after: string | undefined, lagMs: number): BlobPage {
+    const { now } = this.#scheduler;
+    const thenMs = now - lagMs;
+    this.#gone = this.#gone.filter(({ atMs }) => atMs >= now - lagMsMax);
+    const lingering = this.#gone.filter(({ atMs }) => atMs > thenMs).map(({ object }) => object);
+    const found = [...this.objects.values(), ...lingering]
+      .filter(({ name }) => name.startsWith(prefix) && name > (after ?? ""))
+      .filter(({ sinceMs }) => sinceMs <= thenMs)
+      .sort((one, other) => (one.name < other.name ? -1 : 1));
+    const page = found.slice(0, this.#pageSize);
+    const blobs: ListedBlob[] = [];
+    for (const { name, written } of page) {
+      blobs.splice(this.#rng.below(blobs.length + 1), 0, { name, written });
+    }
+    const next = found.length > page.length ? page.at(-1)?.name : undefined;
+    return { at: this.clock(), blobs, next };
+  }
+
+  delete(name: string): void {
+    const object = this.objects.get(name);
+    if (object === undefined) return;
+    this.objects.delete(name);
+    this.#gone.push({ object, atMs: this.#scheduler.now });
+    for (const watcher of this.watchers) watcher.deleted(object);
+  }
+
+  /** Returns what puts today's objects back, and lets all requests on their way expire. */
+  copy(): () => void {
+    const objects = new Map(this.objects);
+    return () => {
+      this.objects = new Map(objects);
+      this.#gone = [];
+      this.#stragglers.clear();
+      this.#era += 1;
+    };
+  }
+}

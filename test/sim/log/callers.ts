@@ -1,0 +1,179 @@
+/** What is done with one open store: reads, plans and bodies, each reported to the oracle. */
+import {
+  type Plan,
+  type Precondition,
+  type Step,
+  type StoredObject,
+  StoreFailure,
+  type VersionTag,
+} from "../../../src/engine/ports/store.ts";
+import type { LogStore } from "../../../src/storage/log/log-store.ts";
+import type { Replica } from "../../../src/storage/log/replica.ts";
+import { wholeBody } from "../answer.ts";
+import type { Rng } from "../rng.ts";
+import type { Violate } from "./log-truth.ts";
+import { bodyIn, keys, type Oracle, textOf } from "./oracle.ts";
+import { shortTimes } from "./troubles.ts";
+
+export interface CallerParts {
+  readonly store: LogStore;
+  readonly replica: Replica;
+  /** The store expects `catchUp` at the start of each call. */
+  readonly catchesUp: boolean;
+  readonly oracle: Oracle;
+  readonly rng: Rng;
+  readonly violate: Violate;
+  readonly note: (text: string) => void;
+  /** True while an owner's reads are not promised to be new. */
+  readonly isExcused: () => boolean;
+  readonly pause: (delayMs: number) => Promise<void>;
+  readonly newName: () => string;
+}
+
+type Found = readonly (StoredObject | undefined)[];
+
+/** A failure that any call may meet; all others are bugs. */
+export function isExpected(error: unknown): boolean {
+  return error instanceof StoreFailure && error.kind !== "corrupt";
+}
+
+export class Callers {
+  readonly #parts: CallerParts;
+  /** Bodies that a plan is still to name. */
+  readonly #uploads = new Set<string>();
+  #seen: Found = [];
+  #timeMs = 0;
+
+  constructor(parts: CallerParts) {
+    this.#parts = parts;
+  }
+
+  /** One call of any kind. Never rejects. */
+  async call(): Promise<void> {
+    const { rng, store, violate, note } = this.#parts;
+    const own = store.capabilities.exclusive ? 1 : 0;
+    const weights = { read: 4, write: 8, upload: 1.5, download: 1, recall: 4 * own, sweep: own };
+    try {
+      await this[rng.weighted(weights)]();
+    } catch (error) {
+      note(`fails: ${String(error)}`);
+      if (!isExpected(error)) violate("L09 failures", String(error));
+    }
+    const timeMs = store.log.clock.wallMs();
+    if (timeMs < this.#timeMs) violate("L08 time", "the log's clock went back");
+    this.#timeMs = timeMs;
+  }
+
+  async read(): Promise<Found> {
+    const since = await this.#begin();
+    return this.#saw(await this.#parts.store.getMany(keys), since);
+  }
+
+  /** An engine that is alone answers from its cache, and asks the store only whether it may. */
+  async recall(): Promise<void> {
+    const since = this.#since();
+    await this.#parts.store.log.catchUp();
+    this.#saw(this.#parts.replica.getMany(keys), since);
+  }
+
+  async write(): Promise<boolean> {
+    const { rng, oracle } = this.#parts;
+    const told = keys.map((key) => oracle.toldTag(key));
+    const tags = rng.chance(0.5) ? told : this.#seen.map((object) => object?.tag);
+    const first = rng.below(3);
+    const places = rng.chance(0.4) ? [first, (first + 1) % 3] : [first];
+    const step = (id: string, place: number): Step => {
+      const name = keys[place] as string;
+      const when = rng.chance(0.3) ? ({ kind: "any" } as const) : unchanged(tags[place]);
+      if (place !== first && rng.chance(0.5)) return { kind: "delete", name, when };
+      return { kind: "put", name, bytes: Buffer.from(id), when };
+    };
+    return this.#apply((id) => places.map((place) => step(id, place)));
+  }
+
+  /** Replaces the file's body, sometimes so slowly that others take the upload for abandoned. */
+  async upload(): Promise<void> {
+    const { store, rng, pause, newName } = this.#parts;
+    const name = newName();
+    async function* source(): AsyncGenerator<Uint8Array> {
+      yield Buffer.from(name);
+    }
+    this.#uploads.add(name);
+    try {
+      await this.#begin();
+      await store.putStream(name, source());
+      for (let looks = rng.chance(0.25) ? rng.below(14) : 0; looks > 0; looks -= 1) {
+        await pause(shortTimes.trustMs / 3);
+        await this.read();
+      }
+      const old = (await this.read()).at(-1);
+      const when = unchanged(old?.tag);
+      const isNamed = await this.#apply((id) => [
+        { kind: "put", name: "file", bytes: Buffer.from(`${id} ${name}`), when },
+      ]);
+      const replaced = bodyIn(textOf(old?.bytes));
+      if (isNamed && replaced !== undefined) await store.deleteStream(replaced);
+    } finally {
+      this.#uploads.delete(name);
+    }
+  }
+
+  async download(): Promise<void> {
+    const { store, oracle, violate } = this.#parts;
+    const name = bodyIn(textOf((await this.read()).at(-1)?.bytes));
+    if (name === undefined) return;
+    const stream = await store.getStream(name);
+    const bytes = await (stream && wholeBody(stream.body))?.catch((error: unknown) => {
+      if (isExpected(error)) throw error;
+    });
+    if (textOf(bytes ?? undefined) === name || oracle.namedBody !== name) return;
+    violate("L07 bodies", `${name} cannot be read while a key names it`);
+  }
+
+  /** An engine that is alone deletes all bodies that neither a key nor a call of its own needs. */
+  async sweep(): Promise<void> {
+    const { store } = this.#parts;
+    const { names } = await store.listStreams("", { limit: 100 });
+    const idle = names.filter((name) => !this.#uploads.has(name));
+    const named = bodyIn(textOf((await this.read()).at(-1)?.bytes));
+    for (const name of idle) if (name !== named) await store.deleteStream(name);
+  }
+
+  async #apply(make: (id: string) => Plan): Promise<boolean> {
+    const { store, oracle, note } = this.#parts;
+    const since = await this.#begin();
+    const attempt = oracle.attempt(make, store.capabilities.exclusive);
+    note(`sends ${attempt.id}: ${attempt.plan.map(({ name, when }) => `${name} ${when.kind}`)}`);
+    const result = await store.apply(attempt.plan).catch((error: unknown) => {
+      oracle.answered(attempt, undefined, since());
+      throw error;
+    });
+    note(`${attempt.id} ${result.kind}`);
+    oracle.answered(attempt, result, since());
+    return result.kind === "applied";
+  }
+
+  async #begin(): Promise<() => number> {
+    const since = this.#since();
+    if (this.#parts.catchesUp) await this.#parts.store.log.catchUp();
+    return since;
+  }
+
+  /** The oldest version on which the answer to a call that begins now may rest. */
+  #since(): () => number {
+    const { oracle, store, isExcused } = this.#parts;
+    const { told } = oracle;
+    return () => (store.capabilities.exclusive && isExcused() ? 0 : told);
+  }
+
+  #saw(found: Found, since: () => number): Found {
+    this.#parts.note(`reads ${found.map((one) => one?.tag ?? "-")}`);
+    this.#parts.oracle.read(found, since());
+    this.#seen = found;
+    return found;
+  }
+}
+
+function unchanged(tag: VersionTag | undefined): Precondition {
+  return tag === undefined ? { kind: "absent" } : { kind: "tag", tag };
+}

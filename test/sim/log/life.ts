@@ -1,0 +1,160 @@
+/** One life of a process: a server that takes the log whenever it may, or a row of commands. */
+import { LogOwned } from "../../../src/engine/ports/store.ts";
+import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
+import type { LogMark } from "../../../src/storage/log/log-frame.ts";
+import type { LogNode } from "../../../src/storage/log/log-line.ts";
+import type { LogStore } from "../../../src/storage/log/log-store.ts";
+import type { Rng } from "../rng.ts";
+import { simRandom } from "../sim-random.ts";
+import { Callers, isExpected } from "./callers.ts";
+import type { Machine } from "./machine.ts";
+import { simPorts } from "./sim-ports.ts";
+import { leaseMs, shortTimes } from "./troubles.ts";
+import type { LogWorld } from "./world.ts";
+
+/** What a process leaves on its disk. */
+export interface Cache {
+  readonly mark: LogMark;
+  readonly entries: readonly JournalEntry[];
+}
+
+/** By how much two readings of the store's clock can mislead. */
+const storeClockErrorMs = 2_000;
+
+const founding = async (): Promise<undefined> => undefined;
+
+export class Life {
+  readonly #world: LogWorld;
+  readonly #name: string;
+  readonly #machine: Machine;
+  readonly #rng: Rng;
+  readonly #node: LogNode;
+  readonly #loaded: Promise<void>;
+
+  constructor(world: LogWorld, at: { name: string; machine: Machine; cache: Cache | undefined }) {
+    const { name, machine, cache } = at;
+    const { code, bucket, scheduler, troubles, twist } = world;
+    this.#world = world;
+    this.#name = name;
+    this.#machine = machine;
+    const rng = world.rng.fork("life");
+    this.#rng = rng;
+    const { process, link } = machine;
+    const note = (text: string): void => this.#note(text);
+    const random = simRandom(rng.fork("random"), world.count());
+    const ports = simPorts(
+      { bucket, scheduler, troubles, process, link, rng, note, ...twist },
+      { machine: machine.clock(), random, times: shortTimes },
+    );
+    const replica = new code.MemoryReplica();
+    const writer = twist.writesUnderName ? name : random.uuid();
+    this.#node = { requests: new code.LogRequests(ports), replica, writer };
+    this.#loaded = cache ? replica.replace({ ...cache, size: 0 }, [cache.entries]) : founding();
+    note(`starts with a cache of frame ${cache?.mark.number ?? 0}`);
+  }
+
+  cache(): Cache {
+    const { replica } = this.#node;
+    const { objects } = replica.scan("", { limit: 1_000 });
+    const entries = objects.map(({ name, bytes, tag }) => ({ name, bytes, seq: Number(tag) }));
+    return { mark: replica.mark, entries };
+  }
+
+  /** Runs until the process is killed. */
+  async run(role: "server" | "command"): Promise<never> {
+    await this.#loaded;
+    const standby = new this.#world.code.LogStandby(this.#node, founding);
+    const claim = { node: this.#name, endpoints: [], leaseMs };
+    for (;;) {
+      const sinceMs = this.#world.scheduler.now;
+      const catchesUp = this.#rng.chance(0.5);
+      try {
+        const got = await (role === "server" ? standby.take(claim) : this.#open(catchesUp));
+        if (got instanceof LogOwned) this.#checkWait(got, sinceMs);
+        else await this.#use(got, catchesUp);
+      } catch (error) {
+        this.#note(`cannot open: ${String(error)}`);
+        if (!isExpected(error)) this.#world.violate("L09 failures", String(error));
+      }
+      await this.#pause(this.#rng.between(0, 4_000));
+    }
+  }
+
+  /** Without faults: finds everything, and appends. @throws whatever is in its way */
+  async goOn(): Promise<void> {
+    await this.#loaded;
+    const store = await this.#open(false);
+    const callers = this.#callers(store, false);
+    await callers.download();
+    if (!(await callers.write())) throw new Error("a plan on the newest state was not applied");
+    await store.close();
+  }
+
+  async #open(catchesUp: boolean): Promise<LogStore> {
+    const { CommandWriter, LogStore, certain, openLine } = this.#world.code;
+    const line = await certain(openLine(this.#node, { founding }));
+    return new LogStore(new CommandWriter(line, catchesUp), { onClosed: async () => {} });
+  }
+
+  /** Calls go on while the store closes, as they do in a server that is stopped. */
+  async #use(store: LogStore, catchesUp: boolean): Promise<void> {
+    const rng = this.#rng;
+    const callers = this.#callers(store, catchesUp);
+    const over = Promise.withResolvers<void>();
+    let left = rng.pick([2, 8, 20, 60]);
+    let isClosed = false;
+    this.#note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
+    const keepCalling = async (pauseMs: number): Promise<void> => {
+      while (!isClosed) {
+        await callers.call();
+        left -= 1;
+        if (left <= 0 || store.log.ended.aborted) over.resolve();
+        await this.#pause(rng.between(0, left <= 0 ? 1_000 : pauseMs));
+      }
+    };
+    for (let count = rng.pick([1, 2, 3]); count > 0; count -= 1) {
+      void keepCalling(rng.pick([300, 3_000, 8_000]));
+    }
+    // A call that follows another's answer at once is the likeliest to meet an old state.
+    const { process } = this.#machine;
+    const { life } = process;
+    const echo = (): void => process.deliver(life, () => isClosed || void callers.call());
+    this.#world.listeners.set(this.#name, echo);
+    await over.promise;
+    this.#note("closes");
+    await store.close();
+    isClosed = true;
+  }
+
+  #callers(store: LogStore, catchesUp: boolean): Callers {
+    const world = this.#world;
+    return new Callers({
+      ...{ store, catchesUp, replica: this.#node.replica, oracle: world.oracle, rng: this.#rng },
+      violate: (property, text) => world.violate(property, `${this.#name}: ${text}`),
+      note: (text) => this.#note(text),
+      isExcused: () => this.#machine.isMisled && !world.twist.excusesNobody,
+      pause: (delayMs) => this.#pause(delayMs),
+      newName: () => `body${world.count()}`,
+    });
+  }
+
+  /** The wait that clients are told is the rest of the owner's lease at some moment of the look. */
+  #checkWait({ seen }: LogOwned, sinceMs: number): void {
+    const { truth, scheduler } = this.#world;
+    const landedMs = truth.frames[(seen?.frame ?? 0) - 1]?.landedMs;
+    if (seen === undefined || landedMs === undefined) return;
+    const isShort = seen.freeInMs < landedMs + leaseMs - scheduler.now - storeClockErrorMs;
+    const isLong =
+      seen.freeInMs > landedMs + leaseMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
+    if (!isShort && !isLong) return;
+    this.#world.violate("L08 time", `${this.#name} says the log is free in ${seen.freeInMs} ms`);
+  }
+
+  #pause(delayMs: number): Promise<void> {
+    return this.#node.requests.ports.pause(delayMs);
+  }
+
+  #note(text: string): void {
+    this.#world.note(`${this.#name} ${text}`);
+  }
+}

@@ -1,0 +1,241 @@
+/** The rules of the shared log, each taken away, and some bugs that are easy to make besides. */
+import type { Patch } from "./log-code.ts";
+import type { Focus, Twist } from "./world.ts";
+
+export interface LogMutant {
+  readonly name: string;
+  readonly bug: string;
+  /** Where the search begins: a seed that found it. */
+  readonly seed: number;
+  readonly patches?: readonly Patch[];
+  readonly twist?: Twist;
+  readonly focus?: Focus;
+}
+
+const create = "const created = await requests.create(name, bytes, signal);";
+const isTrusted = "at - this.#trustedAt <";
+
+export const logMutants: readonly LogMutant[] = [
+  {
+    name: "repeat",
+    bug: "each attempt at a number sends a new frame",
+    seed: 1,
+    patches: [
+      [
+        "log-line",
+        create,
+        `frame.id = requests.ports.random.uuid();
+        const created = await requests.create(name, encodeLogFrame(frame), signal);`,
+      ],
+    ],
+  },
+  {
+    name: "one",
+    bug: "a frame counts as soon as it is sent",
+    seed: 1,
+    patches: [
+      [
+        "log-line",
+        create,
+        `const sending = requests.create(name, bytes, signal).catch(() => {});
+        await Promise.race([sending, requests.ports.pause(100)]);
+        const created = { made: true, at: this.#trustedAt };`,
+      ],
+    ],
+  },
+  {
+    name: "frameId",
+    bug: "a frame is taken for one's own by its writer",
+    seed: 1,
+    focus: { troubles: ["lands-late", "request-lost", "crash"], serverShare: 1 },
+    patches: [["log-line", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
+    twist: { writesUnderName: true },
+  },
+  {
+    name: "redecide",
+    bug: "a plan keeps its verdict after a lost number",
+    seed: 1,
+    patches: [["plan-queue", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
+  },
+  {
+    name: "trust",
+    bug: "answers count however long the node was away",
+    seed: 1,
+    patches: [["log-line", isTrusted, "0 <"]],
+  },
+  {
+    name: "end",
+    bug: "every frame that is read renews the trust",
+    seed: 1,
+    focus: { troubles: ["link-crawls"], serverShare: 0.3 },
+    patches: [["log-line", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
+  },
+  {
+    name: "storeClock",
+    bug: "the trust is measured by the machine's clock",
+    seed: 1,
+    patches: [["log-line", isTrusted, "this.sinceEndMs() <"]],
+  },
+  {
+    name: "newest",
+    bug: "a cache is used although a checkpoint is newer",
+    seed: 1,
+    focus: { troubles: ["crash", "lands-late"], serverShare: 0.3 },
+    patches: [["open-line", "Math.max(1, newest)", "1"]],
+  },
+  {
+    name: "sameLine",
+    bug: "a cache is used whatever frame the log has at its number",
+    seed: 1,
+    focus: { troubles: ["set-back", "crash"], serverShare: 0.3 },
+    patches: [["log-line", "this.#decode(blob, this.mark.number).id !== this.mark.id", "false"]],
+  },
+  {
+    name: "oneCommit",
+    bug: "a cache saves its records and their number apart",
+    seed: 1,
+    twist: { tearsCaches: true },
+  },
+  {
+    name: "counted",
+    bug: "the replica takes a frame's records while it is on its way",
+    seed: 1,
+    patches: [["log-line", create, `replica.take(frame.entries, this.mark); ${create}`]],
+  },
+  {
+    name: "keep",
+    bug: "clean-up deletes behind a checkpoint of any age",
+    seed: 1,
+    patches: [["clean-up", "at - written > requests.ports.times.keepMs", "true"]],
+  },
+  {
+    name: "visible",
+    bug: "a checkpoint is dated from the beginning of an upload that may take any time",
+    seed: 1,
+    focus: { troubles: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
+    twist: { hasEndlessUploads: true },
+  },
+  {
+    name: "lastStays",
+    bug: "clean-up also deletes the checkpoint that it goes by",
+    seed: 1,
+    patches: [["clean-up", "(number) => number < firstKept", "(number) => number <= firstKept"]],
+  },
+  {
+    name: "silence",
+    bug: "a server claims the log although its owner is not silent",
+    seed: 1,
+    patches: [["log-standby", "!this.#succeeds(owned, claim)", "false"]],
+  },
+  {
+    name: "ask",
+    bug: "a command answers reads while a server owns the log",
+    seed: 1,
+    focus: { troubles: ["answer-slow"], serverShare: 0.5 },
+    patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
+  },
+  {
+    name: "fromBegin",
+    bug: "an owner's lease runs from the answer to its append",
+    seed: 1,
+    focus: { troubles: ["answer-slow"], serverShare: 0.6 },
+    patches: [
+      [
+        "owner-writer",
+        "undefined) this.#began = began",
+        "undefined) this.#began = line.node.requests.ports.machine.read()",
+      ],
+    ],
+  },
+  {
+    name: "refusal",
+    bug: "an owner answers a conflict without its lease",
+    seed: 1,
+    focus: { troubles: ["sleep"], serverShare: 0.6 },
+    patches: [["owner-writer", "!batch.needsFrame && this.lasts()", "!batch.needsFrame"]],
+  },
+  {
+    name: "quiet",
+    bug: "an owner goes on reading while its release is on its way",
+    seed: 1,
+    focus: { troubles: ["answer-slow"], serverShare: 0.6 },
+    patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
+  },
+  {
+    name: "afresh",
+    bug: "a node that has to open anew says that its last frame does not count",
+    seed: 1,
+    patches: [["plan-queue", "if (mayCount)", "if (false)"]],
+  },
+  {
+    name: "forget",
+    bug: "a writer goes on although a frame has forgotten its upload",
+    seed: 1,
+    patches: [["log-bodies", "this.#unnamed().has(idIn(name))", "false"]],
+  },
+  {
+    name: "clocks",
+    bug: "an owner's reads are relied on although its clocks stood still",
+    seed: 1,
+    focus: { troubles: ["clocks-stop"], serverShare: 0.6 },
+    twist: { excusesNobody: true },
+  },
+  {
+    name: "owner stays",
+    bug: "an owner keeps what it knows after a frame of somebody else",
+    seed: 1,
+    focus: { troubles: ["sleep"], serverShare: 0.6 },
+    patches: [["owner-writer", "throw line.end(this.#passive(`", "void (this.#passive(`"]],
+  },
+  {
+    name: "no look",
+    bug: "a refused create is taken for a lost number without a look",
+    seed: 1,
+    patches: [["log-line", create, `${create} if (!created.made) return false;`]],
+  },
+  {
+    name: "half a frame",
+    bug: "a checkpoint lacks the last entry of its frame",
+    seed: 1,
+    patches: [
+      [
+        "memory-replica",
+        "this.#entries())",
+        "this.#entries().filter(({ seq }) => seq < this.mark.seq))",
+      ],
+    ],
+  },
+  {
+    name: "Retry-After",
+    bug: "the rest of an owner's lease is computed with the machine's wall clock",
+    seed: 1,
+    patches: [
+      [
+        "log-line",
+        "Math.max(0, silentMs)",
+        "(this.node.requests.ports.machine.wallMs() - this.#written)",
+      ],
+    ],
+  },
+  {
+    name: "sequences",
+    bug: "sequences are not counted anew after a lost number",
+    seed: 1,
+    patches: [
+      ["plan-queue", "replica.mark.seq", "((this.#queued[0] ?? {}).seq ??= replica.mark.seq)"],
+    ],
+  },
+  {
+    name: "owner's sweep",
+    bug: "a command names its upload although a server has owned the store meanwhile",
+    seed: 1,
+    focus: { troubles: [], serverShare: 0.4 },
+    patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
+  },
+  {
+    name: "time",
+    bug: "a frame is dated by the machine's wall clock",
+    seed: 1,
+    patches: [["log-line", "requests.clock.wallMs()", "requests.ports.machine.wallMs()"]],
+  },
+];

@@ -1,0 +1,239 @@
+/** One run of the shared log: servers and commands among faults; then everybody must get on. */
+import { Rng } from "../rng.ts";
+import { Scheduler } from "../scheduler.ts";
+import type { Replayed } from "../seed-plan.ts";
+import { Trace } from "../trace.ts";
+import type { Violation } from "../violation.ts";
+import { Bucket } from "./bucket.ts";
+import { type Cache, Life } from "./life.ts";
+import { type LogCode, product } from "./log-code.ts";
+import { LogTruth } from "./log-truth.ts";
+import { Machine } from "./machine.ts";
+import { Oracle } from "./oracle.ts";
+import { drawTroubles, leaseMs, shortTimes, type Trouble, type Troubles } from "./troubles.ts";
+
+/** Seeded bugs that lie outside the log's code. */
+export interface Twist {
+  readonly hasEndlessUploads?: boolean;
+  /** All lives of a process write under one name. */
+  readonly writesUnderName?: boolean;
+  /** A cache may have a newer mark than records. */
+  readonly tearsCaches?: boolean;
+  /** An owner's reads have to be new even if its clocks stood still. */
+  readonly excusesNobody?: boolean;
+}
+
+/** Narrows a run to what a rare bug needs. */
+export interface Focus {
+  readonly troubles: readonly Trouble[];
+  readonly serverShare: number;
+}
+
+export interface LogOptions {
+  readonly focus?: Focus | undefined;
+  readonly trace?: boolean;
+  readonly code?: LogCode;
+  readonly twist?: Twist | undefined;
+}
+
+export interface LogReport extends Replayed {
+  readonly seed: number;
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+interface Host {
+  readonly name: string;
+  readonly machine: Machine;
+  life?: Life;
+}
+
+const troubledMs = 6 * shortTimes.keepMs;
+const roundMs = 4_000;
+const stillnesses = ["freeze", "sleep", "clocks-stop"] as const;
+
+export class LogWorld {
+  readonly rng: Rng;
+  readonly scheduler: Scheduler;
+  readonly troubles: Troubles;
+  readonly bucket: Bucket;
+  readonly truth: LogTruth;
+  readonly oracle: Oracle;
+  readonly code: LogCode;
+  readonly twist: Twist;
+  readonly trace: Trace;
+  readonly violations: Violation[] = [];
+  /** By machine: makes a call there. */
+  readonly listeners = new Map<string, () => void>();
+  readonly #hosts: readonly Host[];
+  readonly #serverShare: number;
+  /** All that processes have ever left behind, oldest first. */
+  readonly #caches: Cache[] = [];
+  #setBack: (() => void) | undefined;
+  #count = 0;
+  #isCalm = false;
+
+  constructor(seed: number, options: LogOptions) {
+    const rng = new Rng(seed, "log world");
+    const violate = (property: string, text: string): void => this.violate(property, text);
+    this.rng = rng;
+    this.code = options.code ?? product;
+    this.twist = options.twist ?? {};
+    this.trace = new Trace(options.trace ?? false);
+    this.scheduler = new Scheduler(rng.fork("ties"));
+    this.troubles = drawTroubles(rng, options.focus?.troubles);
+    this.bucket = new Bucket(this.scheduler, rng.fork("bucket"));
+    this.truth = new LogTruth(this.bucket, violate);
+    this.oracle = new Oracle(this.bucket, this.truth, violate);
+    this.#serverShare = options.focus?.serverShare ?? rng.pick([0, 0.3, 0.6, 1]);
+    const echoShare = rng.pick([0.05, 0.2]);
+    this.oracle.onNews = () => {
+      for (const echo of this.listeners.values()) {
+        if (rng.chance(echoShare)) this.scheduler.after(rng.between(0, 5), echo);
+      }
+    };
+    this.#hosts = Array.from({ length: rng.pick([2, 3, 3, 4]) }, (_, number) => ({
+      name: `n${number}`,
+      machine: new Machine(this.scheduler, rng),
+    }));
+  }
+
+  /** A number that was not given out before. */
+  count(): number {
+    this.#count += 1;
+    return this.#count;
+  }
+
+  note(text: string): void {
+    this.trace.note(this.scheduler.now, text);
+  }
+
+  violate(property: string, text: string): void {
+    this.note(`VIOLATES ${property}: ${text}`);
+    this.violations.push({ property, key: "", text, atMs: this.scheduler.now });
+  }
+
+  async work(): Promise<void> {
+    for (const host of this.#hosts) {
+      this.#start(host, undefined);
+      this.#round(host);
+    }
+    await this.#pass(troubledMs);
+  }
+
+  /** Without faults, those who lived through them go on, and so does a newcomer with any cache. */
+  async converge(): Promise<void> {
+    const { oracle, rng } = this;
+    this.#isCalm = true;
+    this.troubles.stop();
+    for (const host of this.#hosts) {
+      host.machine.goOn();
+      host.machine.link.state = "works";
+      if (!host.machine.process.up) this.#start(host, this.#caches.at(-1));
+    }
+    const before = oracle.counts.acknowledged;
+    const hasMoved = (): boolean => oracle.counts.acknowledged > before + 2;
+    await this.#pass(20 * shortTimes.keepMs, hasMoved);
+    if (!hasMoved()) this.violate("L10 progress", "nothing is acknowledged any more");
+    for (const host of this.#hosts) this.#kill(host);
+    await this.#pass(4 * shortTimes.keepMs);
+    for (const cache of [undefined, this.#caches.at(-1), rng.pick(this.#caches)]) {
+      const machine = new Machine(this.scheduler, rng);
+      let outcome: string | undefined;
+      oracle.told = oracle.newest;
+      new Life(this, { name: "newcomer", machine, cache }).goOn().then(
+        () => (outcome = ""),
+        (error: unknown) => (outcome = String(error)),
+      );
+      await this.#pass(leaseMs, () => outcome !== undefined);
+      if (outcome !== "") this.violate("L10 progress", `a newcomer: ${outcome ?? "hangs"}`);
+    }
+  }
+
+  /** What follows a violation would only repeat it. */
+  #pass(ms: number, isDone = (): boolean => false): Promise<void> {
+    return this.scheduler.run(
+      this.scheduler.now + ms,
+      () => this.violations.length > 0 || isDone(),
+    );
+  }
+
+  #start(host: Host, cache: Cache | undefined): void {
+    host.machine.process.revive();
+    host.life = new Life(this, { ...host, cache });
+    void host.life.run(this.rng.chance(this.#serverShare) ? "server" : "command");
+  }
+
+  /** Returns the cache that it leaves. */
+  #kill({ name, machine, life }: Host): Cache | undefined {
+    if (!machine.process.up || life === undefined) return undefined;
+    this.note(`${name} is killed`);
+    machine.process.kill();
+    machine.goOn();
+    const cache = life.cache();
+    const isTorn = this.twist.tearsCaches === true && this.#caches.length > 0;
+    this.#caches.push(isTorn ? { ...this.rng.pick(this.#caches), mark: cache.mark } : cache);
+    return this.#caches.at(-1);
+  }
+
+  /** It comes back with its own cache, an older one, another machine's, or none. */
+  #crash(host: Host, downMs: number): void {
+    const own = this.#kill(host);
+    if (own === undefined) return;
+    const cache = [own, own, this.rng.pick(this.#caches), undefined][this.rng.below(4)];
+    this.#later(downMs, () => this.#start(host, cache));
+  }
+
+  #round(host: Host): void {
+    this.#later(this.rng.between(0, 2 * roundMs), () => {
+      if (host.machine.process.up) this.#strike(host);
+      this.#round(host);
+    });
+  }
+
+  #strike(host: Host): void {
+    const { rng, troubles } = this;
+    const { machine, name } = host;
+    const longMs = rng.between(0, rng.pick([leaseMs, 3 * leaseMs, 3 * shortTimes.keepMs]));
+    const how = stillnesses.find((kind) => !machine.process.frozen && troubles.strikes(kind));
+    if (how !== undefined) {
+      const { life } = machine.process;
+      this.note(`${name} stands still: ${how}`);
+      machine.standStill(how);
+      this.#later(longMs, () => machine.process.isAlive(life) && machine.goOn());
+    }
+    if (!machine.process.frozen && troubles.strikes("wall-set")) {
+      machine.setWall(rng.pick([-1, 1]) * rng.pick([5_000, 60_000, 86_400_000]));
+    }
+    for (const state of ["cut", "crawls"] as const) {
+      if (machine.link.state !== "works" || !troubles.strikes(`link-${state}`)) continue;
+      this.note(`${name} link: ${state}`);
+      machine.link.state = state;
+      const lastsMs = state === "cut" ? longMs : 2 * shortTimes.keepMs;
+      this.#later(lastsMs, () => (machine.link.state = "works"));
+    }
+    if (troubles.strikes("crash")) this.#crash(host, rng.pick([0, 500, longMs]));
+    if (rng.chance(0.05)) this.#setBack = this.oracle.copy();
+    if (this.#setBack !== undefined && troubles.strikes("set-back")) {
+      this.note("the store is set back");
+      for (const one of this.#hosts) this.#crash(one, leaseMs + rng.between(0, leaseMs));
+      this.#setBack();
+    }
+  }
+
+  #later(delayMs: number, run: () => unknown): void {
+    this.scheduler.after(delayMs, () => this.#isCalm || run());
+  }
+}
+
+/** Runs one seed to its end and checks it. */
+export async function runLogSeed(seed: number, options: LogOptions = {}): Promise<LogReport> {
+  const world = new LogWorld(seed, options);
+  await world.work();
+  if (world.violations.length === 0) await world.converge();
+  const { violations, trace, truth, oracle } = world;
+  const { frames, ghosts, checkpoints } = truth;
+  return {
+    ...{ seed, violations: violations.slice(0, 1), traceHash: trace.hash, trace: trace.lines },
+    counts: { frames: frames.length, ghosts, checkpoints, ...oracle.counts },
+  };
+}
