@@ -5,6 +5,7 @@ import path from "node:path";
 for (const name of [
   "lease-cycle",
   "security",
+  "shared-log",
   "reads",
   "large-state",
   "attachments",

@@ -38,7 +38,7 @@ function measured(child: ChildProcess, url: string): Measured {
   return {
     ...measuredAt(child.pid ?? 0, url),
     stop: async () => {
-      if (child.exitCode !== null) return;
+      if (child.exitCode !== null || child.signalCode !== null) return;
       child.kill("SIGTERM");
       const killing = setTimeout(() => child.kill("SIGKILL"), 5_000);
       await once(child, "exit");

@@ -1,0 +1,143 @@
+/**
+ * Servers and commands on a bucket, against one PUT of the same store in the same run: on an S3
+ * that answers after 20 ms, and on a local MinIO if `scripts/service.sh` has installed one.
+ *
+ * node bench/shared-log.ts [SECONDS] [slow|minio] [cycles|commands|takeover]
+ */
+import { execFile } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
+import { parseStoreUrl, type S3Url } from "../src/storage/store-url.ts";
+import { S3Server } from "../test/support/s3-server.ts";
+import { realBucket } from "../test/support/services.ts";
+import { lockdProgram, type Measured, startLockd, startProgram } from "./support/children.ts";
+import { loadApart } from "./support/load-apart.ts";
+import { median } from "./support/median.ts";
+
+const [, , secondsText = "4", onlyStore, onlyPart] = process.argv;
+const seconds = Number(secondsText);
+const home = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+Object.assign(process.env, { LOCKD_CACHE_DIR: home, LOCKD_CONFIG_DIR: home });
+
+const shown = (value: number): string => value.toFixed(value < 10 ? 2 : 0);
+
+async function timed(work: () => Promise<unknown>): Promise<number> {
+  const from = performance.now();
+  await work();
+  return performance.now() - from;
+}
+
+async function medianOf(count: number, work: (at: number) => Promise<unknown>): Promise<number> {
+  const times: number[] = [];
+  for (let at = 0; at < count; at += 1) times.push(await timed(() => work(at)));
+  return median(times);
+}
+
+async function putMs(url: string): Promise<number> {
+  const blobs = await openBlobs(parseStoreUrl(url) as S3Url, {});
+  const put = () => blobs.create(`yardstick/${randomUUID()}`, Buffer.alloc(1024));
+  return medianOf(100, put).finally(() => blobs.close());
+}
+
+/** Resolves when the server owns its store. */
+async function owning({ url }: Measured): Promise<void> {
+  while (!(await fetch(`${url}/v1/describe?key=a`).then(({ status }) => status !== 503))) {
+    await sleep(50);
+  }
+}
+
+async function cycles(url: string, put: number): Promise<void> {
+  const server = await startLockd(url);
+  try {
+    await owning(server);
+    const runs = [
+      ["threeCalls", [1, 8, 64]],
+      ["twoCalls", [8, 64]],
+      ["jointly", [1]],
+    ] as const;
+    for (const [cycle, crowds] of runs) {
+      for (const connections of crowds) {
+        const { cyclesPerSecond, p50, cpuMicros } = loadApart(server, {
+          cycle,
+          seconds,
+          connections,
+        });
+        console.log(
+          `  ${cycle}, ${connections} clients: ${shown(cyclesPerSecond)} a second, ` +
+            `${shown(p50)} ms = ${shown(p50 / put)} x a PUT, ${shown(cpuMicros)} us server CPU`,
+        );
+      }
+    }
+  } finally {
+    await server.stop();
+  }
+}
+
+async function commands(url: string, put: number): Promise<void> {
+  const lockd = (...words: string[]) => promisify(execFile)(lockdProgram, words);
+  const acquire = (store: string, at: number) => lockd("acquire", `one/${at}`, "--store", store);
+  const local = await medianOf(21, (at) => acquire(`disk://${home}/store`, at));
+  const alone = await medianOf(21, (at) => acquire(url, at));
+  const more = `${shown(alone - local)} ms = ${shown((alone - local) / put)} x a PUT`;
+  console.log(`  lockd acquire: ${shown(alone)} ms, which is ${more} more than on a disk`);
+  for (const store of [`disk://${home}/store`, url]) {
+    const run = (_: unknown, at: number) =>
+      lockd("run", `many/${at}`, "--store", store, "--", "true");
+    const all = await timed(() => Promise.all(Array.from({ length: 50 }, run)));
+    console.log(`  50 lockd run at once on ${store.split(":")[0]}: all done in ${shown(all)} ms`);
+  }
+}
+
+async function takeover(url: string): Promise<void> {
+  let owner = await startLockd(url);
+  await owning(owner);
+  for (const signal of ["SIGTERM", "SIGKILL"] as const) {
+    const standby = await startLockd(url);
+    try {
+      await sleep(1_000);
+      // A write just before the end is the worst case: the whole lease is still to run.
+      loadApart(owner, { cycle: "threeCalls", seconds: 0.2, connections: 1 });
+      process.kill(owner.pid, signal);
+      console.log(`  takeover after ${signal}: ${shown(await timed(() => owning(standby)))} ms`);
+    } finally {
+      await owner.stop();
+      owner = standby;
+    }
+  }
+  await owner.stop();
+}
+
+async function measure(title: string, url: string, env: object): Promise<void> {
+  Object.assign(process.env, env);
+  const put = await putMs(url);
+  console.log(`${title}: one PUT takes ${shown(put)} ms`);
+  for (const [name, part] of Object.entries({ commands, cycles, takeover })) {
+    if ((onlyPart ?? name) === name) await part(url, put);
+  }
+}
+
+class Missing extends Error {}
+
+try {
+  if (onlyStore !== "minio") {
+    const slow = await startProgram(path.join(import.meta.dirname, "support/slow-s3.ts"), ["20"]);
+    await measure("S3 at 20 ms", slow.url, new S3Server().env).finally(() => slow.stop());
+  }
+  if (onlyStore !== "slow") {
+    const skip = (why: string): never => {
+      throw new Missing(why);
+    };
+    const { url, env } = await realBucket("minio", { skip });
+    await measure("MinIO", url, env);
+  }
+} catch (error) {
+  if (!(error instanceof Missing)) throw error;
+  console.log(`MinIO: ${error.message}`);
+} finally {
+  rmSync(home, { recursive: true, force: true });
+}

@@ -1,0 +1,10 @@
+/**
+ * An S3 that answers after a while, as a program. Prints the URL of a store in it.
+ *
+ * node bench/support/slow-s3.ts LATENCY_MS
+ */
+import { S3Server } from "../../test/support/s3-server.ts";
+
+const s3 = await S3Server.start();
+s3.latencyMs = Number(process.argv[2]);
+console.log(s3.url());
