@@ -9,6 +9,7 @@ import {
   encryptPlace,
   refuseUndecrypted,
 } from "../cli/store/encrypt.ts";
+import { logOptionsOf } from "../cli/store/store-place.ts";
 import { UsageError } from "../cli/usage-error.ts";
 
 export default class Encrypt extends BaseCommand {
@@ -17,7 +18,8 @@ export default class Encrypt extends BaseCommand {
     "Brings everything in the store under the storage key of the server bundle (--bundle, " +
     "LOCKD_BUNDLE, the config file, or <config-dir>/server.pem) and erases what is left of old " +
     "data. Stop the store's server first; nobody can use the store during a conversion. It may " +
-    "be interrupted and run again. Whoever loses the key loses the store.";
+    "be interrupted and run again. In a bucket or a shared directory, old data can be erased " +
+    "only an hour later, by a second run. Whoever loses the key loses the store.";
   static override examples = [
     "lockd encrypt --store disk:///var/lib/lockd --bundle /etc/lockd/server.pem",
     "lockd encrypt --config /etc/lockd/config.yaml --json",
@@ -41,7 +43,8 @@ export default class Encrypt extends BaseCommand {
       json: flags.json,
     });
     const signal = this.interruptible();
-    const result = await encryptPlace({ store, encryption }, { progress, signal });
+    const log = await logOptionsOf(store, config, env);
+    const result = await encryptPlace({ store, encryption, log }, { progress, signal });
     await writeResult(flags, encryptedJson(store, result), encryptedText(store, result));
     refuseUndecrypted(result);
   }

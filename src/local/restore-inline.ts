@@ -6,14 +6,21 @@ import type { Cipher } from "../engine/ports/store.ts";
 import { SystemClock } from "../host/clock.ts";
 import { systemRandom } from "../host/random.ts";
 import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
+import type { LogOptions } from "../storage/lasting-store.ts";
+
+interface RestorePlace {
+  readonly storeUrl: string;
+  readonly encryption: EncryptionOptions | undefined;
+  readonly log?: LogOptions | undefined;
+}
 
 /** @throws invalid_store, store_owned, store_not_empty, backup_damaged, store_encrypted */
 export async function restoreInline(
-  place: { readonly storeUrl: string; readonly encryption: EncryptionOptions | undefined },
+  place: RestorePlace,
   source: AsyncIterable<Uint8Array>,
   { signal }: LockdCall,
 ): Promise<RestoreResult> {
-  const { storeUrl, encryption = {} } = place;
+  const { storeUrl, encryption = {}, log } = place;
   const [{ parseStoreUrl }, { openStore }, restore, format, { openClock }] = await Promise.all([
     import("../storage/store-url.ts"),
     import("../storage/open.ts"),
@@ -25,7 +32,7 @@ export async function restoreInline(
     const detail = "what is in memory ends with this process; restore into that of a server";
     throw failure("invalid_store", detail);
   }
-  const open = () => openStore(storeUrl, { gear: "exclusive", encryption });
+  const open = () => openStore(storeUrl, { gear: "exclusive", encryption, log });
   let store = await open();
   let frames: InstanceType<typeof format.FrameReader> | undefined;
   try {
@@ -37,7 +44,7 @@ export async function restoreInline(
     if (store.encryption === undefined && !staysPlain) {
       // The store is empty, and was probably created by this very command.
       await store.close();
-      await encryptEmpty(storeUrl, encryption);
+      await encryptEmpty(place);
       store = await open();
       await restore.refuseFilled(store);
     }
@@ -63,8 +70,8 @@ export async function backupCipher(keyId: string, encryption: EncryptionOptions)
 }
 
 /** @throws store errors */
-async function encryptEmpty(storeUrl: string, encryption: EncryptionOptions): Promise<void> {
+async function encryptEmpty({ storeUrl, encryption = {}, log }: RestorePlace): Promise<void> {
   const { encryptStore } = await import("../storage/encryption/encrypt-store.ts");
   const { callStore } = await import("../engine/store-failure.ts");
-  await callStore(() => encryptStore(storeUrl, { encryption }));
+  await callStore(() => encryptStore(storeUrl, { encryption, log, isEmpty: true }));
 }

@@ -34,7 +34,8 @@ export interface OpenLastingOptions {
   readonly foundingNote?: () => Promise<string | undefined>;
   /**
    * Exclusive gear only: first erases every trace of what was deleted or replaced, and whatever is
-   * derived from the store's contents.
+   * derived from the store's contents. A shared log can delete only what has outlived its keep
+   * time, and tells in `oldestFrame` how far it got.
    */
   readonly erasesOldData?: boolean;
 }
@@ -48,6 +49,8 @@ export interface OpenLastingOptions {
 export interface LastingStore extends Store {
   /** Undefined for a plaintext store. */
   readonly keyNote: string | undefined;
+  /** Of a log opened with `erasesOldData`: nothing is left of the frames before this one. */
+  readonly oldestFrame?: number | undefined;
   /** Durable when it resolves. @throws StoreFailure */
   replaceKeyNote(note: string): Promise<void>;
 }

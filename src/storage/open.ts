@@ -5,7 +5,7 @@ import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/stor
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type { KeyNote } from "./encryption/key-note.ts";
 import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
-import { placeOf, type StorePlace } from "./store-place.ts";
+import { kindHeldIn, placeOf, type StorePlace, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { Gear } from "./lasting-store.ts";
@@ -92,6 +92,36 @@ async function openPlace(parsed: StorePlace, options: OpenLastingOptions): Promi
   }
   const { openDiskStore } = await import("./disk/open-disk-store.ts").catch(databaseMissing);
   return openDiskStore({ directory: parsed.directory, ...options });
+}
+
+/**
+ * The place of a server's store. A SQLite store that several machines share is first turned into a
+ * shared log. @throws invalid_store, store_unusable, store_owned, store_version_unknown
+ */
+export async function settledPlace(
+  url: string,
+  options: Pick<OpenLastingOptions, "log" | "onNotice">,
+): Promise<StorePlace> {
+  const place = await placeOf(url);
+  const parsed = parseStoreUrl(url);
+  if (place.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed))) return place;
+  const { convertToLog } = await import("./disk/convert-to-log.ts").catch(databaseMissing);
+  try {
+    await convertToLog(place.directory, options);
+  } catch (error) {
+    // Another server may have been faster.
+    if ((await placeOf(url)).kind !== "log") throw error;
+  }
+  return placeOf(url);
+}
+
+/** False also for a memory store. Changes nothing. @throws invalid_store, store_unusable */
+export async function storeExists(url: string, log?: LogOptions): Promise<boolean> {
+  const place = await placeOf(url);
+  if (place.kind === "memory") return false;
+  if (place.kind === "sqlite") return kindHeldIn(place.directory) !== undefined;
+  const { isLogFounded, unopened } = await import("./log/open-log.ts");
+  return isLogFounded(place.url, log).catch((error) => Promise.reject(unopened(error)));
 }
 
 /**

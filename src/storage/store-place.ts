@@ -9,17 +9,28 @@ export type StorePlace =
   | { readonly kind: "sqlite"; readonly directory: string }
   | { readonly kind: "log"; readonly url: LogUrl };
 
-/** A directory is what it holds, and an empty one what it should be. @throws invalid_store */
+/**
+ * A directory is what it holds, and an empty one what it should be.
+ * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished
+ */
 export async function placeOf(text: string): Promise<StorePlace> {
   const url = parseStoreUrl(text);
   if (url.kind === "memory") return url;
   if (url.kind !== "disk") return { kind: "log", url };
+  if (existsSync(convertingDirectoryOf(url.directory))) {
+    await (await import("./disk/convert-to-log.ts")).finishConversion(url.directory);
+  }
   const kind = kindHeldIn(url.directory) ?? ((await wantsLog(url)) ? "log" : "sqlite");
   return kind === "log" ? { kind, url } : { kind, directory: url.directory };
 }
 
 export function logDirectoryOf(directory: string): string {
   return path.join(directory, "shared-log");
+}
+
+/** Exists from the start of a conversion to a log until its end. */
+export function convertingDirectoryOf(directory: string): string {
+  return path.join(directory, "converting");
 }
 
 /** Undefined where no store was made yet. */

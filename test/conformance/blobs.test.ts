@@ -1,6 +1,6 @@
 import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
 import { realBucket } from "../support/services.ts";
-import { blobsAt, ownS3 } from "../support/test-blobs.ts";
+import { blobsAt, ownDirectory, ownS3 } from "../support/test-blobs.ts";
 import { describeBlobs } from "./blob-suite.ts";
 
 describeBlobs("memory", () => new MemoryBlobs(Date.now));
@@ -18,3 +18,5 @@ for (const service of process.env.TEST_CEPH ? (["minio", "ceph"] as const) : (["
     return blobsAt(url.replace("/store?", "/a b/ä+&(c)?"), { env });
   });
 }
+
+describeBlobs("a shared directory", (context) => blobsAt(`disk://${ownDirectory(context)}/a`, {}));

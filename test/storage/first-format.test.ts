@@ -13,7 +13,7 @@ import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { codeOf } from "../../src/storage/disk/sqlite-failure.ts";
-import { openStore } from "../../src/storage/open.ts";
+import { openStore, settledPlace } from "../../src/storage/open.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 
 /** Written by the killed server, whose clock showed the start time of our test clock. */
@@ -30,7 +30,11 @@ async function textOf(body: BodyOut): Promise<string> {
   return Buffer.concat(chunks).toString();
 }
 
-describe.each(["exclusive", "shared"] as const)("in the %s gear", (gear) => {
+describe.each([
+  ["in the exclusive gear", "exclusive", "sqlite"],
+  ["in the shared gear", "shared", "sqlite"],
+  ["turned into a shared log", "exclusive", "log"],
+] as const)("%s", (_title, gear, kind) => {
   let directory: string;
   let engine: Engine;
   let clock: ManualClock;
@@ -38,6 +42,8 @@ describe.each(["exclusive", "shared"] as const)("in the %s gear", (gear) => {
   beforeEach(async () => {
     directory = mkdtempSync(path.join(tmpdir(), "lockd-first-format-"));
     execFileSync("tar", ["-xzf", archive, "-C", directory]);
+    const url = `disk://${directory}?shared=${kind === "log"}`;
+    expect(await settledPlace(url, {})).toMatchObject({ kind });
     clock = new ManualClock();
     engine = new Engine({
       store: await openStore(`disk://${directory}`, { gear }),

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
 import type { TestContext } from "vitest";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
@@ -14,4 +17,11 @@ export async function ownS3(context: Pick<TestContext, "onTestFinished">): Promi
   const s3 = await S3Server.start();
   context.onTestFinished(() => s3.stop());
   return s3;
+}
+
+/** A directory that ends with the test. */
+export function ownDirectory(context: Pick<TestContext, "onTestFinished">): string {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-shared-"));
+  context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 }

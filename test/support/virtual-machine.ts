@@ -1,5 +1,5 @@
 import { Engine } from "../../src/engine/engine.ts";
-import type { Instant, MachineClock, MachineTime } from "../../src/engine/ports/clock.ts";
+import type { Clock, Instant, MachineClock, MachineTime } from "../../src/engine/ports/clock.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { StoreClock } from "../../src/engine/time/store-clock.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -49,10 +49,10 @@ export class VirtualMachine extends ManualClock implements MachineClock {
   }
 
   /** A new process; the one before may have been killed. */
-  async start(): Promise<Engine> {
+  async start(clock?: Clock): Promise<Engine> {
     return new Engine({
       store: this.store,
-      clock: await StoreClock.open({ store: this.store, machine: this }),
+      clock: clock ?? (await StoreClock.open({ store: this.store, machine: this })),
       random: this.#random,
       telemetry: silentTelemetry,
       defaultNamespace: "default",

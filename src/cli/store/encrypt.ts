@@ -1,16 +1,16 @@
 /** `lockd encrypt`: runs the conversion and words its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
+import { parseStoreUrl, storeLabel } from "../../storage/store-url.ts";
 import { numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
 import { refuseDamage } from "./backup.ts";
 import type { StorePlace } from "./store-place.ts";
-import { storeIsMade } from "./verified-store.ts";
 
 /** @throws invalid_store, invalid_bundle, store_encrypted, UsageError, store errors */
 export async function encryptPlace(
-  { store, encryption: settings }: StorePlace,
+  { store, encryption: settings, log }: StorePlace,
   options: { readonly progress: ProgressMode; readonly signal: AbortSignal },
 ): Promise<Encrypted> {
   // Whoever names a bundle must not find the store encrypted with the key of another.
@@ -20,21 +20,21 @@ export async function encryptPlace(
   if (encryption.disabled === true) {
     throw new UsageError("storage encryption is turned off; remove disable-storage-encryption");
   }
-  const [{ encryptStore }, { parseStoreUrl }, { callStore }] = await Promise.all([
+  const [{ encryptStore }, { storeExists }, { callStore }] = await Promise.all([
     import("../../storage/encryption/encrypt-store.ts"),
-    import("../../storage/store-url.ts"),
+    import("../../storage/open.ts"),
     import("../../engine/store-failure.ts"),
   ]);
   // A mistyped path must not look like success.
-  if (parseStoreUrl(store).kind !== "memory" && !(await storeIsMade(store))) {
-    throw failure("invalid_store", `${store}: there is no store yet`);
+  if (parseStoreUrl(store).kind !== "memory" && !(await storeExists(store, log))) {
+    throw failure("invalid_store", `${storeLabel(store)}: there is no store yet`);
   }
   const work = { label: "encrypting", total: undefined, counted: "objects" };
   const progress = new Progress(work, options.progress);
   const onProgress = (done: number): void => progress.reach(done);
   progress.start();
   try {
-    return await callStore(() => encryptStore(store, { ...options, encryption, onProgress }));
+    return await callStore(() => encryptStore(store, { ...options, encryption, log, onProgress }));
   } catch (error) {
     if (!(error instanceof LockdApiError) || error.code !== "store_owned") throw error;
     throw new UsageError(`${error.detail}; stop it, then run \`lockd encrypt\` again`, error);
@@ -43,13 +43,25 @@ export async function encryptPlace(
   }
 }
 
-export function encryptedText(store: string, result: Encrypted): string {
-  const { keyId, records, bodies, bodyBytes, retiredKeyIds } = result;
+const oldDataText = {
+  kept:
+    "old frames, checkpoints and bodies are still there, in plaintext or under the old key, for " +
+    "at least an hour after the first run. Then a running server deletes them, but commands do " +
+    "so only now and then; to be sure, run `lockd encrypt` again at that time",
+  gone:
+    "the old frames, checkpoints and bodies are deleted; lockd cannot reach the provider's " +
+    "versions and snapshots of them, or the caches of other machines",
+};
+
+export function encryptedText(url: string, result: Encrypted): string {
+  const { keyId, records, bodies, bodyBytes, retiredKeyIds, oldData } = result;
+  const store = storeLabel(url);
   const large = `${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`;
   const lines = [
-    result.changed
+    result.changed && (oldData === undefined || records + bodies > 0)
       ? `${store}: encrypted ${numbered(records, "record")} and ${large} with storage key ${keyId}`
       : `${store} is encrypted with storage key ${keyId} already`,
+    ...(oldData === undefined ? [] : [oldDataText[oldData]]),
     ...retiredKeyIds.map(
       (id) => `this store no longer needs the retired key ${id}; backups made with it still do`,
     ),
@@ -57,9 +69,10 @@ export function encryptedText(store: string, result: Encrypted): string {
   return `${lines.join("\n")}\n`;
 }
 
-export function encryptedJson(store: string, result: Encrypted): Record<string, unknown> {
+export function encryptedJson(url: string, result: Encrypted): Record<string, unknown> {
   const { keyId, retiredKeyIds, changed, records, bodies, bodyBytes, damage } = result;
-  const counts = { records, bodies, body_bytes: bodyBytes };
+  const store = storeLabel(url);
+  const counts = { records, bodies, body_bytes: bodyBytes, old_data: result.oldData };
   return { store, key_id: keyId, changed, ...counts, unused_key_ids: retiredKeyIds, damage };
 }
 

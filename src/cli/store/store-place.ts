@@ -1,6 +1,7 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import { loadConfig } from "../connection/config-file.ts";
+import type { LogOptions } from "../../storage/lasting-store.ts";
+import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
 import { serverStore } from "../serve/settings.ts";
 
@@ -8,6 +9,18 @@ export interface StorePlace {
   /** Store URL. */
   readonly store: string;
   readonly encryption: EncryptionOptions;
+  readonly log?: LogOptions | undefined;
+}
+
+/** Undefined unless the store is a shared log. @throws invalid_store, UsageError */
+export async function logOptionsOf(
+  store: string,
+  config: LoadedConfig,
+  env: NodeJS.ProcessEnv,
+): Promise<LogOptions | undefined> {
+  const { placeOf } = await import("../../storage/store-place.ts");
+  if ((await placeOf(store)).kind !== "log") return undefined;
+  return { settings: (await import("./blob-settings.ts")).commandBlobSettings(config, env) };
 }
 
 type PlaceFlags = Parameters<typeof serverStore>[0] & {

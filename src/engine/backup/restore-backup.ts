@@ -5,9 +5,10 @@
 
 import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
+import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
-import { type Cipher, planBytesMax, planStepsMax, type Step, type Store } from "../ports/store.ts";
+import { type Cipher, planStepsMax, type Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { decodeTxn } from "../txn/txn-codec.ts";
 import { isDecided, txnPrefix } from "../txn/txn-record.ts";
@@ -25,8 +26,10 @@ import { kindOf, type NamedBytes } from "./stored-kinds.ts";
 const tokenJumpMin = 1_000_000;
 const tokensPerSecondMax = 10_000;
 
-/** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
-const attemptsMax = 5;
+interface OpenBackup {
+  readonly frames: FrameReader;
+  readonly header: BackupHeader;
+}
 
 interface RestorePorts {
   readonly store: Store;
@@ -71,8 +74,21 @@ function cipherOf({ encryption, label }: Store, keyId: string): Cipher {
  * given the reader its cipher.
  */
 export async function restoreParts(
-  { store, clock, random }: RestorePorts,
-  { frames, header }: { readonly frames: FrameReader; readonly header: BackupHeader },
+  ports: RestorePorts,
+  backup: OpenBackup,
+  signal: AbortSignal | undefined,
+): Promise<RestoreResult> {
+  const writer = new BulkWriter(ports.store);
+  try {
+    return await callStore(() => writeParts({ ...ports, writer }, backup, signal));
+  } finally {
+    await writer.idle();
+  }
+}
+
+async function writeParts(
+  { store, clock, random, writer }: RestorePorts & { readonly writer: BulkWriter },
+  { frames, header }: OpenBackup,
   signal: AbortSignal | undefined,
 ): Promise<RestoreResult> {
   if (frames.cipher === "missing") throw new Error("an encrypted backup is restored without a key");
@@ -83,22 +99,21 @@ export async function restoreParts(
   const committing = new Set<string>();
   const terms = { ...header, nowMs, ageMs, tokenJump, committing };
   const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };
-  const writer = new PlanWriter(store);
-  await writer.mark({ ...mark, isWhole: false });
+  await writeMark(writer, { ...mark, isWhole: false });
   await empty(store, writer);
   /** Names of the last record's bodies, which follow it in the backup. */
   let bodies: readonly string[] = [];
   for await (const part of readParts(frames)) {
     signal?.throwIfAborted();
     if (part.kind === "end") {
-      await writer.mark({ ...mark, isWhole: true });
+      await writeMark(writer, { ...mark, isWhole: true });
       const { sha256: _sha256, ...counts } = part.end;
       return { ...counts, createdAtMs };
     }
     if (part.kind === "body") {
-      const { name, chunks } = part;
+      const { name, size, chunks } = part;
       if (!bodies.includes(name)) continue;
-      await unlessAbandoned(() => callStore(() => store.putStream(name, chunks)));
+      await unlessAbandoned(() => writer.addBody(name, size, chunks));
       continue;
     }
     const txnId = committingTxn(part);
@@ -133,49 +148,15 @@ export async function refuseFilled(store: Store): Promise<void> {
   throw failure("store_not_empty", `${store.label} has data already, such as ${name}`);
 }
 
-/** Batches steps into plans of the largest allowed size. */
-class PlanWriter {
-  readonly #store: Store;
-  #steps: Step[] = [];
-  #bytes = 0;
-
-  constructor(store: Store) {
-    this.#store = store;
-  }
-
-  async add(step: Step): Promise<void> {
-    const bytes = step.kind === "put" ? step.bytes.length : 0;
-    const isFull = this.#steps.length === planStepsMax || this.#bytes + bytes > planBytesMax;
-    if (isFull && this.#steps.length > 0) await this.flush();
-    this.#steps.push(step);
-    this.#bytes += bytes;
-  }
-
-  /** Writes the mark after all steps added so far. @throws store errors */
-  async mark(mark: RestoreMark): Promise<void> {
-    await this.flush();
-    await this.add(markStep(mark));
-    await this.flush();
-  }
-
-  /** @throws store errors */
-  async flush(): Promise<void> {
-    const steps = this.#steps;
-    this.#steps = [];
-    this.#bytes = 0;
-    for (let attempt = 1; steps.length > 0; attempt += 1) {
-      const result = await callStore(() => this.#store.apply(steps));
-      if (result.kind === "applied") return;
-      if (attempt < attemptsMax) continue;
-      const cause = result.kind === "unknown" ? result.cause : undefined;
-      const detail = `${this.#store.label}: the outcome of a write could not be found out`;
-      throw failure("store_unavailable", detail, { cause });
-    }
-  }
+/** Writes the mark after all that was added so far. @throws store errors */
+async function writeMark(writer: BulkWriter, mark: RestoreMark): Promise<void> {
+  await writer.flush();
+  await writer.add(markStep(mark));
+  await writer.flush();
 }
 
 /** Deletes what an interrupted restore left behind. */
-async function empty(store: Store, writer: PlanWriter): Promise<void> {
+async function empty(store: Store, writer: BulkWriter): Promise<void> {
   for (;;) {
     const names = await firstNames(store, planStepsMax);
     for (const name of names) await writer.add({ kind: "delete", name, when: { kind: "any" } });

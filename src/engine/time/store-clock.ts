@@ -1,7 +1,8 @@
 /** A store's clock, persisted in the store so that each process continues from the last one. */
 import type { Clock, ClockStep, Instant, MachineClock, Monotonic } from "../ports/clock.ts";
 import { listLimitMax, type Store, type VersionTag } from "../ports/store.ts";
-import { dedupePrefix, isMessageId, messagePrefix, timeOfMessageId } from "../queue/message.ts";
+import { isMessageId, messagePrefix, timeOfMessageId } from "../queue/message.ts";
+import { backMsMin, mayStepBack, storeTimeName } from "./stored-time.ts";
 import {
   continued,
   decodeStoreTime,
@@ -10,20 +11,11 @@ import {
   stepped,
 } from "./time-line.ts";
 
-/** The object that holds the clock's last reading. */
-export const storeTimeName = ".lockd/clock";
-
 /** While the clock is in use, its reading is saved at this interval. */
 const keepEveryMs = 60_000;
 
 /** A wall clock that moved by more than this against the store's clock counts as set. */
 const setMsMin = 2_000;
-
-/**
- * A smaller lead over the wall clock is slewed, not stepped: leases from before and after a step
- * back can be told apart only until the clock has caught up.
- */
-const backMsMin = 60_000;
 
 /** Max pages of messages examined when a store gets its first clock. */
 const messagePagesMax = 100;
@@ -40,7 +32,12 @@ interface StoreClockOptions {
 
 /** The clock that an engine on this store goes by. A shared log has a time of its own. */
 export async function openClock(options: StoreClockOptions): Promise<Clock> {
-  return options.store.log?.clock ?? (await StoreClock.open(options));
+  const { store, machine } = options;
+  if (store.log === undefined) return StoreClock.open(options);
+  // Only a directory can have been a store of another kind.
+  if (!store.label.startsWith("disk:")) return store.log.clock;
+  const { inheritedClock } = await import("./inherited-clock.ts");
+  return inheritedClock({ store, machine, log: store.log.clock });
 }
 
 export class StoreClock implements Clock {
@@ -165,17 +162,10 @@ export class StoreClock implements Clock {
     return Math.abs(setByMs) > setMsMin || Math.abs(upMs - kept.upMs) > keepEveryMs;
   }
 
-  /**
-   * Steps back to a wall clock that is behind. Only on opening an exclusive store, and only if it
-   * has no messages: their delays would grow, and new ones would overtake the old.
-   */
+  /** Steps back to a wall clock that is behind, on opening an exclusive store only. */
   async #returnToWall(): Promise<void> {
-    const isAhead = this.#time.storeMs - this.#time.wallMs > backMsMin;
-    if (!isAhead || !this.#store.capabilities.exclusive) return;
-    for (const prefix of [messagePrefix, dedupePrefix]) {
-      const { names } = await this.#store.list(prefix, { limit: 1 });
-      if (names.length > 0) return;
-    }
+    if (!this.#store.capabilities.exclusive) return;
+    if (!(await mayStepBack(this.#store, this.#time.storeMs - this.#time.wallMs))) return;
     const before = this.#time;
     this.#time = stepped(before, before.wallMs - before.storeMs);
     // Undo an unsaved step: the next process would not know it and would end leases early.

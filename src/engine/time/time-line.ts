@@ -17,10 +17,10 @@
 import type { ClockStep, MachineTime } from "../ports/clock.ts";
 
 /** Small differences are closed at this share of the elapsed time; holders' margins cover it. */
-const slewRate = 0.01;
+export const slewRate = 0.01;
 
 /** Milliseconds. A smaller difference is never worth a step. */
-const stepMsMin = 2_000;
+export const stepMsMin = 2_000;
 
 /** Milliseconds by which two processes may read the same time since boot differently. */
 const coarseMs = 1_000;

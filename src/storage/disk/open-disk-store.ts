@@ -123,6 +123,38 @@ async function recover(directory: string, rows: SqliteRows): Promise<void> {
   await recoverJournal({ directory, rows });
 }
 
+async function recoverAndClaim(directory: string, rows: SqliteRows): Promise<void> {
+  await whenFree(() => recover(directory, rows));
+  const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000) };
+  await whenFree(() => writeClaim(rows, claim));
+}
+
+/**
+ * Owns an existing store while `use` runs, with all its records in the database. The claim stays;
+ * the next opener clears it. @throws store_unusable, store_owned, store_version_unknown
+ */
+export async function whileOwning(
+  directory: string,
+  use: (rows: SqliteRows) => Promise<void>,
+): Promise<void> {
+  let rows: SqliteRows | undefined;
+  let lock: OwnerLock | undefined;
+  try {
+    refuseLostDatabase(directory);
+    rows = await whenFree(() => SqliteRows.open({ path: path.join(directory, "lockd.db") }));
+    await markDatabaseMade(directory);
+    lock = OwnerLock.tryTake(directory);
+    if (lock === undefined) throw ownedElsewhere(directory, readClaim(rows));
+    await recoverAndClaim(directory, rows);
+    await use(rows);
+  } catch (error) {
+    throw unusable(directory, error);
+  } finally {
+    rows?.close();
+    lock?.release();
+  }
+}
+
 async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<LastingStore> {
   const { directory } = options;
   const lock = OwnerLock.tryTake(directory);
@@ -130,9 +162,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<La
   try {
     const reason = whyNoDatabase(directory, await fileSystemOf(directory));
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
-    await whenFree(() => recover(directory, rows));
-    const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000) };
-    await whenFree(() => writeClaim(rows, claim));
+    await recoverAndClaim(directory, rows);
     rows.checkpoint();
     if (options.erasesOldData === true) {
       await (await import("./erase-old-data.ts")).eraseOldData(directory, rows);

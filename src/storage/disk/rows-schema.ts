@@ -4,7 +4,7 @@
  * 1,002 bytes spills to an overflow page, which every comparison during a lookup reads again.
  */
 import assert from "node:assert";
-import type Database from "better-sqlite3";
+import Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
 import { changesPrefix } from "../../engine/ports/store.ts";
 
@@ -26,12 +26,14 @@ const isTracked = `name >= '${changesPrefix}' AND name < '${changesPrefix}' || c
 /** Page cache per connection, in KiB; the operating system caches the pages too. */
 const cacheKib = 8 * 1024;
 
+const metaTable = "CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID";
+
 /** `changes` indexes the latest sequence of each tracked name, at one more write per update. */
 const schema = (objects: string): string => `
   CREATE TABLE IF NOT EXISTS ${objects}(
     name TEXT PRIMARY KEY COLLATE BINARY, seq INTEGER NOT NULL, bytes BLOB NOT NULL
   );
-  CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
+  ${metaTable};
   CREATE INDEX IF NOT EXISTS changes ON ${objects}(seq) WHERE ${isTracked};
 `;
 
@@ -74,6 +76,37 @@ export function checkVersion(db: Database.Database, path: string): Format {
 export function changeToEncrypted(db: Database.Database): void {
   db.exec(`ALTER TABLE ${tables[1]} RENAME TO ${tables[2]}`);
   db.prepare(setMeta).run("format", 2);
+}
+
+/** The format of a database whose store has become a shared log; no lockd opens it. */
+const retiredFormat = 3;
+
+/** The row of `meta` that names the log into which the database is being copied. */
+export const successorKey = "successor";
+
+/** For use inside a write transaction. Whoever has the database open loses its table. */
+export function changeToRetired(db: Database.Database, format: Format): void {
+  db.exec(`ALTER TABLE ${tables[format]} RENAME TO retired_objects`);
+  db.prepare(setMeta).run("format", retiredFormat);
+}
+
+/** Undefined unless the database is retired. */
+export function successorIn(db: Database.Database): string | undefined {
+  const meta = db.prepare("SELECT value FROM meta WHERE key = ?").pluck();
+  const isRetired = Number(meta.get("format")) === retiredFormat;
+  return isRetired ? (meta.get(successorKey) as string | undefined) : undefined;
+}
+
+/** The bytes of a database that holds nothing but the retired format. */
+export function retiredDatabase(): Buffer {
+  const db = new Database(":memory:");
+  try {
+    db.exec(metaTable);
+    db.prepare(setMeta).run("format", retiredFormat);
+    return db.serialize();
+  } finally {
+    db.close();
+  }
 }
 
 const setMeta =

@@ -24,12 +24,14 @@ import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
 import { openPrivate } from "./private-database.ts";
 import {
   changeToEncrypted,
+  changeToRetired,
   checkVersion,
   type Format,
   keyNoteKey,
   prepareForWriting,
   prepareStatements,
   type Statements,
+  successorKey,
 } from "./rows-schema.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
@@ -246,6 +248,22 @@ export class SqliteRows {
     });
     this.#format = 2;
     this.#statements = this.#call(() => prepareStatements(this.#db, this.#format));
+  }
+
+  /** Names the log that is to replace the database. @throws store_version_unknown if one has */
+  nameSuccessor(name: string): void {
+    this.#write(() => {
+      checkVersion(this.#db, this.path);
+      this.#statements.setMeta.run(successorKey, name);
+    });
+  }
+
+  /** Ends the database's use, durably. @param guard throws to refuse, inside the transaction */
+  retire(guard: () => void): void {
+    this.#write(() => {
+      guard();
+      changeToRetired(this.#db, this.#format);
+    });
   }
 
   /**

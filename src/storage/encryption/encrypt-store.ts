@@ -6,9 +6,9 @@
 import { failure } from "../../api/errors.ts";
 import { listLimitMax } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
-import type { LastingStore } from "../lasting-store.ts";
+import type { LastingStore, LogOptions } from "../lasting-store.ts";
 import { openLastingStore, storeEncryption } from "../open.ts";
-import { parseStoreUrl } from "../store-url.ts";
+import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import {
@@ -24,6 +24,9 @@ import { Reencryption } from "./reencryption.ts";
 
 interface EncryptOptions {
   readonly encryption: EncryptionOptions;
+  readonly log?: LogOptions | undefined;
+  /** The store has no data of users, so nothing old is worth waiting for. */
+  readonly isEmpty?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Called with the number of records and bodies encrypted so far. */
   readonly onProgress?: ((done: number) => void) | undefined;
@@ -36,6 +39,8 @@ export interface Encrypted {
   readonly retiredKeyIds: readonly string[];
   /** False if there was nothing to do. */
   readonly changed: boolean;
+  /** Only for a shared log: whether objects from before are still there. */
+  readonly oldData?: "kept" | "gone" | undefined;
   readonly records: number;
   readonly bodies: number;
   readonly bodyBytes: number;
@@ -48,15 +53,17 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
   if (parseStoreUrl(url).kind === "memory") {
     throw failure("invalid_store", `${url} is never encrypted: it ends with its process`);
   }
-  const note = await storeEncryption(url);
-  const roots = rootKeysOf(url, note, options.encryption);
+  const { log } = options;
+  const note = await storeEncryption(url, log);
+  const roots = rootKeysOf(storeLabel(url), note, options.encryption);
   const keyId = roots.active.id;
   const changed = note?.keyIds.join() !== keyId || note.isConverting || note.hasOldData;
   const done = { records: 0, bodies: 0, bodyBytes: 0 };
   const damage = new Set<string>();
+  let oldData: Encrypted["oldData"];
   // Erasing also ends uploads that began before the first round; the second finds those that ended.
   for (const erasesOldData of changed ? [false, true] : []) {
-    const store = await openLastingStore(url, { gear: "exclusive", erasesOldData });
+    const store = await openLastingStore(url, { gear: "exclusive", erasesOldData, log });
     try {
       const begun = await begin(store, roots);
       const work = new Reencryption(store, {
@@ -72,14 +79,29 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
         options.onProgress?.(done.records + done.bodies);
         isLast = page.isLast;
       }
-      const finished = settled(begun, { hasOldData: false });
-      if (erasesOldData) await store.replaceKeyNote(encodeKeyNote(finished, roots));
+      if (!erasesOldData) continue;
+      const oldDataBefore = options.isEmpty === true ? undefined : oldFramesEnd(store, begun);
+      const hasOldData = oldDataBefore !== undefined;
+      await store.replaceKeyNote(
+        encodeKeyNote(settled(begun, { hasOldData, oldDataBefore }), roots),
+      );
+      oldData = store.log && (hasOldData ? "kept" : "gone");
     } finally {
       await store.close();
     }
   }
   const retiredKeyIds = roots.retired.map(({ id }) => id);
-  return { keyId, retiredKeyIds, changed, ...done, damage: [...damage] };
+  return { keyId, retiredKeyIds, changed, oldData, ...done, damage: [...damage] };
+}
+
+/**
+ * The first frame of a log that holds no old data; undefined if none is left. Deleting frames
+ * before their keep time is over would let a stalled process write to their numbers again.
+ */
+function oldFramesEnd({ log, oldestFrame = 0 }: LastingStore, note: KeyNote): number | undefined {
+  if (log === undefined) return undefined;
+  const end = note.oldDataBefore ?? log.status().frame + 1;
+  return oldestFrame < end ? end : undefined;
 }
 
 function rootKeysOf(url: string, note: KeyNote | undefined, from: EncryptionOptions): StorageKeys {

@@ -17,6 +17,8 @@ export interface KeyNote {
   readonly isConverting: boolean;
   /** True if unused space may hold old data under a key that is no longer listed. */
   readonly hasOldData: boolean;
+  /** On a shared log, if known: all old data lies in frames and checkpoints below this one. */
+  readonly oldDataBefore?: number | undefined;
 }
 
 export function newKeyNote(
@@ -28,12 +30,16 @@ export function newKeyNote(
 
 /** The note once new data is encrypted with this key. */
 export function withActiveKey(note: KeyNote, keyId: string): KeyNote {
-  return { ...note, keyIds: [...new Set([keyId, ...note.keyIds])] };
+  if (note.keyIds[0] === keyId) return note;
+  return { ...note, keyIds: [...new Set([keyId, ...note.keyIds])], oldDataBefore: undefined };
 }
 
 /** The note once everything is encrypted with the active key. */
-export function settled(note: KeyNote, { hasOldData }: Pick<KeyNote, "hasOldData">): KeyNote {
-  return { ...note, keyIds: note.keyIds.slice(0, 1), isConverting: false, hasOldData };
+export function settled(
+  { salt, keyIds }: KeyNote,
+  oldData: Pick<KeyNote, "hasOldData" | "oldDataBefore">,
+): KeyNote {
+  return { salt, keyIds: keyIds.slice(0, 1), isConverting: false, ...oldData };
 }
 
 /**
@@ -41,10 +47,10 @@ export function settled(note: KeyNote, { hasOldData }: Pick<KeyNote, "hasOldData
  * plaintext of theirs encrypted, and with a checksum for readers that have no key.
  */
 export function encodeKeyNote(note: KeyNote, roots: StorageKeys): string {
-  const { salt, keyIds, isConverting, hasOldData } = note;
+  const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = note;
   const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
   assert(root !== undefined, "the keys of a note were found before");
-  const members = { v: formatVersion, salt, keyIds, isConverting, hasOldData };
+  const members = { v: formatVersion, salt, keyIds, isConverting, hasOldData, oldDataBefore };
   const key = derivedKey(root.bytes, "lockd/note/v1", salt);
   const mac = createHmac("sha256", key).update(JSON.stringify(members)).digest("hex");
   return withChecksum({ ...members, mac });

@@ -75,7 +75,8 @@ async function withKeyOfBundle(
     await bare.replaceKeyNote(encodeKeyNote(next, roots));
     return next;
   } catch (error) {
-    if (error instanceof StoreFailure && ["owned", "full"].includes(error.kind)) return note;
+    const unwritable = ["owned", "full", "read_only"];
+    if (error instanceof StoreFailure && unwritable.includes(error.kind)) return note;
     throw error;
   }
 }

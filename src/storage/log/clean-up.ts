@@ -38,10 +38,10 @@ export async function listCheckpoints(
   return { at, numbers, newest, firstKept, hasLeftovers: numbers.some((one) => one < firstKept) };
 }
 
-/** @throws StoreFailure; the rest is deleted next time */
-export async function cleanUp(requests: LogRequests, signal?: AbortSignal): Promise<void> {
+/** @returns the first number that is kept @throws StoreFailure; the rest is deleted next time */
+export async function cleanUp(requests: LogRequests, signal?: AbortSignal): Promise<number> {
   const { numbers, firstKept } = await listCheckpoints(requests, { signal });
-  if (firstKept === 0) return;
+  if (firstKept === 0) return firstKept;
   for await (const { blobs } of requests.pages(framePrefix, { signal })) {
     const over = blobs.filter(
       ({ name }) => (numberOfName(framePrefix, name) ?? firstKept) < firstKept,
@@ -57,4 +57,5 @@ export async function cleanUp(requests: LogRequests, signal?: AbortSignal): Prom
     old.map((number) => numberedName(checkpointPrefix, number)),
     signal,
   );
+  return firstKept;
 }

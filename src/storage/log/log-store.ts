@@ -29,6 +29,7 @@ export class LogStore implements LastingStore {
   readonly label: string;
   readonly capabilities: StoreCapabilities;
   readonly log: SharedLog;
+  oldestFrame: number | undefined;
   readonly #writer: LogWriter;
   readonly #replica: Replica;
   readonly #bodies: LogBodies;
@@ -71,6 +72,12 @@ export class LogStore implements LastingStore {
     this.#refuseWhenClosed();
     await this.#writer.flush({ keyNote });
     this.#keyNote = keyNote;
+  }
+
+  /** Deletes now what has outlived the keep time. @throws StoreFailure */
+  async eraseOldData(): Promise<void> {
+    await this.#upkeep.done();
+    this.oldestFrame = await this.#upkeep.cleanUp();
   }
 
   get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {

@@ -41,7 +41,7 @@ export class LogUpkeep {
   readonly #line: LogLine;
   readonly #bodies: LogBodies;
   readonly #checkpoints = new Chore(() => this.#logged("checkpoint", () => this.#checkpoint()));
-  readonly #cleanUps = new Chore(() => this.#logged("clean_up", () => this.#cleanUp()));
+  readonly #cleanUps = new Chore(() => this.#logged("clean_up", () => this.cleanUp()));
   #cleanedMs: number;
   #hasLeftovers: boolean;
 
@@ -82,13 +82,15 @@ export class LogUpkeep {
     }
   }
 
-  async #cleanUp(): Promise<void> {
-    await cleanUp(this.#line.node.requests, this.#line.ended);
+  /** @returns the first number that is kept @throws StoreFailure */
+  async cleanUp(): Promise<number> {
+    const firstKept = await cleanUp(this.#line.node.requests, this.#line.ended);
     await this.#bodies.cleanUp(this.#line.ended);
+    return firstKept;
   }
 
   /** A failure costs only time and space: the next run makes up for it. */
-  async #logged(what: string, run: () => Promise<void>): Promise<void> {
+  async #logged(what: string, run: () => Promise<unknown>): Promise<void> {
     const { node, ended } = this.#line;
     try {
       ended.throwIfAborted();

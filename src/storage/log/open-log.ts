@@ -7,12 +7,12 @@ import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
-import type { LogNode } from "./log-line.ts";
+import { askFrames, type LogNode } from "./log-line.ts";
 import { type LogPorts, logTimes, type RetryPolicy } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { certain, LogStandby } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
-import { type OpenLineOptions, openLine } from "./open-line.ts";
+import { type OpenLineOptions, openLine, reach } from "./open-line.ts";
 
 /** The lease time of a command that needs the store to itself. */
 const commandLeaseMs = 10_000;
@@ -80,8 +80,14 @@ export async function openLogStore(
 ): Promise<LastingStore> {
   const node = await openNode(url, options);
   try {
-    if (options.gear === "exclusive") return await takeAlone(node);
-    return await openAsCommand(node, options);
+    if (options.gear === "shared") return await openAsCommand(node, options);
+    const store = await takeAlone(node);
+    if (options.erasesOldData !== true) return store;
+    await store.eraseOldData().catch(async (error: unknown) => {
+      await store.close();
+      throw error;
+    });
+    return store;
   } catch (error) {
     await node.close();
     throw error;
@@ -137,6 +143,18 @@ export async function readLogKeyNote(url: LogUrl, options: OpenLastingOptions["l
   const node = await openNode(url, { gear: "shared", log: options });
   try {
     return (await againIfOutdated(() => openLine(node, {}))).mark.keyNote;
+  } finally {
+    await node.close();
+  }
+}
+
+/** Changes nothing. @throws StoreFailure */
+export async function isLogFounded(url: LogUrl, options: OpenLastingOptions["log"]) {
+  const node = await openNode(url, { gear: "shared", log: options });
+  try {
+    if ((await reach(node, undefined)).newest > 0) return true;
+    const [first] = await askFrames(node.requests, { from: 1, count: 1 });
+    return first?.blob !== undefined;
   } finally {
     await node.close();
   }

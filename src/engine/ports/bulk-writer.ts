@@ -1,0 +1,96 @@
+/** Fills a store that nobody else uses, with several writes on their way at once. */
+import { planBytesMax, planStepsMax, type Step, type Store, StoreFailure } from "./store.ts";
+
+/** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
+const attemptsMax = 5;
+
+/** Writes on their way, and their bytes. */
+const writesMax = 32;
+const bytesMax = 16 * 1024 * 1024;
+
+/** A larger body is streamed, alone: its bytes take longer than its round trip. */
+const heldBodyBytesMax = 1024 * 1024;
+
+/** Between two flushes, writes may land in any order. A failure is thrown by a later call. */
+export class BulkWriter {
+  readonly #store: Store;
+  readonly #running = new Set<Promise<void>>();
+  #runningBytes = 0;
+  #failed: { readonly error: unknown } | undefined;
+  #steps: Step[] = [];
+  #stepBytes = 0;
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  /** @throws StoreFailure */
+  async add(step: Step): Promise<void> {
+    const bytes = step.kind === "put" ? step.bytes.length : 0;
+    const isFull = this.#steps.length === planStepsMax || this.#stepBytes + bytes > planBytesMax;
+    if (isFull) await this.#sendSteps();
+    this.#steps.push(step);
+    this.#stepBytes += bytes;
+  }
+
+  /** Reads the chunks to their end. @throws StoreFailure, and what the chunks throw */
+  async addBody(name: string, size: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    if (size > heldBodyBytesMax) {
+      await this.#store.putStream(name, chunks);
+      return;
+    }
+    const held: Uint8Array[] = [];
+    for await (const chunk of chunks) held.push(Buffer.from(chunk));
+    async function* again(): AsyncGenerator<Uint8Array> {
+      yield* held;
+    }
+    await this.#start(size, () => this.#store.putStream(name, again()));
+  }
+
+  /** Everything added so far is durable when it resolves. @throws StoreFailure */
+  async flush(): Promise<void> {
+    await this.#sendSteps();
+    await this.idle();
+    if (this.#failed !== undefined) throw this.#failed.error;
+  }
+
+  /** To be awaited before the store is handed on, also after a failure. */
+  async idle(): Promise<void> {
+    await Promise.all(this.#running);
+  }
+
+  async #sendSteps(): Promise<void> {
+    const [steps, bytes] = [this.#steps, this.#stepBytes];
+    this.#steps = [];
+    this.#stepBytes = 0;
+    if (steps.length > 0) await this.#start(bytes, () => this.#apply(steps));
+  }
+
+  async #start(bytes: number, write: () => Promise<unknown>): Promise<void> {
+    while (this.#running.size >= writesMax || this.#runningBytes > bytesMax) {
+      await Promise.race(this.#running);
+    }
+    if (this.#failed !== undefined) throw this.#failed.error;
+    const running: Promise<void> = write()
+      .catch((error: unknown) => {
+        this.#failed ??= { error };
+      })
+      .then(() => {
+        this.#running.delete(running);
+        this.#runningBytes -= bytes;
+      });
+    this.#running.add(running);
+    this.#runningBytes += bytes;
+  }
+
+  async #apply(steps: readonly Step[]): Promise<void> {
+    for (let attempt = 1; ; attempt += 1) {
+      const result = await this.#store.apply(steps);
+      if (result.kind === "applied") return;
+      if (attempt < attemptsMax) continue;
+      const cause = result.kind === "unknown" ? result.cause : undefined;
+      const detail = `${this.#store.label}: the outcome of a write could not be found out`;
+      throw new StoreFailure("unavailable", detail, { cause });
+    }
+  }
+}

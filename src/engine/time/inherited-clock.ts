@@ -1,0 +1,67 @@
+/**
+ * The clock of a shared log that was converted from a store with a clock of its own. The times in
+ * its records are by that clock, which may have been ahead or behind, and may have stepped. Whoever
+ * opens the log first writes down how the two differ, and everybody goes by that.
+ */
+import { failure } from "../../api/errors.ts";
+import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
+import type { Store } from "../ports/store.ts";
+import { callStore } from "../store-failure.ts";
+import { mayStepBack, storeTimeName } from "./stored-time.ts";
+import {
+  continued,
+  decodeStoreTime,
+  encodeStoreTime,
+  type StoreTime,
+  slewRate,
+  stepMsMin,
+  stepped,
+} from "./time-line.ts";
+
+/** In place of a boot id: the reading's wall time is the log's. */
+const onTheLog = "log";
+
+const attemptsMax = 5;
+
+interface Clocks {
+  readonly store: Store;
+  readonly machine: MachineClock;
+  readonly log: Clock;
+}
+
+/** The log's own clock if it inherited none. @throws store errors */
+export async function inheritedClock(clocks: Clocks): Promise<Clock> {
+  const { store, log } = clocks;
+  for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
+    const stored = await callStore(() => store.get(storeTimeName));
+    const last = stored && decodeStoreTime(stored.bytes);
+    if (stored === undefined || last === undefined) return log;
+    if (last.boot === onTheLog) return goingOnFrom(last, log);
+    const bytes = encodeStoreTime(await handedOver(last, clocks));
+    const when = { kind: "tag", tag: stored.tag } as const;
+    await callStore(() => store.apply([{ kind: "put", name: storeTimeName, bytes, when }]));
+  }
+  throw failure("store_unavailable", `${store.label}: its clock could not be written`);
+}
+
+async function handedOver(last: StoreTime, { store, machine, log }: Clocks): Promise<StoreTime> {
+  const time = { ...continued(last, machine.read()), boot: onTheLog, wallMs: log.wallMs() };
+  const behindMs = time.wallMs - time.storeMs;
+  const steps = behindMs > stepMsMin || (await callStore(() => mayStepBack(store, -behindMs)));
+  return steps ? stepped(time, behindMs) : time;
+}
+
+/** Approaches the log's time as slowly as a store's own clock approaches the wall clock. */
+function goingOnFrom({ wallMs, storeMs, steps }: StoreTime, log: Clock): Clock {
+  const leadMs = storeMs - wallMs;
+  return {
+    steps,
+    wallMs() {
+      const nowMs = log.wallMs();
+      const leftMs = Math.max(0, Math.abs(leadMs) - Math.max(0, nowMs - wallMs) * slewRate);
+      return Math.floor(nowMs + Math.sign(leadMs) * leftMs) as Instant;
+    },
+    monotonicMs: () => log.monotonicMs(),
+    schedule: (delayMs, run) => log.schedule(delayMs, run),
+  };
+}

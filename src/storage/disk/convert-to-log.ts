@@ -1,0 +1,162 @@
+/**
+ * Turns a directory's SQLite store into a shared log, as it is: encrypted values stay encrypted.
+ *
+ * The log is written below `converting`. One transaction then retires the database and names that
+ * log. Before it the database is the store, and the copy is rubbish. After it nobody can use the
+ * database, and whoever comes next moves the log into place.
+ */
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { rename, rm, rmdir, writeFile } from "node:fs/promises";
+import path from "node:path";
+import Database from "better-sqlite3";
+import { BulkWriter } from "../../engine/ports/bulk-writer.ts";
+import { listLimitMax, type Store, StoreFailure } from "../../engine/ports/store.ts";
+import { FileBlobs } from "../blobs/file-blobs.ts";
+import type { OpenLastingOptions } from "../lasting-store.ts";
+import { openLogStore, unopened } from "../log/open-log.ts";
+import { makeDirectory } from "../make-directory.ts";
+import { convertingDirectoryOf, logDirectoryOf } from "../store-place.ts";
+import { ContentFiles, syncDirectory } from "./content-files.ts";
+import { entriesOf } from "./kept-bodies.ts";
+import { whileOwning } from "./open-disk-store.ts";
+import { retiredDatabase, successorIn, successorKey } from "./rows-schema.ts";
+import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
+import type { SqliteRows } from "./sqlite-rows.ts";
+
+/** What only the SQLite store used. */
+const leftovers = ["lockd.db-wal", "lockd.db-shm", "lockd.sock", "journal", "content", "index"];
+
+type ConvertOptions = Pick<OpenLastingOptions, "log" | "onNotice">;
+
+/** @throws store_owned, store_unusable, store_version_unknown, store errors */
+export async function convertToLog(directory: string, options: ConvertOptions): Promise<void> {
+  await whileOwning(directory, async (rows) => {
+    const name = randomUUID();
+    // From here on an earlier converter cannot retire the database, so its copy may go.
+    await whenFree(() => rows.nameSuccessor(name));
+    options.onNotice?.("storage.disk.converting", { directory });
+    const converting = convertingDirectoryOf(directory);
+    const remove = (one: string) =>
+      rm(path.join(converting, one), { recursive: true, force: true });
+    for (const earlier of await entriesOf(converting)) await remove(earlier);
+    const seq = rows.lastSeq();
+    const keyNote = rows.keyNote();
+    const counts = await writeLog({ directory, name, rows }, options).catch(async (error) => {
+      await remove(name)
+        .then(() => rmdir(converting))
+        .catch(() => {});
+      throw error;
+    });
+    await whenFree(() =>
+      rows.retire(() => {
+        const isOurs = rows.getMeta(successorKey) === name && rows.keyNote() === keyNote;
+        if (isOurs && rows.lastSeq() === seq) return;
+        const detail = "another machine used it during its conversion; stop all that use it";
+        throw new StoreFailure("failed", detail);
+      }),
+    );
+    options.onNotice?.("storage.disk.converted", { directory, ...counts });
+  });
+  await finishConversion(directory);
+}
+
+async function writeLog(
+  { directory, name, rows }: { directory: string; name: string; rows: SqliteRows },
+  options: ConvertOptions,
+) {
+  const root = path.join(convertingDirectoryOf(directory), name);
+  async function makeRoot(): Promise<void> {
+    makeDirectory(root, 0o700);
+    await syncDirectory(path.dirname(root));
+    await syncDirectory(directory);
+  }
+  const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot });
+  const store = await openLogStore(
+    { kind: "disk", directory },
+    {
+      gear: "shared",
+      foundingNote: async () => rows.keyNote(),
+      log: { ...options.log, catchesUp: true, ports: { ...options.log?.ports, blobs } },
+    },
+  );
+  try {
+    return await copy(rows, new ContentFiles(directory), store);
+  } finally {
+    await store.close();
+  }
+}
+
+async function copy(rows: SqliteRows, content: ContentFiles, store: Store) {
+  const writer = new BulkWriter(store);
+  const counts = { records: 0, bodies: 0 };
+  try {
+    for (let after: string | undefined, more = true; more; ) {
+      const page = await whenFree(() => rows.scan("", after, listLimitMax));
+      for (const { name, bytes } of page.objects) {
+        await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
+      }
+      counts.records += page.objects.length;
+      after = page.objects.at(-1)?.name;
+      more = page.more;
+    }
+    for (let after: string | undefined, more = true; more; more = after !== undefined) {
+      const page = await content.list("", { after, limit: listLimitMax });
+      for (const name of page.names) {
+        const found = await content.read(name);
+        if (found === undefined) continue;
+        await writer.addBody(name, found.size, found.body).finally(() => found.body.close());
+        counts.bodies += 1;
+      }
+      after = page.next;
+    }
+    await writer.flush();
+    // The log lists its last bodies only with a frame, and closing would not report a failure.
+    await store.listStreams("", { limit: 1 });
+    return counts;
+  } finally {
+    await writer.idle();
+  }
+}
+
+/**
+ * Does what is left once the database is retired, and nothing before. Any number of processes may
+ * do it at once. @throws store_unusable if the log cannot be moved into place
+ */
+export async function finishConversion(directory: string): Promise<void> {
+  const converting = convertingDirectoryOf(directory);
+  const root = logDirectoryOf(directory);
+  const file = path.join(directory, "lockd.db");
+  try {
+    if (!existsSync(root)) {
+      const name = await whenFree(() => readSuccessor(file));
+      if (name === undefined) return;
+      await rename(path.join(converting, name), root);
+    }
+    await syncDirectory(directory);
+    // A new file, since a process on another machine may not notice a change within the old one.
+    const fresh = path.join(converting, randomUUID());
+    await writeFile(fresh, retiredDatabase(), { mode: 0o600, flush: true });
+    await rename(fresh, file);
+    for (const place of [...leftovers.map((name) => path.join(directory, name)), converting]) {
+      await rm(place, { recursive: true, force: true });
+    }
+  } catch (error) {
+    // With the log in place, the rest only frees space, and the next process tries again.
+    if (!existsSync(root)) throw unopened(storeFailureOf(error, directory));
+  }
+}
+
+function readSuccessor(file: string): string | undefined {
+  let db: Database.Database | undefined;
+  try {
+    db = new Database(file, { fileMustExist: true, timeout: 0 });
+    return successorIn(db);
+  } catch (error) {
+    if (codeOf(error).startsWith("SQLITE_BUSY")) throw storeFailureOf(error, file);
+    // Opening the store reports what is wrong with its database.
+    return undefined;
+  } finally {
+    db?.close();
+  }
+}
