@@ -104,7 +104,7 @@ async function engineOver(
     async restore(source, call) {
       const { restoreInline } = await import("./restore-inline.ts");
       try {
-        return await restoreInline({ storeUrl: store, encryption }, source, call);
+        return await restoreInline({ storeUrl: store, encryption, log: options.log }, source, call);
       } finally {
         // If the restore has encrypted the store, this engine's next call gets it replaced.
         mark = await readRestoreMark(opened).catch((error: unknown) => {

@@ -1,11 +1,13 @@
 /** A server's place at a store of any kind: it waits there until it may own the store. */
-import { LockdError } from "../api/errors.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { failure, LockdError } from "../api/errors.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
 import { LogOwned, type Store } from "../engine/ports/store.ts";
 import {
   foundingNoteOf,
   type OpenStoreOptions,
   openStore,
+  settledPlace,
   storedKeyNote,
   withEncryption,
 } from "./open.ts";
@@ -42,18 +44,45 @@ export interface Standby {
   close(): Promise<void>;
 }
 
-/** @throws invalid_store */
+/** How long a start waits to convert a store that another server may be converting just now. */
+const convertWaitMs = 5_000;
+const convertEveryMs = 200;
+
+function isOwned(error: unknown): error is LockdError {
+  return error instanceof LockdError && error.code === "store_owned";
+}
+
+async function startingPlace(url: string, options: StandbyOptions): Promise<StorePlace> {
+  for (let waitedMs = 0; ; waitedMs += convertEveryMs) {
+    try {
+      return await settledPlace(url, options);
+    } catch (error) {
+      if (!isOwned(error)) throw error;
+      if (waitedMs >= convertWaitMs) {
+        const wayOut = "once that has stopped, a start turns the store into a shared log";
+        throw failure("store_owned", `${error.message}; ${wayOut}`, { cause: error });
+      }
+    }
+    await sleep(convertEveryMs);
+  }
+}
+
+/** @throws what `settledPlace` throws */
 export async function openStandby(url: string, options: StandbyOptions): Promise<Standby> {
-  const place = await placeOf(url);
+  const place = await startingPlace(url, options);
   if (place.kind === "log") return { place, ...(await atLog(place.url, options)) };
   return {
     place,
     check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
     async take() {
+      if ((await placeOf(url)).kind === "log") {
+        const detail = `${storeLabel(url)} has become a shared log; start this server again`;
+        throw failure("store_unusable", detail);
+      }
       try {
         return { store: await openStore(url, { ...options, gear: "exclusive" }) };
       } catch (error) {
-        if (!(error instanceof LockdError) || error.code !== "store_owned") throw error;
+        if (!isOwned(error)) throw error;
         return { detail: error.message };
       }
     },
