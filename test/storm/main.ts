@@ -2,6 +2,7 @@
 import { parseArgs } from "node:util";
 import { counterStorm } from "./counter-storm.ts";
 import { killStorm } from "./kill-storm.ts";
+import { logStorm } from "./log-storm.ts";
 import { queueStorm } from "./queue-storm.ts";
 import { transferStorm } from "./transfer-storm.ts";
 
@@ -10,15 +11,24 @@ const { values } = parseArgs({
     cycles: { type: "string", default: "10" },
     processes: { type: "string", default: "20" },
     rounds: { type: "string", default: "10" },
+    seed: { type: "string", default: "1" },
+    only: { type: "string" },
   },
 });
 const say = (text: string): void => console.log(`storm: ${text}`);
-const storms = [
-  () => killStorm({ cycles: Number(values.cycles), say }),
-  () => transferStorm({ cycles: Number(values.cycles), say }),
-  () => queueStorm({ cycles: Number(values.cycles), say }),
-  () => counterStorm({ processes: Number(values.processes), rounds: Number(values.rounds) }),
-];
+const cycles = Number(values.cycles);
+const all = {
+  kill: () => killStorm({ cycles, say }),
+  transfer: () => transferStorm({ cycles, say }),
+  queue: () => queueStorm({ cycles, say }),
+  counter: () =>
+    counterStorm({ processes: Number(values.processes), rounds: Number(values.rounds) }),
+  log: () => logStorm({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), say }),
+};
+const storms = Object.entries(all).flatMap(([name, storm]) =>
+  (values.only ?? name) === name ? [storm] : [],
+);
+if (storms.length === 0) throw new Error(`--only takes one of ${Object.keys(all).join(", ")}`);
 let failed = 0;
 for (const storm of storms) {
   try {

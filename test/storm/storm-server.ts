@@ -9,7 +9,7 @@ import type { HttpLockd } from "../../src/http/http-lockd.ts";
 import { TestCa } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 
-const program = path.join(import.meta.dirname, "../../bin/lockd.js");
+export const program = path.join(import.meta.dirname, "../../bin/lockd.js");
 
 /** A port nobody listens on at the moment. */
 export async function freePort(): Promise<number> {

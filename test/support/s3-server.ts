@@ -1,4 +1,4 @@
-/** A small S3 in this process, with one bucket and faults on demand. It tests our client, not S3. */
+/** A small S3 in this process, with faults on demand. It tests our client, not S3. */
 import { createHash, createHmac } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";

@@ -69,7 +69,8 @@ export function refusalOf(answer: LinkAnswer, asked: Asked): Refusal {
   if (code === "RequestTimeTooSkewed") {
     const aheadMs = Date.now() - Date.parse(answer.headers.date ?? "");
     if (Math.abs(aheadMs) < skewMsHarmless) return mayPass;
-    const how = `${Math.round(Math.abs(aheadMs) / 60_000)} minutes ${aheadMs > 0 ? "ahead of" : "behind"}`;
+    const minutes = Math.round(Math.abs(aheadMs) / 60_000);
+    const how = `${minutes} minutes ${aheadMs > 0 ? "ahead of" : "behind"}`;
     return failed(`this machine's clock is ${how} the store's; set it, with NTP for example`);
   }
   if (/^(ExpiredToken|TokenRefreshRequired)$/.test(code)) {

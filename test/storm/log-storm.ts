@@ -1,0 +1,322 @@
+/**
+ * Two servers and ten other processes on one bucket, while they are killed, paused and cut off.
+ * Every acknowledged write must stay, and fencing tokens must only grow.
+ *
+ * The store's clock is ours, so hours can pass for a paused process without anybody waiting.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { openLockd } from "../../src/index.ts";
+import { checkpointPrefix, framePrefix, numberOfName } from "../../src/storage/log/log-frame.ts";
+import { logTimes } from "../../src/storage/log/log-ports.ts";
+import { Rng } from "../sim/rng.ts";
+import { type S3Call, type S3Fault, S3Server } from "../support/s3-server.ts";
+import { until } from "../support/until.ts";
+import { CommandLane, type Lane, LibraryLane, WriteBook } from "./log-lanes.ts";
+import { freePort, program } from "./storm-server.ts";
+
+export interface LogStorm {
+  /**
+   * How often each fault comes; from the second time on, lease times pass in real time. A single
+   * round is the short run, with half the writers and half the faults.
+   */
+  readonly rounds: number;
+  readonly seed: number;
+  readonly say: (text: string) => void;
+}
+
+const serverNames = ["server-a", "server-b"];
+const leaseMs = 5_000;
+const prefix = "store/";
+
+/** Writes that must be acknowledged after each step, to show that the store works again. */
+const writesBetween = 8;
+
+function isRunning(child: ChildProcess | undefined): child is ChildProcess {
+  return child?.exitCode === null && child.signalCode === null;
+}
+
+async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Promise<void> {
+  if (!isRunning(child)) return;
+  child.kill(signal);
+  await once(child, "exit");
+}
+
+class Cluster {
+  readonly book = new WriteBook();
+  readonly servers = new Map<string, ChildProcess>();
+  readonly lanes: Lane[] = [];
+  /** Those whose requests to the store fail. */
+  readonly cutOff = new Set<string>();
+  readonly s3: S3Server;
+  readonly rng: Rng;
+  /** Holds up the creation of a frame. */
+  onFrame: ((call: S3Call) => Promise<void> | undefined) | undefined;
+  hurries = true;
+  readonly home = mkdtempSync(path.join(tmpdir(), "lockd-log-storm-"));
+  readonly #working: Promise<void>[] = [];
+  #lastWriter = "";
+  #isOver = false;
+  #orders = 0;
+
+  constructor(s3: S3Server, seed: number) {
+    this.s3 = s3;
+    this.rng = new Rng(seed);
+    const isFrame = ({ verb, key }: S3Call) =>
+      verb === "create" && key.startsWith(prefix + framePrefix);
+    // Only creations are disturbed all the time: a failed read costs half a second's pause.
+    const noise: readonly S3Fault[] = ["cut", { status: 500, code: "InternalError" }];
+    s3.latencyMs = 2;
+    s3.before = async (call) => {
+      if (this.cutOff.has(call.accessKeyId ?? "")) return "cut";
+      if (isFrame(call)) await this.onFrame?.(call);
+      return undefined;
+    };
+    s3.after = (call) => {
+      if (!isFrame(call)) return undefined;
+      this.#lastWriter = call.accessKeyId ?? "";
+      return this.rng.chance(0.03) ? this.rng.pick(noise) : undefined;
+    };
+  }
+
+  /** Each process has a cache of its own, as on a machine of its own, which outlives it. */
+  envOf(name: string): NodeJS.ProcessEnv {
+    const own = Object.entries(process.env).filter(([variable]) => !variable.startsWith("LOCKD_"));
+    const home = path.join(this.home, name);
+    const places = { LOCKD_CONFIG_DIR: home, LOCKD_CACHE_DIR: path.join(home, "cache") };
+    return { ...Object.fromEntries(own), ...places, ...this.s3.envOf(name) };
+  }
+
+  startLanes({ programs, scripts }: { programs: number; scripts: number }): void {
+    for (let at = 0; at < programs + scripts; at += 1) {
+      const name = `${at < programs ? "library" : "command"}-${at}`;
+      const place = { name, url: this.s3.url(), env: this.envOf(name) };
+      const lane = at < programs ? new LibraryLane(place) : new CommandLane(place);
+      this.lanes.push(lane);
+      const crashed = (error: unknown): void => void this.book.violations.push(String(error));
+      this.#working.push(this.#work(lane).catch(crashed));
+    }
+  }
+
+  async startServers(): Promise<void> {
+    for (const name of serverNames.filter((one) => !isRunning(this.servers.get(one)))) {
+      const args = ["serve", "--store", this.s3.url(), "--listen", `127.0.0.1:${await freePort()}`];
+      args.push("--ha", this.rng.pick(["failover", "concurrent"]));
+      args.push("--ha-lease-ttl", `${leaseMs}ms`, "--log-level", "error");
+      const child = spawn(process.execPath, [program, ...args], {
+        env: this.envOf(name),
+        stdio: ["ignore", "inherit", "inherit"],
+      });
+      child.on("exit", (code) => {
+        if (code) this.book.violations.push(`${name} ended with ${code}`);
+      });
+      this.servers.set(name, child);
+    }
+  }
+
+  /** Has both servers running, and returns the one that writes the log. */
+  async owner(): Promise<{ readonly name: string; readonly child: ChildProcess }> {
+    await this.startServers();
+    this.#lastWriter = "";
+    await this.until(() => this.servers.has(this.#lastWriter));
+    await this.progress();
+    return this.until(() => {
+      const child = this.servers.get(this.#lastWriter);
+      return isRunning(child) && { name: this.#lastWriter, child };
+    });
+  }
+
+  /** Lets the lease of a silent owner run out, and waits until somebody else writes. */
+  async replaced(name: string): Promise<void> {
+    await this.until(() => {
+      if (this.#lastWriter !== name) return true;
+      if (this.hurries) this.s3.agedMs += 200;
+      return false;
+    });
+    await this.progress();
+  }
+
+  async progress(): Promise<void> {
+    const enough = this.book.acknowledged + writesBetween;
+    await this.until(() => this.book.acknowledged >= enough);
+  }
+
+  /** @throws at the first violation */
+  async until<T>(look: () => T): Promise<Exclude<T, false>> {
+    const found = await until(() => this.book.violations.length > 0 || look());
+    this.judge();
+    return found as Exclude<T, false>;
+  }
+
+  judge(): void {
+    if (this.book.violations.length > 0) throw new Error(this.book.violations.join("\n"));
+  }
+
+  async stop(): Promise<void> {
+    this.#isOver = true;
+    let isDone = false;
+    void Promise.all(this.#working).then(() => {
+      isDone = true;
+    });
+    // A lane may start its next command just as the last one is killed.
+    await until(async () => {
+      const wasDone = isDone;
+      await Promise.all(this.lanes.map(({ child }) => end(child, "SIGKILL")));
+      return wasDone;
+    });
+    await Promise.all([...this.servers.values()].map((child) => end(child, "SIGKILL")));
+  }
+
+  async #work(lane: Lane): Promise<void> {
+    while (!this.#isOver) {
+      this.#orders += 1;
+      // Keys change now and then, so that states stay small; they still outgrow a frame.
+      const group = this.rng.chance(0.3) ? `shared-${this.rng.below(2)}` : lane.name;
+      const key = `${group}/${Math.floor(this.#orders / 8000)}`;
+      const order = { key, field: `w${this.#orders}`, ttlMs: leaseMs };
+      await lane.write(order, this.book.listener(order));
+      await sleep(this.rng.between(5, 60));
+    }
+  }
+}
+
+/**
+ * Pauses a process while its frame is on the way, until that number has been used by another and
+ * cleaned up. Then the frame lands, and the store says "made".
+ */
+async function oversleep(cluster: Cluster, childOf: (name: string) => ChildProcess | undefined) {
+  const { s3 } = cluster;
+  const landing = Promise.withResolvers<void>();
+  const held = { name: "", key: "" };
+  cluster.onFrame = ({ accessKeyId: name = "", key }) => {
+    if (!childOf(name)?.kill("SIGSTOP")) return undefined;
+    cluster.onFrame = undefined;
+    Object.assign(held, { name, key });
+    return landing.promise;
+  };
+  await cluster.until(() => held.key !== "");
+  await cluster.replaced(held.name);
+  const number = numberOfName(prefix + framePrefix, held.key) ?? 0;
+  const isLater = (key: string) => (numberOfName(prefix + checkpointPrefix, key) ?? 0) > number;
+  await cluster.until(() => [...s3.objects.keys()].some(isLater));
+  s3.agedMs += logTimes.keepMs + 60_000;
+  await cluster.until(() => !s3.objects.has(held.key));
+  landing.resolve();
+  await cluster.until(() => s3.objects.has(held.key));
+  childOf(held.name)?.kill("SIGCONT");
+}
+
+type Faults = Readonly<Record<string, (cluster: Cluster) => Promise<void>>>;
+
+const mainFaults: Faults = {
+  async "without a server, a program sleeps for an hour"(cluster) {
+    await Promise.all([...cluster.servers.values()].map((child) => end(child, "SIGTERM")));
+    await cluster.progress();
+    const programs = cluster.lanes.filter((lane) => lane instanceof LibraryLane);
+    await oversleep(cluster, (name) => programs.find((lane) => lane.name === name)?.child);
+  },
+
+  async "the owner is killed"(cluster) {
+    const { name, child } = await cluster.owner();
+    await end(child, "SIGKILL");
+    await cluster.replaced(name);
+  },
+
+  async "the owner is cut off from the store"(cluster) {
+    const { name } = await cluster.owner();
+    cluster.cutOff.add(name);
+    await cluster.replaced(name);
+    cluster.cutOff.clear();
+  },
+
+  async "the owner sleeps for an hour"(cluster) {
+    const { name, child } = await cluster.owner();
+    await oversleep(cluster, (writer) => (writer === name ? child : undefined));
+  },
+};
+
+const moreFaults: Faults = {
+  async "the owner is paused beyond its lease"(cluster) {
+    const { name, child } = await cluster.owner();
+    child.kill("SIGSTOP");
+    await cluster.replaced(name);
+    child.kill("SIGCONT");
+  },
+
+  async "everybody is cut off from the store"(cluster) {
+    const { connections } = cluster.s3.counts;
+    cluster.s3.cut();
+    await cluster.until(() => cluster.s3.counts.connections > connections + 3);
+    cluster.s3.mend();
+  },
+
+  async "both servers are killed"(cluster) {
+    const { name } = await cluster.owner();
+    await Promise.all([...cluster.servers.values()].map((child) => end(child, "SIGKILL")));
+    await cluster.replaced(name);
+  },
+
+  async "without a server, writers are killed as they append"(cluster) {
+    let kills = 0;
+    cluster.onFrame = ({ accessKeyId }) => {
+      const lane = cluster.lanes.find(({ name }) => name === accessKeyId);
+      if (kills === 3 || !cluster.rng.chance(0.2) || !lane?.child?.kill("SIGKILL")) return;
+      kills += 1;
+      return sleep(cluster.rng.below(20));
+    };
+    await cluster.until(() => kills === 3);
+    cluster.onFrame = undefined;
+  },
+};
+
+/** Reads every key with a new instance, which knows nothing but the bucket. */
+async function checkStore(cluster: Cluster): Promise<void> {
+  const { s3, book } = cluster;
+  s3.agedMs += 2 * leaseMs;
+  Object.assign(process.env, cluster.envOf("reader"));
+  const lockd = await openLockd({ store: s3.url() });
+  for (const key of book.keys.keys()) book.check(key, await lockd.loadOr(key, {}));
+  await lockd.close();
+}
+
+/** @throws when a write is lost or doubled, a token does not grow, or a process crashes */
+export async function logStorm({ rounds, seed, say }: LogStorm): Promise<string> {
+  const s3 = await S3Server.start();
+  const cluster = new Cluster(s3, seed);
+  const isShort = rounds === 1;
+  const faults = Object.entries(isShort ? mainFaults : { ...mainFaults, ...moreFaults });
+  let step = "the start";
+  try {
+    cluster.startLanes(isShort ? { programs: 4, scripts: 1 } : { programs: 7, scripts: 3 });
+    for (let round = 1; round <= rounds; round += 1) {
+      cluster.hurries = round === 1;
+      for (const [title, fault] of faults) {
+        step = title;
+        const fromMs = performance.now();
+        await fault(cluster);
+        await cluster.progress();
+        const seconds = ((performance.now() - fromMs) / 1000).toFixed(1);
+        if (!isShort) say(`${title}: ${seconds} s, ${cluster.book.acknowledged} writes`);
+      }
+    }
+    step = "the last check";
+    await cluster.stop();
+    await checkStore(cluster);
+    cluster.judge();
+  } catch (error) {
+    const failures = JSON.stringify(Object.fromEntries(cluster.book.failures));
+    throw new Error(`seed ${seed}, ${step}: ${error}\nfailed calls: ${failures}`, { cause: error });
+  } finally {
+    await cluster.stop();
+    await s3.stop();
+    rmSync(cluster.home, { recursive: true, force: true });
+  }
+  const { acknowledged, failures } = cluster.book;
+  const failed = [...failures].map(([code, count]) => `${count} ${code}`).join(", ");
+  const count = rounds * faults.length;
+  return `${count} faults on a shared log, ${acknowledged} writes all there; failed: ${failed}`;
+}
