@@ -8,6 +8,7 @@ import type { BundleOptions } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd } from "./api/lockd.ts";
 import { activeTraceContext } from "./host/trace-context.ts";
+import { parseEndpoints } from "./http/endpoints.ts";
 import { HttpLockd } from "./http/http-lockd.ts";
 import { clientOver } from "./sdk/client.ts";
 import type { DrainListener } from "./sdk/client-base.ts";
@@ -71,7 +72,8 @@ export function createClient(options: ClientOptions): LockdClient {
     endpoints === undefined
       ? undefined
       : { kind: "http" as const, endpoints, shuffle, disableMtls, credentials };
-  return clientOver(open, options, extending);
+  const mayFailOver = endpoints !== undefined && parseEndpoints(endpoints).length > 1;
+  return clientOver(open, { ...options, mayFailOver }, extending);
 }
 
 export { createClient as connect };
@@ -154,7 +156,9 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
-  const client = clientOver(open, rest, alone ? undefined : extending);
+  const { placeOf } = await import("./storage/store-place.ts");
+  const mayFailOver = (await placeOf(store)).kind === "log";
+  const client = clientOver(open, { ...rest, mayFailOver }, alone ? undefined : extending);
   try {
     await local?.open();
   } catch (error) {

@@ -50,7 +50,7 @@ export default class Run extends BaseCommand {
     const main = keyInput(flags, args.key, process.env);
     const terms = { ...plan.acquire, owner: flags.owner ?? defaultOwner() };
     const acquires = runAcquires({ main, also: flags.also ?? [] }, terms);
-    const { lockd, mode } = await this.connect();
+    const { lockd, mode, mayFailOver } = await this.connect();
     const { refuseOwnKeys } = await import("../cli/run/own-transaction.ts");
     const { runUnderLease } = await import("../cli/run/run-under-lease.ts");
     await refuseOwnKeys(lockd, acquires, process.env, this.call);
@@ -58,6 +58,7 @@ export default class Run extends BaseCommand {
       ...plan,
       lockd,
       mode,
+      mayFailOver,
       command,
       env: clientEnvironment(flags, process.env),
       acquires,

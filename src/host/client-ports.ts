@@ -25,7 +25,10 @@ export const systemClientRandom: ClientRandom = { fraction: Math.random };
 export interface CommonOptions {
   /** Retries after a failure; negative: unlimited. Default 5. */
   failureRetries?: number | undefined;
-  /** Timeout in milliseconds for closing and for automatic releases. Default 5000. */
+  /**
+   * Timeout in milliseconds for closing and for automatic releases. Default 5000; for releases
+   * with several endpoints or a shared store 20 000, which outlasts a takeover.
+   */
   closeTimeoutMs?: number | undefined;
   /** Timeout in milliseconds of one keepalive, capped at `closeTimeoutMs`. Default 5000. */
   keepAliveTimeoutMs?: number | undefined;

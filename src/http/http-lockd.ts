@@ -35,7 +35,7 @@ import {
   readAnswer,
   smallBody,
 } from "./read-answer.ts";
-import { acquireWaiting, isRepeatableMutate } from "./retry.ts";
+import { acquireWaiting, isRepeatableMutate, withIdempotencyKey } from "./retry.ts";
 import { collectedStateBytesMax, jsonAnswerBytesMax } from "./wire-call.ts";
 
 /**
@@ -63,8 +63,9 @@ export class HttpLockd implements Lockd {
     this.transactions = new CarriedTransactions(this.#carrier.carry);
   }
 
-  readonly acquire: Lockd["acquire"] = async (request, call: CarrierCall = {}) => {
+  readonly acquire: Lockd["acquire"] = async (given, call: CarrierCall = {}) => {
     const { options, closing } = this.#carrier;
+    const request = options.endpoints.length > 1 ? withIdempotencyKey(given) : given;
     const { blockSeconds, idempotencyKey } = request;
     // A blank key is sent too, so that the server rejects it instead of running without one.
     const headers = idempotencyKey?.trim() === "" ? ["x-idempotency-key", ""] : [];

@@ -15,7 +15,7 @@ import type { HttpCarrier } from "./http-carrier.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
-import { type CallProgress, withRepeatKey } from "./retry.ts";
+import { type CallProgress, mintRepeatKey, withRepeatKey } from "./retry.ts";
 
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
@@ -37,7 +37,9 @@ export class HttpQueues extends CarriedQueues implements Queues {
     call: CarrierCall = {},
   ): Promise<EnqueueResult> {
     const progress = this.#carrier.begin(call);
-    const request = withRepeatKey(given, this.#dedupes === false ? undefined : call.repeatKey);
+    const mayFailOver = this.#carrier.options.endpoints.length > 1 && isReplayable(payload);
+    const { repeatKey = mayFailOver ? mintRepeatKey() : undefined } = call;
+    const request = withRepeatKey(given, this.#dedupes === false ? undefined : repeatKey);
     const { enqueue } = queueCalls;
     const read = (answer: HttpAnswer): EnqueueResult => {
       // Servers that support dedupe keys always send `duplicate`; old ones never do.

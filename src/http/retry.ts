@@ -21,7 +21,7 @@
  */
 import type { AcquireBackoff, CarrierCall } from "../api/carrier-call.ts";
 import { AlreadyExistsError, LockdApiError, LockdTransportError } from "../api/errors.ts";
-import type { MutateRequest } from "../api/lockd.ts";
+import type { AcquireRequest, MutateRequest } from "../api/lockd.ts";
 import type { EnqueueRequest } from "../api/queues.ts";
 import { AcquirePauses, updatePauseMs } from "../host/backoff.ts";
 import { pause } from "../host/pause.ts";
@@ -157,6 +157,20 @@ export function isRepeatableMutate({
     // The server should reject it too; in case it does not, never risk applying it twice.
     return false;
   }
+}
+
+/**
+ * A key by which a server knows a repeated request, for callers that name none. It is used where a
+ * successor may get the request after the first server has carried it out.
+ */
+export function mintRepeatKey(): string {
+  return process.getBuiltinModule("node:crypto").randomUUID();
+}
+
+/** So that a repeated acquire does not wait for its own lease, as one that names a key would. */
+export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
+  if (request.idempotencyKey !== undefined || !request.key?.trim()) return request;
+  return { ...request, idempotencyKey: mintRepeatKey() };
 }
 
 /** Seconds a server remembers the key of an enqueue that may be repeated. */

@@ -10,7 +10,7 @@ import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../api/queries.ts";
 import type { Queues } from "../api/queues.ts";
 import type { Transactions } from "../api/transactions.ts";
-import { isRepeatableMutate } from "../http/retry.ts";
+import { isRepeatableMutate, withIdempotencyKey } from "../http/retry.ts";
 import { LocalCarrier } from "./local-carrier.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { localQueues } from "./local-queues.ts";
@@ -46,15 +46,17 @@ export class LocalLockd implements Lockd {
     return this.#carrier.open();
   }
 
-  readonly acquire: Lockd["acquire"] = (request, call) =>
-    this.#carrier.start(call, {
+  readonly acquire: Lockd["acquire"] = async (request, call) => {
+    const keyed = (await this.#carrier.isLog()) ? withIdempotencyKey(request) : request;
+    return await this.#carrier.start(call, {
       operation: "acquire",
       changes: true,
       repeatable: () => true,
       ...(request.blockSeconds === -1 ? {} : { waits: { seconds: request.blockSeconds } }),
       run: (lockd, limited, blockSeconds = request.blockSeconds) =>
-        lockd.acquire({ ...request, blockSeconds }, limited),
+        lockd.acquire({ ...keyed, blockSeconds }, limited),
     });
+  };
 
   readonly keepAlive: Lockd["keepAlive"] = (request, call) =>
     this.#carrier.change("keepalive", call, (lockd, limited) => lockd.keepAlive(request, limited));

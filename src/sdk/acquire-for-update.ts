@@ -127,7 +127,7 @@ async function runUnder<T>(
 
 /** Discards staged changes. A failure is ignored: the lease will expire anyway. */
 async function rollBack(session: Session): Promise<void> {
-  const { closeTimeoutMs: timeoutMs } = session.lease.options;
+  const { releaseTimeoutMs: timeoutMs } = session.lease.options;
   await session.release({ rollback: true, timeoutMs }).catch(() => session.lease.end());
 }
 

@@ -47,6 +47,13 @@ export function blockSecondsLeft(seconds: number, waitedMs: number): number {
   return left > 0 ? left : -1;
 }
 
+/** True if a stream that had begun was ended by the loss of its server, or of that one's store. */
+export function isStreamLost(error: unknown): boolean {
+  if (error instanceof LockdTransportError) return error.code === "truncated";
+  if (!(error instanceof LockdApiError)) return false;
+  return error.code === "node_passive" || error.code === "shutdown_draining";
+}
+
 /** The owner of leases when the caller names none: this process. */
 export function defaultOwner(): string {
   return `${process.getBuiltinModule("node:os").hostname() || "lockd"}-${process.pid}`;

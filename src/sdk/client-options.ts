@@ -10,15 +10,35 @@ import type { ClientLogger, SessionOptions } from "./types.ts";
 /** Milliseconds for acquire and the first read of acquireForUpdate together. */
 const forUpdateTimeoutMsDefault = 900_000;
 
+/** Milliseconds for an automatic release where it may have to wait for a takeover. */
+const takeoverReleaseMs = 20_000;
+
+export interface CarrierFacts {
+  /** True if another server, or this process, may go on when a server is lost. */
+  readonly mayFailOver?: boolean;
+}
+
 /** Validated, with defaults filled in. */
-export type ResolvedSessionOptions = Complete<SessionOptions> & ResolvedCommonOptions;
+export type ResolvedSessionOptions = Complete<SessionOptions> &
+  ResolvedCommonOptions & {
+    readonly mayFailOver: boolean;
+    /** Timeout of an automatic release. */
+    readonly releaseTimeoutMs: number;
+  };
 
 const silentLogger: ClientLogger = { debug() {}, warn() {} };
 
 /** @throws LockdConfigError for values that make no sense */
-export function resolveSessionOptions(options: SessionOptions): ResolvedSessionOptions {
+export function resolveSessionOptions(
+  options: SessionOptions & CarrierFacts,
+): ResolvedSessionOptions {
+  const common = resolveCommonOptions(options);
+  const { mayFailOver = false } = options;
+  const isOpen = mayFailOver && options.closeTimeoutMs === undefined;
   return {
-    ...resolveCommonOptions(options),
+    ...common,
+    mayFailOver,
+    releaseTimeoutMs: isOpen ? takeoverReleaseMs : common.closeTimeoutMs,
     forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
     namespace: checkedNamespace(options.namespace ?? "default"),
     drainAware: options.drainAware ?? true,

@@ -7,7 +7,7 @@ import { keyDescription } from "./answers.ts";
 import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
 import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
-import { checkedNamespace, resolveSessionOptions } from "./client-options.ts";
+import { type CarrierFacts, checkedNamespace, resolveSessionOptions } from "./client-options.ts";
 import { HeldLease } from "./held-lease.ts";
 import { observationOf } from "./observation/follow-changes.ts";
 import { Snapshot } from "./once-body.ts";
@@ -33,7 +33,7 @@ import type {
  */
 export function clientOver(
   open: (onDraining: DrainListener) => Lockd,
-  options: SessionOptions,
+  options: SessionOptions & CarrierFacts,
   extending?: ExtendingCarrier,
 ): LockdClient {
   // The thread uses the system clock, so a custom clock rules it out.

@@ -206,7 +206,7 @@ export class Session extends StateCalls implements LeaseSession {
 
   async #close(rollback: boolean): Promise<void> {
     if (this.#endedBy !== "elsewhere") {
-      await this.release({ rollback, timeoutMs: this.lease.options.closeTimeoutMs });
+      await this.release({ rollback, timeoutMs: this.lease.options.releaseTimeoutMs });
       return;
     }
     await this.stopKeepAlive();

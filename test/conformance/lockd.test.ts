@@ -12,6 +12,7 @@ import type { HttpLibrary } from "../../src/http/connections.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { openIndex } from "../../src/indexing/open-index.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
+import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { NaiveIndex } from "../support/naive-index.ts";
@@ -123,6 +124,16 @@ describeLockd(
     inDirectory(async (directory) =>
       engineOver(await openStore(`disk://${directory}`, { gear: "exclusive" })),
     ),
+  groups,
+);
+
+describeLockd(
+  "inline on a shared log",
+  async () => {
+    const log = { ports: { blobs: new MemoryBlobs(Date.now) } };
+    const lockd = new LocalLockd({ store: "aws://bucket/suite", log });
+    return { lockd, close: () => lockd.close() };
+  },
   groups,
 );
 

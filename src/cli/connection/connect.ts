@@ -52,6 +52,8 @@ export interface Connection {
   readonly credentials?: Credentials | undefined;
   /** True while this process accesses the store directly, not through a server that owns it. */
   readonly worksInline: () => boolean;
+  /** True if another server, or this process, may go on when a server is lost. */
+  readonly mayFailOver?: boolean;
 }
 
 /** Loads the config file and the active context. @throws UsageError */
@@ -77,7 +79,8 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const lockd = await openServer(input, config, { ...route, ...limits });
   const { endpoints, credentials } = route;
   const used = { ...mode, endpoints, variables: handedOff(variables, input.env) };
-  return { lockd, mode: used, credentials, worksInline: () => false };
+  const mayFailOver = endpoints.includes(",");
+  return { lockd, mode: used, credentials, mayFailOver, worksInline: () => false };
 }
 
 /** `serve --bootstrap` writes `store: mem://`, which is meant for the server alone. */
@@ -149,7 +152,8 @@ async function openInline(
     onRoute: input.flags.verbose === true ? (text) => note(`client.route ${text}`) : undefined,
   });
   const variables = handedOff({ ...keys.variables, ...shared?.variables }, input.env);
-  return { lockd, mode: { ...mode, variables }, worksInline: () => inline };
+  const mayFailOver = shared !== undefined;
+  return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }
 
 async function openServer(

@@ -34,6 +34,8 @@ export interface RunParts {
   readonly env: NodeJS.ProcessEnv;
   readonly commits: (exitCode: number) => boolean;
   readonly closeTimeoutMs: number;
+  /** As in `Connection`. */
+  readonly mayFailOver?: boolean | undefined;
   readonly say: (text: string) => void;
 }
 
@@ -144,7 +146,10 @@ function mainOf({ acquires, main }: Run, { leases }: LeaseSet): AcquireResult {
 /** A commit is retried for this many times the close timeout, but only while the lease lasts. */
 const commitShare = 3;
 
-type EndedRun = Pick<Run, "transaction" | "clock" | "commits" | "closeTimeoutMs" | "say"> & {
+type EndedRun = Pick<
+  Run,
+  "transaction" | "clock" | "commits" | "closeTimeoutMs" | "mayFailOver" | "say"
+> & {
   readonly leases: LeaseSet;
 };
 
@@ -164,7 +169,9 @@ export async function concludeRun(run: EndedRun, supervised: Supervised): Promis
 /** Rolls back. Prints the outcome, except for a plain rollback after an ordinary failure. */
 async function rollBack(run: EndedRun, ended: string, isLost: boolean): Promise<void> {
   const { transaction, leases, closeTimeoutMs } = run;
-  const terms = { leases: leases.addresses, msMax: closeTimeoutMs };
+  // A lease that is still ours would keep others out, so its release outlasts a takeover.
+  const msMax = run.mayFailOver && !isLost ? closeTimeoutMs * commitShare : closeTimeoutMs;
+  const terms = { leases: leases.addresses, msMax };
   const state = await transaction.rollBack(terms);
   if (state === "commit") {
     run.say(`${ended}, but it had committed transaction ${transaction.txnId} itself`);

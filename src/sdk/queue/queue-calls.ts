@@ -5,7 +5,7 @@ import type { EnqueueRequest } from "../../api/queues.ts";
 import { pause } from "../../host/pause.ts";
 import * as answers from "../answers.ts";
 import { streamedBody } from "../body-input.ts";
-import { callOptions, secondsOf } from "../call-options.ts";
+import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
 import { ClientBase } from "../client-base.ts";
 import { generateCorrelationId } from "../free-functions.ts";
 import type { CallOptions, InNamespace } from "../types.ts";
@@ -73,7 +73,11 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const { namespace = this.namespace, signal } = callOptions(o);
     for (;;) {
       const events = await this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
-      for await (const event of events) yield answers.queueEvent(event);
+      try {
+        for await (const event of events) yield answers.queueEvent(event);
+      } catch (error) {
+        if (!this.options.mayFailOver || !isStreamLost(error)) throw error;
+      }
       signal?.throwIfAborted();
       await pause(this.options.clock, watchPauseMs, signal);
     }

@@ -3,7 +3,7 @@ import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import { normalizeQueue } from "../../api/names.ts";
 import type { DeliveryStream, DequeueRequest } from "../../api/queues.ts";
 import { pause } from "../../host/pause.ts";
-import { anySignal, secondsOf } from "../call-options.ts";
+import { anySignal, isStreamLost, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { checkedNamespace } from "../client-options.ts";
 import type { CallOptions } from "../types.ts";
@@ -15,6 +15,9 @@ import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
 
 /** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
 const subscribePauseMs = 1;
+
+/** The same after its server has gone. */
+const movingPauseMs = 100;
 
 export interface SubscriptionTerms {
   readonly request: DequeueRequest;
@@ -48,16 +51,19 @@ export function subscriptionTerms(
 
 /**
  * Yields messages until the server ends the stream; resubscribes after `waiting` and
- * `cas_mismatch`. Leaving the loop gives back prefetched messages.
+ * `cas_mismatch`, and at the next server if there are several. Leaving the loop gives back
+ * prefetched messages.
  */
 export async function* messages(
   client: ClientBase,
   { request, call, onCloseDelayMs }: SubscriptionTerms,
 ): AsyncGenerator<Message> {
   const waits = (request.waitSeconds ?? 0) >= 0;
+  const movesOn = waits && client.options.mayFailOver;
   for (let delivered = false; ; delivered = false) {
     const asking = client.notingCall(call);
     let stream: DeliveryStream | undefined;
+    let pauseMs = movingPauseMs;
     try {
       stream = await client.lockd.queues.subscribe(request, asking);
       for await (const delivery of stream) {
@@ -65,14 +71,15 @@ export async function* messages(
         yield receivedMessage(client, { delivery, endpoint: asking.endpoint, onCloseDelayMs });
       }
       call.signal?.throwIfAborted();
-      return;
+      if (!movesOn) return;
     } catch (error) {
       const code = error instanceof LockdApiError ? error.code : "";
-      if (code !== "waiting" && code !== "cas_mismatch") throw error;
+      if (code === "waiting" || code === "cas_mismatch") {
+        pauseMs = waits || delivered ? subscribePauseMs : idlePauseMs;
+      } else if (!movesOn || !isStreamLost(error)) throw error;
     } finally {
       await stream?.close();
     }
-    const pauseMs = waits || delivered ? subscribePauseMs : idlePauseMs;
     await pause(client.options.clock, pauseMs, call.signal);
   }
 }

@@ -123,9 +123,9 @@ export class RunningTransaction implements Transaction {
   /** Discards everything. A failure is only logged: an undecided transaction expires anyway. */
   async rollBack(): Promise<void> {
     this.#over = true;
-    const { closeTimeoutMs, logger } = this.#client.options;
+    const { releaseTimeoutMs: msMax, logger } = this.#client.options;
     try {
-      if (this.#isDirty() || this.#unheard.size > 0) await this.#decide("rollback", closeTimeoutMs);
+      if (this.#isDirty() || this.#unheard.size > 0) await this.#decide("rollback", msMax);
       else await Promise.all([...this.#granted.keys()].map((name) => this.#release(name)));
     } catch (error) {
       const fields = { txn_id: this.txnId, error: String(error) };
@@ -206,7 +206,7 @@ export class RunningTransaction implements Transaction {
     this.#taken.delete(name);
     if (granted === undefined) return;
     const { lease } = granted;
-    const { closeTimeoutMs: timeoutMs, logger } = this.#client.options;
+    const { releaseTimeoutMs: timeoutMs, logger } = this.#client.options;
     lease.end();
     try {
       await lease.lockd.release({ ...lease.address(), rollback }, lease.carrierCall({ timeoutMs }));
