@@ -176,7 +176,8 @@ class RunningExchange implements AnswerHandler {
   };
 
   readonly #timedOut = (): void => {
-    this.#cut("time", new Error(`no complete answer within ${this.#limits.limitMs} ms`));
+    const limitMs = Math.round(this.#limits.limitMs ?? 0);
+    this.#cut("time", new Error(`no complete answer within ${limitMs} ms`));
   };
 
   #cut(reason: ExchangeFault["reason"], cause: Error): void {
