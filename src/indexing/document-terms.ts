@@ -73,7 +73,7 @@ export async function stateTerms(
 }
 
 /** Undefined if the object is gone, in which case a newer record is on its way to the index. */
-async function readWhole(name: string, open: OpenState): Promise<Uint8Array | undefined> {
+export async function readWhole(name: string, open: OpenState): Promise<Uint8Array | undefined> {
   try {
     const stream = await open(name);
     if (stream === undefined) return undefined;

@@ -1,10 +1,12 @@
 /** Serves calls to an index writer, in a worker thread or, failing that, in the main thread. */
 import path from "node:path";
 import type { MessagePort } from "node:worker_threads";
-import { answerRequests } from "../storage/asked-thread.ts";
+import { StoreFailure } from "../engine/ports/store.ts";
+import { AskedThread, answerRequests } from "../storage/asked-thread.ts";
 import { ContentFiles } from "../storage/disk/content-files.ts";
 import { refuseWithoutRoom } from "../storage/disk/file-systems.ts";
 import { storeFailureOf, whenFree } from "../storage/disk/sqlite-failure.ts";
+import type { OpenState } from "./document-terms.ts";
 import { freeBatch, type IndexData, type RequestTo } from "./index-thread.ts";
 import { IndexWriter } from "./index-writer.ts";
 
@@ -21,14 +23,34 @@ export async function serveIndex(
   busyMs: number,
 ): Promise<void> {
   const { directory, sealing } = data;
-  if (sealing === undefined) return serveFile(port, directory, busyMs);
+  const asked = data.states && askedStates(data.states);
+  if (sealing === undefined) return serveFile(port, directory, busyMs, asked);
   const { serveSealed } = await import("./sealed-service.ts");
-  serveSealed(port, directory, sealing);
+  serveSealed(port, directory, sealing, asked);
 }
 
-function serveFile(port: MessagePort, directory: string, busyMs: number): void {
+/** States that only the store's own thread can read. They arrive decrypted. */
+function askedStates(port: MessagePort): OpenState {
+  const thread = new AskedThread<string>(
+    () => Object.assign(port, { terminate: () => port.close() }),
+    (reason) => new StoreFailure("unavailable", reason),
+  );
+  return async (name) => {
+    const bytes = (await thread.ask(name)) as Uint8Array | undefined;
+    if (bytes === undefined) return undefined;
+    const body = {
+      async *[Symbol.asyncIterator]() {
+        yield bytes;
+      },
+      close: async () => {},
+    };
+    return { size: bytes.length, body };
+  };
+}
+
+function serveFile(port: MessagePort, directory: string, busyMs: number, asked?: OpenState): void {
   const content = new ContentFiles(directory);
-  const writer = new IndexWriter(directory, (name) => content.read(name), busyMs);
+  const writer = new IndexWriter(directory, asked ?? ((name) => content.read(name)), busyMs);
   // Requests run one at a time: a batch keeps its transaction open while it reads large states.
   answerRequests(port, directory, async (request: RequestTo<IndexWriter>) => {
     const { method, given } = request;

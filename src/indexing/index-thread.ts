@@ -1,7 +1,15 @@
 /** Calls to the object that writes an index, which lives in a worker thread. */
+import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
-import { AskedThread, findProgram, openThread, type ThreadPort } from "../storage/asked-thread.ts";
+import {
+  AskedThread,
+  answerRequests,
+  findProgram,
+  openThread,
+  type ThreadPort,
+} from "../storage/asked-thread.ts";
+import type { OpenState } from "./document-terms.ts";
 import type { Publication } from "./index-reader.ts";
 import type { RecordBatch } from "./index-writer.ts";
 import type { IndexSealing } from "./sealed-service.ts";
@@ -16,6 +24,8 @@ export interface IndexData {
   readonly directory: string;
   /** Present for an encrypted store. */
   readonly sealing?: IndexSealing;
+  /** Answers a name with a large state's bytes, if the states are not files in the directory. */
+  readonly states?: MessagePort;
 }
 
 type Methods<Service> = Record<keyof Service, (...given: never[]) => unknown>;
@@ -27,12 +37,19 @@ export type RequestTo<Service extends Methods<Service>> = {
 export class IndexThread<Service extends Methods<Service>> {
   readonly #thread: AskedThread<unknown>;
 
-  constructor(data: IndexData) {
+  /** @param openState reads large states in this thread, for the worker */
+  constructor(given: IndexData, openState?: OpenState) {
     this.#thread = new AskedThread(
       (died) => {
+        const states = openState && serveStates(openState);
+        const data = { ...given, ...(states && { states }) };
         const file = findProgram("index-worker", import.meta.url);
         if (file === undefined) return openHere(data, died);
-        return openThread(file, { data, heapMegabytes }, died);
+        return openThread(
+          file,
+          { data, heapMegabytes, transferList: states ? [states] : [] },
+          died,
+        );
       },
       (reason) => new StoreFailure("unavailable", `the index's worker failed: ${reason}`),
     );
@@ -51,6 +68,16 @@ export class IndexThread<Service extends Methods<Service>> {
   stop(): Promise<void> {
     return this.#thread.stop({ method: "close", given: [] });
   }
+}
+
+/** The port closes with the thread that it is given to. */
+function serveStates(openState: OpenState): MessagePort {
+  const { port1: here, port2: there } = new MessageChannel();
+  answerRequests(here, "a state", async (name: string) =>
+    (await import("./document-terms.ts")).readWhole(name, openState),
+  );
+  here.unref();
+  return there;
 }
 
 /** Packs the records into one buffer, which is transferred to the worker without another copy. */
@@ -81,5 +108,9 @@ function openHere(data: IndexData, died: (reason: string) => void): ThreadPort {
       () => service.unref(),
       (error: unknown) => died(String(error)),
     );
-  return Object.assign(here, { terminate: () => here.close() });
+  const terminate = (): void => {
+    here.close();
+    data.states?.close();
+  };
+  return Object.assign(here, { terminate });
 }

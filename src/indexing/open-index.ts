@@ -17,22 +17,31 @@ interface OpenIndexOptions extends Omit<StoreIndexParts, "terms"> {
 }
 
 export function openIndex(options: OpenIndexOptions): StoreIndex {
-  const url = parseStoreUrl(options.storeUrl);
-  // A memory store needs no background publishing: an explicit flush does all the work.
-  if (url.kind !== "disk" || options.store.log !== undefined) {
+  const directory = directoryOf(options);
+  // Without terms there is no background publishing: an explicit flush does all the work.
+  if (directory === undefined) {
     return new StoreIndex({ ...options, publishes: false, terms: new EveryKey() });
   }
-  const index = indexOnDisk(options, url.directory, () => index.noteDamage());
+  const index = indexOnDisk(options, directory, () => index.noteDamage());
   return index;
+}
+
+/** On a shared log only a server keeps an index, beside its cache. Commands scan. */
+function directoryOf({ store, storeUrl, publishes }: OpenIndexOptions): string | undefined {
+  if (store.log !== undefined) return publishes ? store.log.cache?.directory : undefined;
+  const url = parseStoreUrl(storeUrl);
+  return url.kind === "disk" ? url.directory : undefined;
 }
 
 function indexOnDisk(options: OpenIndexOptions, directory: string, lost: () => void): StoreIndex {
   const { store, limits, publishes } = options;
+  const openState = store.log && ((name: string) => store.getStream(name));
   if (store.encryption === undefined) {
-    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, lost) });
+    return new StoreIndex({ ...options, terms: new SqliteTermStore(directory, lost, openState) });
   }
   const { keys } = store.encryption;
-  const terms = new SealedTermStore({ ...options, directory, lost, sealing: { keys, limits } });
+  const sealing = { keys, limits };
+  const terms = new SealedTermStore({ ...options, directory, lost, sealing, openState });
   return new (publishes ? StoreIndex : OnDemandIndex)({ ...options, terms });
 }
 
@@ -42,7 +51,7 @@ export function queryEngineDefault(storeUrl: string): "index" | "scan" {
 }
 
 /**
- * The index of a memory store. It keeps no terms, so every key is a candidate and queries scan. It
+ * An index without a directory. It keeps no terms, so every key is a candidate and queries scan. It
  * still counts publications, so that responses look the same as with a real index.
  */
 export class EveryKey implements TermStore {

@@ -6,6 +6,7 @@ import type { StorageKeys } from "../security/storage-keys.ts";
 import { answerRequests } from "../storage/asked-thread.ts";
 import { ContentFiles } from "../storage/disk/content-files.ts";
 import { EncryptedBodies } from "../storage/encryption/encrypted-bodies.ts";
+import type { OpenState } from "./document-terms.ts";
 import { IndexSnapshots } from "./index-snapshots.ts";
 import { freeBatch, type RequestTo } from "./index-thread.ts";
 import { type IndexLimits, SealedIndex } from "./sealed-index.ts";
@@ -39,7 +40,12 @@ export type SealedService = {
 /** These do not wait for a load or a batch to end. */
 const overtaking: ReadonlySet<keyof SealedIndex> = new Set(["find", "status", "save", "interrupt"]);
 
-export function serveSealed(port: MessagePort, directory: string, sealing: IndexSealing): void {
+export function serveSealed(
+  port: MessagePort,
+  directory: string,
+  sealing: IndexSealing,
+  asked?: OpenState,
+): void {
   const memory = Math.min(process.constrainedMemory() || totalmem(), totalmem());
   const bytesMax = Math.floor(memory * memoryShare);
   const limits = { bytesMax, partBytes: partBytesDefault, ...sealing.limits };
@@ -49,7 +55,7 @@ export function serveSealed(port: MessagePort, directory: string, sealing: Index
   const log: LogLine[] = [];
   const index = new SealedIndex({
     snapshots: new IndexSnapshots({ ...sealing, directory, bytesMax: limits.bytesMax }),
-    openState: (name) => bodies.read(files, name),
+    openState: asked ?? ((name) => bodies.read(files, name)),
     limits,
     telemetry: telemetryOf((level) => (sys, event, fields = {}) => {
       log.push([level, sys, event, fields]);

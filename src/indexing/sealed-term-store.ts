@@ -1,9 +1,10 @@
-/** The index of an encrypted disk store. A worker thread holds it in memory and answers lookups. */
+/** The index of an encrypted store. A worker thread holds it in memory and answers lookups. */
 import { failure } from "../api/errors.ts";
 import type { Clock, ScheduledCall } from "../engine/ports/clock.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
 import { untilAborted } from "../host/pause.ts";
+import type { OpenState } from "./document-terms.ts";
 import type { FoundKeys, KeyLookup, Publication } from "./index-reader.ts";
 import { IndexThread, packBatch, unpublished } from "./index-thread.ts";
 import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
@@ -23,6 +24,8 @@ const gainMin = { running: 4, closing: 0.5 } as const;
 interface SealedTermStoreParts {
   readonly directory: string;
   readonly sealing: IndexSealing;
+  /** For large states that are not files in the directory. */
+  readonly openState?: OpenState | undefined;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   /** Called when the index stops answering lookups and has to catch up again. */
@@ -41,7 +44,8 @@ export class SealedTermStore implements TermStore {
 
   constructor(parts: SealedTermStoreParts) {
     this.#parts = parts;
-    this.#thread = new IndexThread({ directory: parts.directory, sealing: parts.sealing });
+    const { directory, sealing, openState } = parts;
+    this.#thread = new IndexThread({ directory, sealing }, openState);
   }
 
   cursor(): Promise<string | undefined> {

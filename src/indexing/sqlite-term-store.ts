@@ -4,6 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
+import type { OpenState } from "./document-terms.ts";
 import { isDamage } from "./index-files.ts";
 import type { FoundKeys, IndexReader, KeyLookup, Publication } from "./index-reader.ts";
 import { IndexThread, packBatch, unpublished } from "./index-thread.ts";
@@ -18,11 +19,14 @@ export class SqliteTermStore {
   readonly #thread: IndexThread<IndexWriter>;
   #open: ReturnType<typeof IndexReader.newest>;
 
-  /** @param damaged called when the index file turns out to be damaged or deleted */
-  constructor(directory: string, damaged: () => void) {
+  /**
+   * @param damaged called when the index file turns out to be damaged or deleted
+   * @param openState for large states that are not files in the directory
+   */
+  constructor(directory: string, damaged: () => void, openState?: OpenState) {
     this.#directory = directory;
     this.#damaged = damaged;
-    this.#thread = new IndexThread({ directory });
+    this.#thread = new IndexThread({ directory }, openState);
   }
 
   /** Position in the change feed; undefined when nothing has been indexed yet. */

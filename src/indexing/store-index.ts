@@ -21,7 +21,7 @@ import type {
 import { namespaceOfRecord, recordName } from "../engine/record/key-record.ts";
 import { untilAborted } from "../host/pause.ts";
 import { indexPlanOf } from "./index-plan.ts";
-import type { RecordBatch } from "./index-writer.ts";
+import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
 import type { TermStore } from "./sqlite-term-store.ts";
 
 /** Number of unpublished commits that triggers a run immediately. */
@@ -254,13 +254,23 @@ export class StoreIndex implements NamespaceIndex {
 
   /** Returns false when the index is no longer at `since`. */
   async #apply(page: ChangePage, since: string | undefined, nowMs: number): Promise<boolean> {
-    const { terms, measures } = this.#parts;
+    const { measures } = this.#parts;
     const { objects: records, cursor, more } = page;
     const batch = { records, since, cursor, nowMs, complete: !more, force: false };
-    const isApplied = (await terms.apply(batch)) === "applied";
+    const isApplied = (await this.#write(batch)) === "applied";
     this.#isComplete = isApplied && !more;
     if (isApplied && measures !== undefined) countBatch(measures, batch);
     return isApplied;
+  }
+
+  /**
+   * The index of a log never gets ahead of the cache beside it. Only the cache is checked against
+   * the log at the next start, and the log may have been set back to a point between the two.
+   */
+  async #write(batch: RecordBatch): Promise<BatchOutcome> {
+    const { store, terms } = this.#parts;
+    if (store.log !== undefined) await store.log.cache?.saved();
+    return terms.apply(batch);
   }
 
   /** Undefined when the cursor belongs to another store; the index is then reset. */
@@ -304,7 +314,7 @@ export class StoreIndex implements NamespaceIndex {
       const since = await terms.cursor();
       const page = await store.scan(prefix, { after, limit: changesPageMin });
       const batch = { records: page.objects, since, cursor: since ?? "0", nowMs: clock.wallMs() };
-      const outcome = await terms.apply({ ...batch, complete: false, force: true });
+      const outcome = await this.#write({ ...batch, complete: false, force: true });
       // Another run published in between, perhaps one of these records: read the page again.
       if (outcome === "overtaken") continue;
       documents += page.objects.length;

@@ -106,11 +106,17 @@ export class AskedThread<R> {
 
 export function openThread(
   file: URL,
-  options: { readonly data: unknown; readonly heapMegabytes: number },
+  options: {
+    readonly data: unknown;
+    readonly heapMegabytes: number;
+    /** The ports in `data`. */
+    readonly transferList?: MessagePort[];
+  },
   died: (reason: string) => void,
 ): ThreadPort {
-  const { data: workerData, heapMegabytes: maxOldGenerationSizeMb } = options;
-  const worker = new Worker(file, { workerData, resourceLimits: { maxOldGenerationSizeMb } });
+  const { data: workerData, heapMegabytes: maxOldGenerationSizeMb, transferList = [] } = options;
+  const resourceLimits = { maxOldGenerationSizeMb };
+  const worker = new Worker(file, { workerData, transferList, resourceLimits });
   worker.on("error", (error) => died(error.message));
   worker.on("exit", (code) => died(`it ended with code ${code}`));
   return worker;

@@ -72,6 +72,11 @@ export class IndexedStore {
     return new IndexedStore(store, place, options.limits);
   }
 
+  /** A store that is open already. `directory` is deleted when it is closed. */
+  static over(store: Store, directory: string): IndexedStore {
+    return new IndexedStore(store, directory, undefined);
+  }
+
   /** Another index over the same store, as another process has it. */
   openIndex(publishes = false, limits = this.#limits): StoreIndex {
     const { store, directory, clock } = this;

@@ -3,6 +3,7 @@
  * segments, each with its mark in one transaction. A crash therefore leaves the state after some
  * earlier frame, and the log has the rest.
  */
+import { existsSync } from "node:fs";
 import path from "node:path";
 import type { LogCache } from "../../../engine/ports/shared-log.ts";
 import { StoreFailure, type VersionTag } from "../../../engine/ports/store.ts";
@@ -237,8 +238,9 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     this.#isMoverStarted ||= this.#hasThreads && !isBrief;
     try {
       await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));
-      // If the file was deleted, the mover has written to another than the one that is read.
-      if (stateOf(this.#rows)?.moves !== to.moves) throw this.#replaced();
+      // After a deletion, the mover may have written to another file than the one that is read.
+      const isSame = existsSync(this.#rows.path) && stateOf(this.#rows)?.moves === to.moves;
+      if (!isSame) throw this.#replaced();
     } catch (error) {
       const failure = storeFailureOf(error, this.#rows.path);
       throw isTransient(failure) ? failure : this.#lost(failure);

@@ -1,0 +1,59 @@
+/** A shared log in memory whose processes keep their caches in a temporary directory. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { onTestFinished } from "vitest";
+import type { Store } from "../../../src/engine/ports/store.ts";
+import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
+import type { LastingStore } from "../../../src/storage/lasting-store.ts";
+import { type OpenStoreOptions, openLastingStore } from "../../../src/storage/open.ts";
+
+export const logUrl = "aws://unused";
+
+export class CachedLog {
+  readonly root = mkdtempSync(path.join(tmpdir(), "lockd-cache-"));
+  readonly blobs = new MemoryBlobs(Date.now);
+  readonly notices: string[] = [];
+
+  constructor() {
+    onTestFinished(() => rmSync(this.root, { recursive: true, force: true }));
+  }
+
+  options(gear: OpenStoreOptions["gear"], cacheDirectory = this.root): OpenStoreOptions {
+    const log = { ports: { blobs: this.blobs }, cacheDirectory };
+    return { gear, log, onNotice: (event) => void this.notices.push(event) };
+  }
+
+  server(cacheDirectory?: string): Promise<LastingStore> {
+    return openLastingStore(logUrl, this.options("exclusive", cacheDirectory));
+  }
+
+  command(cacheDirectory?: string): Promise<LastingStore> {
+    return openLastingStore(logUrl, this.options("shared", cacheDirectory));
+  }
+
+  /** A process on another machine. */
+  elsewhere(gear: OpenStoreOptions["gear"]): Promise<LastingStore> {
+    return openLastingStore(logUrl, { gear, log: { ports: { blobs: this.blobs } } });
+  }
+
+  files(): string[] {
+    return readdirSync(this.root, { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .map((entry) => path.join(entry.parentPath, entry.name));
+  }
+
+  /** Only while no cache is open: closing a file drops this process's locks on it. */
+  filesWith(text: string): string[] {
+    return this.files().filter((file) => readFileSync(file).includes(text));
+  }
+}
+
+export async function put(store: Store, name: string, value: string | Buffer): Promise<void> {
+  await store.apply([{ kind: "put", name, bytes: Buffer.from(value), when: { kind: "any" } }]);
+}
+
+export async function textOf(store: Store, name: string): Promise<string | undefined> {
+  const found = await store.get(name);
+  return found && Buffer.from(found.bytes).toString();
+}
