@@ -25,6 +25,7 @@ import {
 import { type LogFrame, numberedName } from "./log-frame.ts";
 import type { LogLine } from "./log-line.ts";
 import type { LogWriter } from "./log-writer.ts";
+import { bufferBytesMaxDefault, type UploadMemory } from "./part-buffer.ts";
 import type { StillRecords } from "./replica.ts";
 
 /** Begins the names of the log's own records. It is the last character, so they sort last. */
@@ -49,12 +50,15 @@ export class LogBodies {
   readonly #strays = new Map<string, number>();
   /** Since when each reader in this process has been reading. */
   readonly #readers = new Set<{ readonly sinceMs: number }>();
+  readonly #memory: UploadMemory;
   #hasUploaded = false;
 
   constructor(writer: LogWriter) {
     this.#writer = writer;
     this.#line = writer.line;
     this.#riders = writer.queue.riders;
+    const { bufferBytesMax = bufferBytesMaxDefault } = writer.line.node.requests.ports;
+    this.#memory = { freeBytes: bufferBytesMax };
   }
 
   async write(name: string, source: AsyncIterable<Uint8Array>, outer?: AbortSignal) {
@@ -68,12 +72,15 @@ export class LogBodies {
     this.#hasUploaded = true;
     this.#uploading.add(id);
     try {
-      const parts = await writeParts(node.requests, { id, signal, onPart }, source);
+      const upload = { id, signal, onPart, memory: this.#memory };
+      const parts = await writeParts(node.requests, upload, source);
       ended.throwIfAborted();
       this.#riders.set(bodyPrefix + name, json(parts));
       await this.#limitRiders();
       return { size: parts.size };
     } catch (error) {
+      // Nothing rides on an ended line; the next sweep finds the parts.
+      if (ended.aborted) throw error;
       if (this.#partsOf(name)?.id === id) this.#riders.set(bodyPrefix + name, undefined);
       this.#forget(id, count);
       throw error;

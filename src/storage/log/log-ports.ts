@@ -44,6 +44,8 @@ export interface LogPorts {
   pause(delayMs: number, signal?: AbortSignal): Promise<void>;
   readonly times: LogTimes;
   readonly retry: RetryPolicy;
+  /** Memory for the parts of all uploads; beyond it they go through temporary files. */
+  readonly bufferBytesMax?: number | undefined;
   /** Called for each repeated request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
 }

@@ -54,6 +54,7 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     pause: (delayMs, signal) => pause(machine, delayMs, signal),
     times: logTimes,
     retry: { ...(isS3 ? s3RetryDefault : retryDefault), ...settings.retry },
+    bufferBytesMax: settings.bufferBytesMax,
     ...given,
   };
   const replica = await openReplica(url, options);
