@@ -33,11 +33,13 @@ const sys = "server.shutdown.controller";
 /** Gives the store up, after `quiet` has resolved. */
 type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
-export interface ServerOptions extends Omit<RouterParts, "callerOf"> {
+export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward"> {
   readonly clock: Clock;
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
+  /** While passive, the server hands requests on to the owner that its gate names. */
+  readonly forwards?: boolean;
   /** In front of the TCP listeners. */
   readonly guard?: ConnectionGuard | undefined;
   /** On a plain listener, the guard leaves this machine's own programs alone. */
@@ -81,9 +83,11 @@ export interface RunningServer {
  */
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
   const secure: TlsConnections[] = [];
+  const forwarder = options.forwards === true ? await openForwarder(options, secure) : undefined;
   const router = new Router({
     ...options,
-    callerOf: ({ socket }) => callerOn(socket, secure),
+    callerOf: (request) => callerOf(request, secure),
+    forward: forwarder && ((exchange, owner) => forwarder.forward(exchange, owner)),
   });
   const listeners: Listener[] = [];
   const endpoints: string[] = [];
@@ -113,20 +117,27 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     suspects: () => router.suspects(),
     useTls(material) {
       for (const tls of secure) tls.use(material);
+      forwarder?.use(material.bundle);
     },
     listenOn,
     stop: (handOver) => {
-      stopping ??= stopServer(options, router, listeners, handOver);
+      stopping ??= stopServer(options, router, listeners, handOver).finally(() => forwarder?.close());
       return stopping;
     },
   };
 }
 
+async function openForwarder({ clock, tls }: ServerOptions, secure: readonly TlsConnections[]) {
+  const { Forwarder } = await import("./forwarding/forwarder.ts");
+  const peerOn = (socket: Socket) => secure.map((one) => one.peerOn(socket)).find(Boolean);
+  return new Forwarder({ clock, bundle: tls?.material.bundle, peerOn });
+}
+
 /** Undefined only without TLS, where everything is allowed. */
-function callerOn(socket: Socket, secure: readonly TlsConnections[]): Caller | undefined {
-  if (!("encrypted" in socket)) return undefined;
+function callerOf(request: HttpRequest, secure: readonly TlsConnections[]): Caller | undefined {
+  if (!("encrypted" in request.socket)) return undefined;
   for (const tls of secure) {
-    const caller = tls.callerOn(socket);
+    const caller = tls.callerOf(request);
     if (caller !== undefined) return caller;
   }
   return assert.fail("a request came over TLS without an accepted certificate");

@@ -1,6 +1,6 @@
 /** A server's place at a store of any kind: it waits there until it may own the store. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { failure, LockdError } from "../api/errors.ts";
+import { failure, LockdApiError } from "../api/errors.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
 import { LogOwned, type Store } from "../engine/ports/store.ts";
 import {
@@ -48,8 +48,8 @@ export interface Standby {
 const convertWaitMs = 5_000;
 const convertEveryMs = 200;
 
-function isOwned(error: unknown): error is LockdError {
-  return error instanceof LockdError && error.code === "store_owned";
+function isOwned(error: unknown): error is LockdApiError {
+  return error instanceof LockdApiError && error.code === "store_owned";
 }
 
 async function startingPlace(url: string, options: StandbyOptions): Promise<StorePlace> {
@@ -83,7 +83,7 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
         return { store: await openStore(url, { ...options, gear: "exclusive" }) };
       } catch (error) {
         if (!isOwned(error)) throw error;
-        return { detail: error.message };
+        return { detail: error.detail };
       }
     },
     status: () => undefined,

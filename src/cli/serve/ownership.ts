@@ -3,7 +3,7 @@
  * loop does all the looking, taking and giving up; requests only wake it and wait for it.
  */
 import { AssertionError } from "node:assert";
-import { once } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import { failure, LockdError } from "../../api/errors.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type Clock, pause, within } from "../../engine/ports/clock.ts";
@@ -242,6 +242,8 @@ export class Ownership implements Gate {
     if (owner?.writer === this.#owner?.writer) return;
     this.#owner?.replace();
     const replaced = new AbortController();
+    // Each request that is handed on listens.
+    setMaxListeners(0, replaced.signal);
     this.#owner = owner && { ...owner, replaced: replaced.signal, replace: () => replaced.abort() };
   }
 

@@ -145,6 +145,7 @@ class Node {
       ...plan,
       lockd: () => ownership.owned().lockd(),
       gate: ownership,
+      forwards: ownership.status().mode === "concurrent",
       ...(writer && { writer }),
       tls: certificates?.tlsOptions(defaultNamespace),
       guard: await openGuard(plan, { clock, telemetry, measures }),

@@ -4,7 +4,10 @@ import type { TLSSocket } from "node:tls";
 import type { Caller } from "../../api/operations/operation.ts";
 import type { ScheduledCall } from "../../engine/ports/clock.ts";
 import { identityOf, serialOf } from "../../security/certificate.ts";
-import { type AccessRules, callerOf } from "../access.ts";
+import { type AccessRules, callerOf, type Trust } from "../access.ts";
+import { callerChainHeader, callerHeader } from "../forwarding/headers.ts";
+import { mayNameCallers, namedPeer, refusedCaller } from "../forwarding/named-callers.ts";
+import type { HttpRequest } from "../http-messages.ts";
 import { type Http2Parts, http2Server } from "../http2/http2-server.ts";
 import type { Connections } from "../listener.ts";
 import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
@@ -12,6 +15,9 @@ import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
 
 /** How long a connection may outlive its certificate. */
 const expiryCheckMs = 60_000;
+
+/** Verdicts on named callers that are remembered; each takes signature checks to renew. */
+const namedCallersMax = 1_000;
 
 export interface TlsOptions {
   readonly material: TlsMaterial;
@@ -23,10 +29,16 @@ export interface TlsOptions {
 type Parts = Omit<HandshakeParts, "admit"> &
   Omit<Http2Parts, "streamsMax"> & { readonly http1: Connections };
 
-interface Admission {
+interface Welcome {
   readonly peer: Peer;
   readonly caller: Caller;
   readonly untilMs: number;
+}
+
+interface Admission extends Welcome {
+  readonly trust: Trust;
+  /** Whether it may hand on the requests of others; decided when it first tries. */
+  mayName?: boolean;
 }
 
 export class TlsConnections implements Connections {
@@ -37,6 +49,10 @@ export class TlsConnections implements Connections {
   readonly #open = new Set<Socket>();
   /** Outlasts the socket's close: a request may still be on its way to the router. */
   readonly #admissions = new WeakMap<Socket, Admission>();
+  /** Callers that fellow servers have named, by their certificates. */
+  readonly #named = new Map<string, Welcome>();
+  /** Whose request a fellow server's connection carries, so that a revocation ends its stream. */
+  readonly #lastNamed = new WeakMap<Socket, Welcome>();
   #material: TlsMaterial;
   #expiryCheck: ScheduledCall;
 
@@ -61,15 +77,51 @@ export class TlsConnections implements Connections {
     this.#http2.closeIdle();
   }
 
-  callerOn(socket: Socket): Caller | undefined {
-    return this.#admissions.get(socket)?.caller;
+  /** The holder of the connection's certificate, or the caller that a fellow server names. */
+  callerOf({ socket, headers }: HttpRequest): Caller | undefined {
+    const admission = this.#admissions.get(socket);
+    const named = headers[callerHeader];
+    if (admission === undefined || named === undefined) return admission?.caller;
+    const { peer, trust } = admission;
+    admission.mayName ??= mayNameCallers(peer.leaf, trust);
+    if (!admission.mayName) return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
+    const behind = this.#namedCaller(String(named), String(headers[callerChainHeader] ?? ""));
+    if (behind === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
+    this.#lastNamed.set(socket, behind);
+    return behind.caller;
+  }
+
+  peerOn(socket: Socket): Peer | undefined {
+    return this.#admissions.get(socket)?.peer;
   }
 
   /** Goes by this material from now on, and closes the connections that it does not accept. */
   use(material: TlsMaterial): void {
     this.#handshakes.use(material);
     this.#material = material;
+    this.#named.clear();
     this.#review(Infinity);
+  }
+
+  /** Judged as if the caller had come directly. Undefined if the headers hold no certificates. */
+  #namedCaller(leaf: string, chain: string): Welcome | undefined {
+    const key = `${leaf} ${chain}`;
+    const known = this.#named.get(key);
+    if (known !== undefined && known.untilMs > this.#parts.clock.wallMs()) return known;
+    const peer = namedPeer(leaf, chain);
+    if (peer === undefined) return undefined;
+    const verdict = this.#verdictOn(peer);
+    if (verdict.kind !== "accepted") {
+      const why = verdict.kind === "revoked" ? "is revoked" : `is refused: ${verdict.reason}`;
+      const caller = refusedCaller(peer.leaf, why);
+      this.#parts.telemetry.warn(sys, "mtls.refused", { client_identity: caller.identity, reason: why });
+      return { peer, caller, untilMs: Infinity };
+    }
+    const caller = callerOf(peer.leaf, verdict.trust, this.#rules);
+    const welcome = { peer, caller, untilMs: verdict.untilMs };
+    if (this.#named.size >= namedCallersMax) this.#named.clear();
+    this.#named.set(key, welcome);
+    return welcome;
   }
 
   #admit(socket: TLSSocket, peer: Peer): boolean {
@@ -90,7 +142,7 @@ export class TlsConnections implements Connections {
     const { leaf } = peer;
     if (verdict.kind === "accepted") {
       const caller = callerOf(leaf, verdict.trust, this.#rules);
-      this.#admissions.set(socket, { peer, caller, untilMs: verdict.untilMs });
+      this.#admissions.set(socket, { peer, caller, trust: verdict.trust, untilMs: verdict.untilMs });
       return true;
     }
     const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };
@@ -104,15 +156,18 @@ export class TlsConnections implements Connections {
   #review(byMs: number): void {
     // Thousands of connections share a few certificates, and checking signatures takes time.
     const verdicts = new Map<string, Verdict>();
-    for (const socket of this.#open) {
-      const admission = this.#admissions.get(socket);
-      if (admission === undefined || admission.untilMs > byMs) continue;
-      const { peer } = admission;
+    const verdictOn = (peer: Peer): Verdict => {
       const chain = [peer.leaf, ...peer.issuers].map(({ fingerprint256 }) => fingerprint256);
       const key = `${chain} ${peer.chainError}`;
       const verdict = verdicts.get(key) ?? this.#verdictOn(peer);
       verdicts.set(key, verdict);
-      if (this.#apply(verdict, socket, peer)) continue;
+      return verdict;
+    };
+    const isDue = (one: Welcome | undefined): one is Welcome => one !== undefined && one.untilMs <= byMs;
+    for (const socket of this.#open) {
+      const [own, named] = [this.#admissions.get(socket), this.#lastNamed.get(socket)];
+      const isOwnWelcome = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
+      if (isOwnWelcome && (!isDue(named) || verdictOn(named.peer).kind === "accepted")) continue;
       this.#handshakes.excuse(socket.remoteAddress ?? "");
       socket.destroy();
     }

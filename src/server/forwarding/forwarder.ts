@@ -1,0 +1,179 @@
+/** Hands the requests of a passive server on to the owner, streaming in both directions. */
+import * as http from "node:http";
+import * as https from "node:https";
+import type { Socket } from "node:net";
+import { type Clock, pause } from "../../engine/ports/clock.ts";
+import { type ClientBundle, tlsOptionsOf } from "../../security/bundle.ts";
+import { ClientGone, type Exchange } from "../exchange.ts";
+import type { KnownOwner } from "../gate.ts";
+import { type HttpRequest, isHttp2 } from "../http-messages.ts";
+import { headerBytesMax } from "../limits.ts";
+import type { Peer } from "../tls/client-trust.ts";
+import { callerChainHeader, callerHeader, forwardedHeader } from "./headers.ts";
+
+const connectMsMax = 2_000;
+
+/** Well below the time after which the owner closes an idle connection. */
+const idleMsMax = 30_000;
+
+/** An owner that has been replaced gets this long to finish its answers; it may be frozen. */
+const lastAnswerMs = 3_000;
+
+/** Headers that belong to one connection, and those that only this server may set. */
+const notPassedOn: ReadonlySet<string> = new Set([
+  ...["connection", "keep-alive", "proxy-connection", "transfer-encoding", "te", "upgrade"],
+  ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
+]);
+
+export interface ForwarderParts {
+  readonly clock: Clock;
+  /** Undefined for a server without TLS. */
+  readonly bundle: ClientBundle | undefined;
+  /** Undefined for a connection without TLS. */
+  readonly peerOn: (socket: Socket) => Peer | undefined;
+}
+
+export class Forwarder {
+  readonly #parts: ForwarderParts;
+  #agent: http.Agent;
+
+  constructor(parts: ForwarderParts) {
+    this.#parts = parts;
+    this.#agent = agentFor(parts.bundle);
+  }
+
+  /** New requests present this bundle; those under way keep their connections. */
+  use(bundle: ClientBundle): void {
+    const old = this.#agent;
+    this.#agent = agentFor(bundle);
+    old.maxFreeSockets = 0;
+    for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  /**
+   * False if the owner cannot be reached; nothing has been sent or read then. A later failure cuts
+   * the client's connection, as if it had called the owner itself: the call may have taken effect.
+   * @throws ClientGone
+   */
+  async forward(exchange: Exchange, owner: KnownOwner): Promise<boolean> {
+    // Without TLS the owner would not check the caller's rights.
+    const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
+    const endpoint = owner.endpoints.find((one) => scheme.test(one));
+    if (endpoint === undefined) return false;
+    const sent = this.#open(exchange, endpoint);
+    const over = new AbortController();
+    const cut = (): void => void sent.destroy();
+    const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
+    const answer = new Promise<http.IncomingMessage | undefined>((resolve) => {
+      sent.once("response", resolve).on("error", () => resolve(undefined));
+    });
+    if (owner.replaced.aborted) cutSoon();
+    owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });
+    exchange.response.once("close", cut);
+    try {
+      if (!(await this.#connected(sent))) return false;
+      sendBody(exchange.request, sent, over.signal);
+      await relay(await answer, exchange);
+      return true;
+    } finally {
+      exchange.response.off("close", cut);
+      over.abort();
+      // Leaves a connection alone that has gone back to the agent.
+      cut();
+    }
+  }
+
+  #open({ request, correlationId }: Exchange, endpoint: string): http.ClientRequest {
+    const headers: http.OutgoingHttpHeaders = {};
+    for (const [name, value] of Object.entries(request.headers)) {
+      if (!name.startsWith(":") && !notPassedOn.has(name)) headers[name] = value;
+    }
+    const mayHaveBody = isHttp2(request) || "transfer-encoding" in request.headers;
+    if (mayHaveBody && !("content-length" in headers)) headers["transfer-encoding"] = "chunked";
+    headers["x-correlation-id"] ??= correlationId;
+    headers[forwardedHeader] = "1";
+    const peer = this.#parts.peerOn(request.socket);
+    if (peer !== undefined) {
+      headers[callerHeader] = peer.leaf.raw.toString("base64");
+      const issuers = peer.chainError === undefined ? peer.issuers : [];
+      headers[callerChainHeader] = issuers.map(({ raw }) => raw.toString("base64")).join();
+    }
+    const { method, url: target = "/" } = request;
+    const options = { method, headers, agent: this.#agent, maxHeaderSize: headerBytesMax };
+    const url = new URL(endpoint);
+    if (url.protocol === "unix:") {
+      return http.request({ ...options, socketPath: url.pathname, path: target });
+    }
+    const path = url.pathname.replace(/\/$/, "") + target;
+    return (url.protocol === "https:" ? https : http).request(url, { ...options, path });
+  }
+
+  /** Node sends nothing of a request before its first write, so a failure here is harmless. */
+  async #connected(sent: http.ClientRequest): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const timer = this.#parts.clock.schedule(connectMsMax, () => resolve(false));
+    sent.once("error", () => resolve(false));
+    sent.once("socket", (socket) => {
+      if (sent.reusedSocket) resolve(true);
+      else socket.once("encrypted" in socket ? "secureConnect" : "connect", () => resolve(true));
+    });
+    return await promise.finally(() => timer.cancel());
+  }
+}
+
+function agentFor(bundle: ClientBundle | undefined): http.Agent {
+  const options = { keepAlive: true, noDelay: true, timeout: idleMsMax };
+  if (bundle === undefined) return new http.Agent(options);
+  // As for clients, the CA vouches for its servers under any name.
+  const checks = { rejectUnauthorized: true, checkServerIdentity: () => undefined };
+  return new https.Agent({ ...options, ...tlsOptionsOf(bundle), ...checks });
+}
+
+function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSignal): void {
+  // A body that breaks off must not look complete to the owner.
+  request.once("error", () => sent.destroy()).pipe(sent);
+  // The owner may refuse a request before its body has begun.
+  if (!request.complete) sent.flushHeaders();
+  over.addEventListener("abort", () => request.unpipe(sent).resume());
+  if (isHttp2(request)) return;
+  // A client that stops sending ends its waits, and only the owner can tell what waits.
+  const { socket } = request;
+  const hangUp = (): void => {
+    if (sent.writableFinished) sent.socket?.end();
+    else sent.once("finish", hangUp);
+  };
+  if (socket.readableEnded) hangUp();
+  else socket.once("end", hangUp);
+  over.addEventListener("abort", () => socket.off("end", hangUp));
+}
+
+async function relay(answer: http.IncomingMessage | undefined, exchange: Exchange): Promise<void> {
+  const { request, response } = exchange;
+  if (answer === undefined || response.destroyed) throw new ClientGone();
+  const hasTrailers = request.httpVersion !== "1.0";
+  const headers = pairsOf(answer.rawHeaders).filter(([name]) => {
+    const lower = name.toLowerCase();
+    return !notPassedOn.has(lower) && (hasTrailers || lower !== "trailer");
+  });
+  response.writeHead(answer.statusCode ?? 500, headers.flat());
+  let left = Number(answer.headers["content-length"]);
+  if (Number.isNaN(left)) response.flushHeaders();
+  try {
+    for await (const chunk of answer as AsyncIterable<Buffer>) {
+      left -= chunk.length;
+      await (left === 0 ? exchange.end(chunk) : exchange.write(chunk));
+    }
+  } catch {
+    throw new ClientGone();
+  }
+  if (hasTrailers && answer.rawTrailers.length > 0) response.addTrailers(pairsOf(answer.rawTrailers));
+  response.end();
+}
+
+function pairsOf(flat: readonly string[]): [name: string, value: string][] {
+  return flat.flatMap((name, at) => (at % 2 === 0 ? [[name, flat[at + 1] ?? ""]] : []));
+}
