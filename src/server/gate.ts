@@ -11,6 +11,8 @@ export interface Elsewhere {
 
 export interface KnownOwner {
   readonly endpoints: readonly string[];
+  /** Its process, as the log names it. */
+  readonly writer: string;
   /** Aborts once that server no longer owns the store. */
   readonly replaced: AbortSignal;
 }

@@ -121,7 +121,9 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     },
     listenOn,
     stop: (handOver) => {
-      stopping ??= stopServer(options, router, listeners, handOver).finally(() => forwarder?.close());
+      stopping ??= stopServer(options, router, listeners, handOver).finally(() =>
+        forwarder?.close(),
+      );
       return stopping;
     },
   };

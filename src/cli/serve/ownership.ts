@@ -49,7 +49,7 @@ export class Ownership implements Gate {
   #finishing: ServedEngine | undefined;
   /** What the last look found, or why it failed. */
   #seen: Occupied = { detail: "this server is starting" };
-  #owner: (KnownOwner & { readonly writer: string; replace(): void }) | undefined;
+  #owner: (KnownOwner & { replace(): void }) | undefined;
   #hasStore = false;
   #changes = 0;
   /** Resolves when a look that has not begun yet is over. */
@@ -124,7 +124,7 @@ export class Ownership implements Gate {
     if (!(error instanceof LockdError)) return false;
     if (error.code === "node_passive") return true;
     const isClosed = error.cause instanceof StoreFailure && error.cause.kind === "closed";
-    return isClosed && this.#served === undefined;
+    return isClosed && !error.outcomeUnknown && this.#served === undefined;
   }
 
   status(): HaStatus {

@@ -2,6 +2,9 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { failure } from "../../api/errors.ts";
+import { ownerPath } from "../../api/owner-path.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../../security/bundle.ts";
 import { ClientGone, type Exchange } from "../exchange.ts";
@@ -12,6 +15,9 @@ import type { Peer } from "../tls/client-trust.ts";
 import { callerChainHeader, callerHeader, forwardedHeader } from "./headers.ts";
 
 const connectMsMax = 2_000;
+
+/** A "not found" up to this size is read whole, to see whether it is about the owner's path. */
+const refusalBytesMax = 4_096;
 
 /** Well below the time after which the owner closes an idle connection. */
 const idleMsMax = 30_000;
@@ -57,14 +63,14 @@ export class Forwarder {
   /**
    * False if the owner cannot be reached; nothing has been sent or read then. A later failure cuts
    * the client's connection, as if it had called the owner itself: the call may have taken effect.
-   * @throws ClientGone
+   * @throws ClientGone, node_passive
    */
   async forward(exchange: Exchange, owner: KnownOwner): Promise<boolean> {
     // Without TLS the owner would not check the caller's rights.
     const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
     if (endpoint === undefined) return false;
-    const sent = this.#open(exchange, endpoint);
+    const sent = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
     const cut = (): void => void sent.destroy();
     const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
@@ -77,7 +83,7 @@ export class Forwarder {
     try {
       if (!(await this.#connected(sent))) return false;
       sendBody(exchange.request, sent, over.signal);
-      await relay(await answer, exchange);
+      await relay(await answer, exchange, owner);
       return true;
     } finally {
       exchange.response.off("close", cut);
@@ -87,7 +93,11 @@ export class Forwarder {
     }
   }
 
-  #open({ request, correlationId }: Exchange, endpoint: string): http.ClientRequest {
+  #open(
+    { request, correlationId }: Exchange,
+    endpoint: string,
+    owner: KnownOwner,
+  ): http.ClientRequest {
     const headers: http.OutgoingHttpHeaders = {};
     for (const [name, value] of Object.entries(request.headers)) {
       if (!name.startsWith(":") && !notPassedOn.has(name)) headers[name] = value;
@@ -102,7 +112,9 @@ export class Forwarder {
       const issuers = peer.chainError === undefined ? peer.issuers : [];
       headers[callerChainHeader] = issuers.map(({ raw }) => raw.toString("base64")).join();
     }
-    const { method, url: target = "/" } = request;
+    const { method } = request;
+    // The address may lead to the server of another store by now, which must do nothing.
+    const target = ownerPath(owner.writer) + request.url;
     const options = { method, headers, agent: this.#agent, maxHeaderSize: headerBytesMax };
     const url = new URL(endpoint);
     if (url.protocol === "unix:") {
@@ -151,27 +163,42 @@ function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSig
   over.addEventListener("abort", () => socket.off("end", hangUp));
 }
 
-async function relay(answer: http.IncomingMessage | undefined, exchange: Exchange): Promise<void> {
+async function relay(
+  answer: http.IncomingMessage | undefined,
+  exchange: Exchange,
+  { writer }: KnownOwner,
+): Promise<void> {
   const { request, response } = exchange;
-  if (answer === undefined || response.destroyed) throw new ClientGone();
+  if (answer === undefined || response.destroyed) clientGone();
+  let left = Number(answer.headers["content-length"]);
+  const isShortRefusal = answer.statusCode === 404 && left <= refusalBytesMax;
+  const whole = isShortRefusal ? await buffer(answer).catch(clientGone) : undefined;
+  if (whole?.includes(ownerPath(writer))) {
+    throw failure("node_passive", "another server answers at the address of the store's owner");
+  }
   const hasTrailers = request.httpVersion !== "1.0";
   const headers = pairsOf(answer.rawHeaders).filter(([name]) => {
     const lower = name.toLowerCase();
     return !notPassedOn.has(lower) && (hasTrailers || lower !== "trailer");
   });
   response.writeHead(answer.statusCode ?? 500, headers.flat());
-  let left = Number(answer.headers["content-length"]);
   if (Number.isNaN(left)) response.flushHeaders();
   try {
-    for await (const chunk of answer as AsyncIterable<Buffer>) {
+    for await (const chunk of whole === undefined ? (answer as AsyncIterable<Buffer>) : [whole]) {
       left -= chunk.length;
       await (left === 0 ? exchange.end(chunk) : exchange.write(chunk));
     }
   } catch {
-    throw new ClientGone();
+    clientGone();
   }
-  if (hasTrailers && answer.rawTrailers.length > 0) response.addTrailers(pairsOf(answer.rawTrailers));
+  if (hasTrailers && answer.rawTrailers.length > 0)
+    response.addTrailers(pairsOf(answer.rawTrailers));
   response.end();
+}
+
+/** Makes the router cut the client's connection. */
+function clientGone(): never {
+  throw new ClientGone();
 }
 
 function pairsOf(flat: readonly string[]): [name: string, value: string][] {

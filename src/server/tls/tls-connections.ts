@@ -84,7 +84,8 @@ export class TlsConnections implements Connections {
     if (admission === undefined || named === undefined) return admission?.caller;
     const { peer, trust } = admission;
     admission.mayName ??= mayNameCallers(peer.leaf, trust);
-    if (!admission.mayName) return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
+    if (!admission.mayName)
+      return refusedCaller(peer.leaf, "is not a server's, and cannot name a caller");
     const behind = this.#namedCaller(String(named), String(headers[callerChainHeader] ?? ""));
     if (behind === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
     this.#lastNamed.set(socket, behind);
@@ -114,7 +115,10 @@ export class TlsConnections implements Connections {
     if (verdict.kind !== "accepted") {
       const why = verdict.kind === "revoked" ? "is revoked" : `is refused: ${verdict.reason}`;
       const caller = refusedCaller(peer.leaf, why);
-      this.#parts.telemetry.warn(sys, "mtls.refused", { client_identity: caller.identity, reason: why });
+      this.#parts.telemetry.warn(sys, "mtls.refused", {
+        client_identity: caller.identity,
+        reason: why,
+      });
       return { peer, caller, untilMs: Infinity };
     }
     const caller = callerOf(peer.leaf, verdict.trust, this.#rules);
@@ -142,7 +146,12 @@ export class TlsConnections implements Connections {
     const { leaf } = peer;
     if (verdict.kind === "accepted") {
       const caller = callerOf(leaf, verdict.trust, this.#rules);
-      this.#admissions.set(socket, { peer, caller, trust: verdict.trust, untilMs: verdict.untilMs });
+      this.#admissions.set(socket, {
+        peer,
+        caller,
+        trust: verdict.trust,
+        untilMs: verdict.untilMs,
+      });
       return true;
     }
     const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };
@@ -163,7 +172,8 @@ export class TlsConnections implements Connections {
       verdicts.set(key, verdict);
       return verdict;
     };
-    const isDue = (one: Welcome | undefined): one is Welcome => one !== undefined && one.untilMs <= byMs;
+    const isDue = (one: Welcome | undefined): one is Welcome =>
+      one !== undefined && one.untilMs <= byMs;
     for (const socket of this.#open) {
       const [own, named] = [this.#admissions.get(socket), this.#lastNamed.get(socket)];
       const isOwnWelcome = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
