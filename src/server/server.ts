@@ -31,7 +31,7 @@ const handOverMsMax = 2_000;
 const sys = "server.shutdown.controller";
 
 /** Gives the store up, after `quiet` has resolved. */
-type HandOver = (quiet: () => Promise<void>) => Promise<void>;
+export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
 export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward"> {
   readonly clock: Clock;

@@ -66,7 +66,7 @@ test("a clean stop hands over without a drain, and sends waiters on", async (con
   expect(first.logs.filter(({ level }) => level === "error")).toEqual([]);
 });
 
-test("an owner that stood still answers nothing from memory, and can own again", async (context) => {
+test("an owner that stood still is passive, and can own again", async (context) => {
   const fleet = new Fleet(context);
   const [first, second] = [await fleet.start(), await fleet.start()];
   await acquire(first, "k");
@@ -107,7 +107,7 @@ test("servers outlive an outage of the store", async (context) => {
   await until(async () => (await acquire(only, "k")).json.error === "waiting");
 });
 
-test("takeovers need no request: 2 s after a stop, the lease and 2 s after a kill", async (context) => {
+test("takeover: 2 s after a stop, lease and 2 s after a kill", async (context) => {
   const clock = new VirtualMachine();
   const fleet = new Fleet(context, clock);
   const settings = { "ha-lease-ttl": "10s", "qrf-disabled": "true" };
@@ -192,7 +192,7 @@ test.for(["log", "disk"])(
   },
 );
 
-test("on a local disk the standby waits for the lock, and then takes the socket", async (context) => {
+test("on a disk the standby waits for the lock, then takes the socket", async (context) => {
   const directory = directoryOf(context);
   const [fleet, store] = [new Fleet(context), `disk://${directory}`];
   const socket = path.join(directory, "lockd.sock");

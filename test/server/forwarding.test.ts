@@ -39,10 +39,12 @@ test("state and queries pass through a standby", async (context) => {
   await lease.save(state);
   await lease.release();
   expect((await call(`${standby.url}/v1/get?key=k&public=1`)).json).toEqual(state);
-  expect(await call(`${standby.url}/v1/attachment?key=k&name=none&public=1`)).toMatchObject({ status: 404 });
+  const missing = await call(`${standby.url}/v1/attachment?key=k&name=none&public=1`);
+  expect(missing.status).toBe(404);
   const raw = new RawConnection(standby.url);
-  raw.say("GET /v1/query?return=documents&engine=scan HTTP/1.1\r\n\r\n");
-  expect(await raw.until(/\r\n0\r\n(.+\r\n)*\r\n$/)).toMatch(/\r\n0\r\nX-Lockd-/i);
+  const query = "/v1/query?return=documents&engine=scan";
+  raw.say(`POST ${query} HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}`);
+  expect(await raw.until(/^HTTP\/1.1 [^2]|\r\n0\r\n(.+\r\n)*\r\n$/)).toMatch(/\r\n0\r\nX-Lockd-/i);
   raw.socket.destroy();
   expect(standby.isActive()).toBe(false);
 });
@@ -140,7 +142,7 @@ test("the owner goes by the caller's rights and its own denylist", async (contex
   });
 });
 
-test("only a server of the own CA may name a caller, and only one that the owner trusts", async (context) => {
+test("only servers may name a caller, and only a trusted one", async (context) => {
   const { ca, server, owner, standby, as } = await secured(context);
   const [outsider, admin] = [await ca.client({ other: "rw" }), await ca.client({ ALL: "rw" })];
   const naming = (named: TestBundle | string) => {

@@ -167,13 +167,26 @@ export class Ownership implements Gate {
     this.#leaving.abort();
     this.#wake.abort();
     if (!this.#hasStore) this.#parts.standby.interrupt();
+    const closed = new AbortController();
     try {
       await this.#running;
+      void this.#answerOnRelease(closed.signal);
       await served?.close();
     } finally {
+      closed.abort();
       this.#nextLook.resolve();
       await this.#parts.standby.close();
     }
+  }
+
+  /** Closing a log goes on with a checkpoint, which nobody needs to wait for. */
+  async #answerOnRelease(closed: AbortSignal): Promise<void> {
+    const { standby, clock } = this.#parts;
+    if (standby.writer === undefined) return;
+    while (!closed.aborted && standby.status()?.owner?.writer === standby.writer) {
+      await pause(clock, lookGapMs, closed);
+    }
+    this.#nextLook.resolve();
   }
 
   async #run(): Promise<void> {

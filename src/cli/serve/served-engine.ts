@@ -120,6 +120,7 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
     "../../engine/backup/restore-mark.ts"
   );
   let isRestoring = false;
+  let isClosed = false;
   let open = await newEngine(parts, place, restore);
   let lockd = await served().catch(async (error: unknown) => {
     await open.engine.close();
@@ -155,8 +156,11 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
         await open.engine.close();
         return await restoreBackup({ store, clock, random }, source, call.signal);
       } finally {
-        open = await newEngine(parts, place, restore);
-        lockd = await served();
+        // The ownership may have ended meanwhile, and nobody would close a new engine.
+        if (!isClosed) {
+          open = await newEngine(parts, place, restore);
+          lockd = await served();
+        }
       }
     } finally {
       isRestoring = false;
@@ -175,6 +179,7 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
     /** True while only the restore may touch the store. */
     isRestoring: () => isRestoring,
     async close(): Promise<void> {
+      isClosed = true;
       await open.engine.close().finally(() => store.close());
     },
   };

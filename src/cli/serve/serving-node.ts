@@ -7,7 +7,7 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
-import { type DrainSummary, type RunningServer, startServer } from "../../server/server.ts";
+import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
 import type { Standby } from "../../storage/standby.ts";
 import type { StorePlace } from "../../storage/store-place.ts";
 import { reasonOf } from "../usage-error.ts";
@@ -121,7 +121,9 @@ class Node {
     this.#ending.abort();
     try {
       const drains = this.#drains && ownership?.served !== undefined;
-      await this.#server?.stop(drains ? undefined : async (quiet) => ownership?.stop(quiet));
+      // A failure is thrown below, once the listeners are closed.
+      const handOver: HandOver = async (quiet) => ownership?.stop(quiet).catch(() => {});
+      await this.#server?.stop(drains ? undefined : handOver);
     } finally {
       await observers.unlisten();
       await ownership?.stop();
@@ -141,6 +143,7 @@ class Node {
       encryption: () => ownership.served?.keys,
     });
     const inside = ownership.served === undefined ? [] : ownerSocket(place, telemetry);
+    const { startServer } = await import("../../server/server.ts");
     return await startServer({
       ...plan,
       lockd: () => ownership.owned().lockd(),
