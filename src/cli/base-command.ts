@@ -40,7 +40,7 @@ async function noteUnreliable(mode: Mode): Promise<void> {
   const { whyUnreliable } = await import("./store/verified-store.ts");
   const reason = await whyUnreliable(mode.storeUrl).catch(() => undefined);
   if (reason === undefined) return;
-  note(`warning: ${reason}; keep the store on a local disk, and reach it with lockd serve`);
+  note(`warning: ${reason}; lockd serve turns it into a shared log, which is safe there`);
 }
 
 export interface CommandContext {

@@ -41,7 +41,8 @@ export const globalFlags = inGlobalGroup({
   }),
   store: Flags.string({
     description:
-      "store for inline use, for example disk:///var/lib/lockd [env: LOCKD_CLIENT_STORE]",
+      "store for inline use: disk:///path, s3://host/bucket, aws://bucket or " +
+      "azure://account/container [env: LOCKD_CLIENT_STORE]",
   }),
   context: Flags.string({
     env: "LOCKD_CONTEXT",

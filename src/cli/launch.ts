@@ -8,6 +8,7 @@ import { homeDirectory, loadConfig, serverValue } from "./connection/config-file
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
 import { note, quietOnClosedPipe, waitForReader, writeOut } from "./output/output.ts";
+import { withoutSecrets } from "./output/plain-text.ts";
 import {
   type FlagShape,
   loadCommand,
@@ -22,6 +23,7 @@ import { parseSwitch } from "./values.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(words: readonly string[], root: string): Promise<void> {
+  hideSecrets(words);
   quietOnClosedPipe();
   waitForReader(true);
   try {
@@ -31,6 +33,14 @@ export async function launch(words: readonly string[], root: string): Promise<vo
     note(words.includes("--json") ? JSON.stringify(report.json) : report.text);
     process.exitCode = report.exitCode;
   }
+}
+
+/** Every user of the machine can read a command line, until the process's title overwrites it. */
+function hideSecrets(words: readonly string[]): void {
+  const shown = words.map((word, at) =>
+    /^--azure-(key|sas-token)$/.test(words[at - 1] ?? "") ? "***" : withoutSecrets(word),
+  );
+  if (shown.some((word, at) => word !== words[at])) process.title = `lockd ${shown.join(" ")}`;
 }
 
 async function dispatch(words: readonly string[], program: Program): Promise<void> {

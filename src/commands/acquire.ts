@@ -56,6 +56,7 @@ export default class Acquire extends BaseCommand {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
     const json = writeMembers(keyCalls.acquire.answer, lease);
-    await writeResult(flags, json, acquireLines(lease, mode));
+    const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
+    await writeResult(flags, json, flags.json ? "" : acquireLines(lease, mode, isStoreTyped));
   }
 }

@@ -9,9 +9,9 @@ export default class Bench extends BaseCommand {
   static override description =
     "Cycles of leases, updates, messages and transactions for --seconds each, with as many " +
     "clients as --clients, and in the same run a yardstick: raw synced writes in the store's " +
-    "directory, or a bare HTTP server on this machine. Works in a namespace of its own and " +
-    "removes its states and messages, also after Ctrl-C; one bench at a time. It is a load: for " +
-    "a server on another machine say --yes.";
+    "directory or bucket, or a bare HTTP server on this machine. Works in a namespace of its own " +
+    "and removes its states and messages, also after Ctrl-C; one bench at a time. It is a load, " +
+    "and a cloud bills each request: for a server on another machine say --yes.";
   static override examples = [
     "lockd bench",
     "lockd bench -s http://127.0.0.1:9341 --clients 64 --seconds 5",
@@ -36,11 +36,16 @@ export default class Bench extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(Bench);
     const plan = benchPlan(flags);
-    requireYesForRemote(selectMode(this.input, await clientConfig(this.input)), flags.yes);
+    const config = await clientConfig(this.input);
+    const mode = selectMode(this.input, config);
+    requireYesForRemote(mode, flags.yes);
+    const { logOptionsOf } = await import("../cli/store/store-place.ts");
+    const log =
+      mode.kind === "inline" ? await logOptionsOf(mode.storeUrl, config, process.env) : undefined;
     const signal = this.interruptible();
     const connection = await this.connect();
     const { benchJson, benchText, runBench } = await import("../cli/bench/run-bench.ts");
-    const result = await runBench(connection, plan, signal);
+    const result = await runBench(connection, { ...plan, log }, signal);
     await writeResult(flags, benchJson(result), benchText(result));
   }
 }

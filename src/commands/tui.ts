@@ -44,7 +44,7 @@ export default class Tui extends BaseCommand {
       const { terminalLooks } = await import("../tui/terminal.ts");
       const sources = connections.map(({ label, lockd, mode, credentials }) => {
         const isInline = mode.kind === "inline";
-        const store = isInline ? mode.storeUrl : "";
+        const store = isInline ? label : "";
         const version = isInline ? this.context.version : undefined;
         const isNarrow = settings.namespaces.length === 1 && credentials?.readable !== undefined;
         const eventsOf = isNarrow ? settings.namespaces[0] : undefined;

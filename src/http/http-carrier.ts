@@ -1,6 +1,8 @@
 import { type CarrierCall, closedError } from "../api/carrier-call.ts";
 import { callerCorrelationId } from "../api/correlation-id.ts";
 import { LockdConfigError, LockdProtocolError } from "../api/errors.ts";
+import type { HaStatus } from "../api/observation.ts";
+import { haStatus } from "../api/operations/observation.ts";
 import type { Carry, Operation } from "../api/operations/operation.ts";
 import { ownerPath } from "../api/owner-path.ts";
 import { pause } from "../host/pause.ts";
@@ -38,6 +40,12 @@ const readiness: Operation<object, object> = {
   changes: false,
   request: {},
   answer: {},
+};
+
+export const haProbe: Operation<object, HaStatus> = {
+  ...readiness,
+  path: "/readyz?verbose=1",
+  answer: haStatus,
 };
 
 export class HttpCarrier {

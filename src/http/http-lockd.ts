@@ -14,7 +14,7 @@ import type {
   StateResult,
   StatusResult,
 } from "../api/lockd.ts";
-import type { Observation } from "../api/observation.ts";
+import type { HaStatus, Observation } from "../api/observation.ts";
 import { attachmentCalls, CarriedAttachments } from "../api/operations/attachments.ts";
 import { backupCalls } from "../api/operations/backups.ts";
 import { keyCalls } from "../api/operations/keys.ts";
@@ -22,7 +22,7 @@ import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
 import type { Transactions } from "../api/transactions.ts";
 import type { HttpAnswer } from "./exchange.ts";
-import { HttpCarrier } from "./http-carrier.ts";
+import { HttpCarrier, haProbe } from "./http-carrier.ts";
 import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
@@ -151,6 +151,11 @@ export class HttpLockd implements Lockd {
   /** Resolves if a lockd that takes calls answers in time. @throws as any call */
   ready(call: CarrierCall): Promise<void> {
     return this.#carrier.ready(call);
+  }
+
+  /** Who owns the server's store; a standby answers too. @throws as any call */
+  haStatus(call?: CarrierCall): Promise<HaStatus> {
+    return this.#carrier.call(haProbe, {}, call);
   }
 
   /** Ends waiting acquires, gives other calls `closeTimeoutMs` to finish, then aborts them. */

@@ -1,16 +1,25 @@
 /** One benchmark run: baselines ("yardsticks"), measurements, and cleanup whatever happens. */
 
+import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { Connection } from "../connection/connect.ts";
 import { note } from "../output/output.ts";
-import { columns } from "../output/plain-text.ts";
+import { columns, withoutSecrets } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
 import type { BenchPlan, MeasureName } from "./bench-plan.ts";
 import { benchCycles } from "./cycles.ts";
 import { type Load, load } from "./load.ts";
-import { bareHttpYardstick, syncedWriteYardstick, type Yardstick } from "./yardsticks.ts";
+import {
+  bareHttpYardstick,
+  storeWriteYardstick,
+  syncedWriteYardstick,
+  type Yardstick,
+} from "./yardsticks.ts";
 
 /** Added to the planned run time for the lease that keeps other benchmarks out. */
 const spareSeconds = 60;
+
+/** `log` is set for a store that is a shared log. */
+type RunPlan = BenchPlan & { readonly log?: LogOptions | undefined };
 
 interface Measure {
   readonly name: MeasureName;
@@ -29,7 +38,7 @@ interface BenchResult {
 /** @throws waiting when another benchmark is running; the signal's reason; any lockd error */
 export async function runBench(
   connection: Connection,
-  plan: BenchPlan,
+  plan: RunPlan,
   signal: AbortSignal,
 ): Promise<BenchResult> {
   const { lockd, mode } = connection;
@@ -47,7 +56,7 @@ export async function runBench(
       const { clients, measureMs: ms } = plan;
       measures.push({ name, calls, load: await load({ clients, ms, signal, once }) });
     }
-    const place = mode.kind === "inline" ? mode.storeUrl : mode.endpoints;
+    const place = withoutSecrets(mode.kind === "inline" ? mode.storeUrl : mode.endpoints);
     const seconds = plan.measureMs / 1000;
     return { place, clients: plan.clients, seconds, yardsticks, measures };
   } finally {
@@ -62,19 +71,20 @@ export async function runBench(
 
 async function measureYardsticks(
   { mode, worksInline }: Connection,
-  { clients, measureMs: ms }: BenchPlan,
+  { clients, measureMs: ms, log }: RunPlan,
   signal: AbortSignal,
 ): Promise<Yardstick[]> {
   const found: Yardstick[] = [];
   if (mode.kind === "inline") {
-    const { parseStoreUrl } = await import("../../storage/store-url.ts");
-    const parsed = parseStoreUrl(mode.storeUrl);
-    if (parsed.kind === "disk") {
-      found.push(await syncedWriteYardstick(parsed.directory, { ms, signal }));
+    const { placeOf } = await import("../../storage/store-place.ts");
+    const place = await placeOf(mode.storeUrl);
+    if (place.kind === "sqlite") {
+      found.push(await syncedWriteYardstick(place.directory, { ms, signal }));
     }
+    if (place.kind === "log") found.push(await storeWriteYardstick(place.url, { ms, signal, log }));
     if (worksInline()) return found;
   }
-  const isSocket = mode.kind === "inline" || mode.endpoints.startsWith("unix:");
+  const isSocket = mode.kind === "inline" ? log === undefined : mode.endpoints.startsWith("unix:");
   const transport = isSocket ? "unix" : "tcp";
   return [...found, await bareHttpYardstick({ transport, clients, ms, signal })];
 }

@@ -6,10 +6,12 @@ import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { Worker } from "node:worker_threads";
+import type { LogOptions } from "../../storage/lasting-store.ts";
+import type { LogUrl } from "../../storage/store-url.ts";
 import { type Load, load, loadOf } from "./load.ts";
 
 export interface Yardstick {
-  readonly name: "synced write" | "bare HTTP";
+  readonly name: "synced write" | "store write" | "bare HTTP";
   readonly load: Load;
 }
 
@@ -31,6 +33,38 @@ export async function syncedWriteYardstick(
   signal.throwIfAborted();
   const totalMs = times.reduce((sum, time) => sum + time, 0);
   return { name: "synced write", load: loadOf(times, times.length, totalMs) };
+}
+
+/** Each write costs money, and has to be deleted again. */
+const storeWritesMax = 200;
+
+/** One writer that creates one object after the other, as a shared log does. */
+export async function storeWriteYardstick(
+  url: LogUrl,
+  options: {
+    readonly ms: number;
+    readonly signal: AbortSignal;
+    readonly log?: LogOptions | undefined;
+  },
+): Promise<Yardstick> {
+  const { ms, signal, log } = options;
+  const { openNode } = await import("../../storage/log/open-log.ts");
+  const { StoreProbe } = await import("../../storage/log/create-once.ts");
+  const node = await openNode(url, { gear: "shared", log });
+  const probe = new StoreProbe(node.requests, { signal });
+  const times: number[] = [];
+  let totalMs = 0;
+  try {
+    while (totalMs < ms && times.length < storeWritesMax) {
+      const beganMs = performance.now();
+      await node.requests.ensure(probe.newName(), Buffer.alloc(recordBytes), signal);
+      times.push(performance.now() - beganMs);
+      totalMs += times.at(-1) ?? 0;
+    }
+  } finally {
+    await probe.remove().finally(node.close);
+  }
+  return { name: "store write", load: loadOf(times, times.length, totalMs) };
 }
 
 /** A bare `node:http` server, run in a worker thread, that reads a body and sends one back. */

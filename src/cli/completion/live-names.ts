@@ -9,7 +9,6 @@ import {
 } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
 import { firstGiven } from "../lease/lease-input.ts";
-import { storeIsMade } from "../store/verified-store.ts";
 import type { CompletionPlan, TypedWords } from "./plan.ts";
 
 /** More candidates than this are too many to read. */
@@ -30,7 +29,12 @@ export async function liveNames(
   if (source === "island") return islandNames(config);
   const mode = selectMode(input, config);
   // Completion must not create a store.
-  if (mode.kind === "inline" && !(await storeIsMade(mode.storeUrl))) return [];
+  if (mode.kind === "inline") {
+    const { logOptionsOf } = await import("../store/store-place.ts");
+    const { storeExists } = await import("../../storage/open.ts");
+    const log = await logOptionsOf(mode.storeUrl, config, env);
+    if (!(await storeExists(mode.storeUrl, log))) return [];
+  }
   const { lockd, credentials } = await connect(input);
   try {
     // Only a certificate for all namespaces may ask for their names.

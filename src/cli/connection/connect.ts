@@ -7,7 +7,7 @@ import type { HttpLockdOptions } from "../../http/http-options.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
+import { plainText, withoutSecrets } from "../output/plain-text.ts";
 import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSwitch, parseTimeLimit, parseWhole } from "../values.ts";
@@ -289,7 +289,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
   }
   const opened = await Promise.allSettled(
     targets.map(async ([flag, label]) => {
-      if (flag === "store") return { ...(await connect(input)), label };
+      if (flag === "store") return { ...(await connect(input)), label: withoutSecrets(label) };
       // The target replaces any `--server` or `--island` on the command line.
       const others = [...input.typed].filter((name) => name !== "server" && name !== "island");
       const typed = new Set([...others, flag]);

@@ -5,7 +5,7 @@ import path from "node:path";
 import { parseEndpoints } from "../../http/endpoints.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { columns, table } from "../output/plain-text.ts";
+import { columns, table, withoutSecrets } from "../output/plain-text.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
 import { expandHome } from "./config-file.ts";
@@ -14,7 +14,6 @@ import {
   type ContextFile,
   type ContextSetting,
   contextSettings,
-  shownSetting,
 } from "./contexts.ts";
 
 /** Takes only flags from the command line, never environment variables. @throws UsageError */
@@ -34,7 +33,10 @@ export function contextInput(
   if (settings.server !== undefined) checkServer(settings.server);
   const { store } = settings;
   if (store !== undefined && !/^[a-z0-9+.-]+:\/\/\S/i.test(store)) {
-    throw new UsageError(`"${store}" is not a store URL; write for example disk:///var/lib/lockd`);
+    const examples = "disk:///var/lib/lockd or aws://bucket/prefix";
+    throw new UsageError(
+      `"${withoutSecrets(store)}" is not a store URL; write for example ${examples}`,
+    );
   }
   // The context is used from other directories.
   if (settings.bundle !== undefined) {
@@ -80,14 +82,14 @@ export function contextText(name: string, context: Context, current: string | un
 function settingRows(context: Context): [string, string][] {
   return contextSettings.flatMap((setting): [string, string][] => {
     const value = context[setting];
-    return value === undefined ? [] : [[setting, shownSetting(value)]];
+    return value === undefined ? [] : [[setting, withoutSecrets(value)]];
   });
 }
 
 function placeText({ server, island, store }: Context): string {
-  if (server !== undefined) return shownSetting(server);
+  if (server !== undefined) return withoutSecrets(server);
   if (island !== undefined) return `island ${island}`;
-  return store === undefined ? "" : shownSetting(store);
+  return store === undefined ? "" : withoutSecrets(store);
 }
 
 /** Variables that override the context selected with `lockd context use`. */

@@ -139,11 +139,6 @@ export function contextName(text: string): string {
   throw new UsageError(`"${text}" is not a context name: ${shape}`);
 }
 
-/** Masks credentials in URLs, for display. */
-export function shownSetting(value: string): string {
-  return value.replace(/(:\/\/)[^/@\s,]*@/g, "$1***@");
-}
-
 export interface ActiveContext {
   readonly name: string;
   readonly settings: Context;

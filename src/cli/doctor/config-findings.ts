@@ -4,10 +4,16 @@ import { readdirSync, type Stats, statSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { readBlocks } from "../auth/read-bundle.ts";
-import { knownConfigDirectory, type LoadedConfig } from "../connection/config-file.ts";
+import {
+  clientValue,
+  knownConfigDirectory,
+  type LoadedConfig,
+  serverValue,
+} from "../connection/config-file.ts";
 import { shellWord } from "../output/eval-output.ts";
+import { withoutSecrets } from "../output/plain-text.ts";
 import { servePlan } from "../serve/serve-plan.ts";
-import { readSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
+import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
 import { nearest } from "../suggestion.ts";
 import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
@@ -18,9 +24,6 @@ const clientKeys = [
   ...["close_timeout", "keepalive_timeout", "drain_aware_shutdown", "log_level", "log_output"],
   ...["retries", "endpoint_shuffle", "tui"],
 ];
-
-/** Keys of the file whose value is a secret. */
-const secretKeys = ["azure-key", "azure-sas-token"];
 
 /** Limit on the `.pem` files checked in the configuration directory. */
 export const bundlesMax = 100;
@@ -78,7 +81,9 @@ function valueFindings(config: LoadedConfig, env: NodeJS.ProcessEnv): Finding[] 
 }
 
 function fileFindings(file: string, config: LoadedConfig): Finding[] {
-  const secret = secretKeys.find((key) => config.values[key] !== undefined);
+  const stores = `${serverValue(config, "store")} ${clientValue(config, "store")}`;
+  const inUrl = withoutSecrets(stores) === stores ? undefined : "a store URL with a token";
+  const secret = secretSettings.find((key) => serverValue(config, key) !== undefined) ?? inUrl;
   const mask = secret === undefined ? groupOrOthersWrite : groupOrOthers;
   const found = statOf(file);
   if (found === undefined || (found.mode & mask) === 0) return [];

@@ -2,8 +2,9 @@
 import { LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import type { LogOptions } from "../../storage/lasting-store.ts";
 import { shellWord } from "../output/eval-output.ts";
-import { storeIsMade } from "../store/verified-store.ts";
+import { withoutSecrets } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 import { storeSocket } from "./store-socket.ts";
@@ -18,50 +19,60 @@ export function isLockedOut(finding: Finding): boolean {
   return finding.level === "fail" || finding.name === keyless;
 }
 
-/** Nothing for a store that is not there yet. */
+/**
+ * Nothing for a store that is not there yet.
+ * @param shared for a shared log: how to reach it, and whether a server owns it
+ */
 export async function encryptionFindings(
-  storeUrl: string,
+  url: string,
   options: EncryptionOptions,
+  shared: { readonly log?: LogOptions | undefined; readonly isServed?: boolean } = {},
 ): Promise<Finding[]> {
-  if (!(await storeIsMade(storeUrl))) return [];
-  const { storeEncryption } = await import("../../storage/open.ts");
+  const { storeEncryption, storeExists } = await import("../../storage/open.ts");
+  const label = (await import("../../storage/store-url.ts")).storeLabel(url);
   // A store that cannot be read is reported by its other checks.
-  const note = await storeEncryption(storeUrl).catch(() => null);
+  if (!(await storeExists(url, shared.log).catch(() => false))) return [];
+  const note = await storeEncryption(url, shared.log).catch(() => null);
   if (note === null) return [];
   const { keysFor, searchKeys } = await import("../../storage/encryption/find-keys.ts");
-  const encrypt = ["lockd encrypt --store", shellWord(storeUrl), ...bundleWords(options)].join(" ");
+  const word = shellWord(withoutSecrets(url));
+  const encrypt = ["lockd encrypt --store", word, ...bundleWords(options)].join(" ");
   const search = orUndefined(() => searchKeys(options));
   if (note === undefined) {
     if (search?.keys === undefined || options.disabled === true) return [];
-    const text = `${storeUrl} is plaintext, although there is a server bundle with a storage key`;
+    const text = `${label} is plaintext, although there is a server bundle with a storage key`;
     return [warned(name, text, `stop its server, then ${encrypt}`)];
   }
-  if (search !== undefined && !search.keys && (await storeSocket(storeUrl))?.listens) {
-    const text = `${storeUrl} is served, but not checked without its key: ${search.report}`;
+  if (
+    search !== undefined &&
+    !search.keys &&
+    (shared.isServed ?? (await storeSocket(url))?.listens)
+  ) {
+    const text = `${label} is served, but not checked without its key: ${search.report}`;
     return [warned(keyless, text, "name its server's bundle with --bundle")];
   }
   try {
-    keysFor(storeUrl, note.keyIds, options);
+    keysFor(label, note.keyIds, options);
   } catch (error) {
     const fix =
       "name a server bundle with that key (--bundle), or issue one from the ca.pem that has it; " +
       "nothing else opens the store";
     const isUnread = error instanceof LockdError && error.code === "invalid_bundle";
-    const needs = `${storeUrl} needs storage key ${note.keyIds.join(" and ")}: `;
+    const needs = `${label} needs storage key ${note.keyIds.join(" and ")}: `;
     return [failed(name, `${isUnread ? needs : ""}${reasonOf(error)}`, fix)];
   }
   if (note.isConverting) {
-    return [failed(name, `${storeUrl} is only partly encrypted, and does not open`, encrypt)];
+    return [failed(name, `${label} is only partly encrypted, and does not open`, encrypt)];
   }
   if (options.disabled === true) {
-    const text = `${storeUrl} is encrypted, and does not open with storage encryption disabled`;
+    const text = `${label} is encrypted, and does not open with storage encryption disabled`;
     return [failed(name, text, "take disable-storage-encryption out of the configuration")];
   }
   // The bundle says which key is active: a server that was not restarted still writes with its own.
   const active = search?.keys?.active.id;
   const retired = note.keyIds.filter((id) => id !== active);
-  if (retired.length === 0) return [fine(name, `${storeUrl}, with the storage key ${active}`)];
-  const text = `${storeUrl} still needs the retired storage key ${retired.join(" and ")}`;
+  if (retired.length === 0) return [fine(name, `${label}, with the storage key ${active}`)];
+  const text = `${label} still needs the retired storage key ${retired.join(" and ")}`;
   const restart = note.keyIds[0] === active ? "" : "restart its server (SIGHUP is not enough); ";
   const fix = `${restart}keep that key until an idle server has rewritten it all, or ${encrypt}`;
   return [warned(name, text, fix)];

@@ -22,12 +22,15 @@ import {
 import { inlineKeys } from "../connection/inline-keys.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
+import { haPlan } from "../serve/ha-plan.ts";
 import { readSettings } from "../serve/settings.ts";
-import { reasonOf } from "../usage-error.ts";
+import { logOptionsOf } from "../store/store-place.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
 import { type Diagnosis, diagnosisOf, type Finding, failed, warned } from "./finding.ts";
+import { logFindings } from "./log-findings.ts";
 import {
   clockFinding,
   clockWatchMs,
@@ -86,15 +89,32 @@ async function placeFindings(input: ConnectInput, version: string): Promise<Find
     // A server on this machine may have another store than the one that commands use.
     const served = expandStoreUrl(settings.store.text.trim(), env);
     if (mode.kind === "server" || mode.storeUrl !== served) {
-      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env))));
+      const log = await logOptionsOf(served, config, env).catch(() => undefined);
+      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env), { log })));
     }
     if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
-    const { encryption } = await inlineKeys(input, config);
+    const { encryption, ignored: bundle } = await inlineKeys(input, config);
+    // A wrong URL is reported by `storeFindings`.
+    const log = await logOptionsOf(mode.storeUrl, config, env).catch((error: unknown) => {
+      if (error instanceof UsageError) throw error;
+      return undefined;
+    });
+    if (log !== undefined) {
+      const place = { store: mode.storeUrl, encryption, log, leaseMs: haPlan(settings).leaseMs };
+      const ask = (server: string) => serversFindings(asClientOf(input, server, bundle), version);
+      return [...findings, ...(await logFindings(place, ask))];
+    }
     const store = await storeFindings(mode.storeUrl, encryption);
     return [...findings, ...store, ...(await ownerFindings(mode.storeUrl, version))];
   } catch (error) {
     return [...findings, failed("server", reasonOf(error), "see lockd config show")];
   }
+}
+
+/** @param bundle a client's; a server bundle that was named is for the store's key alone */
+function asClientOf(input: ConnectInput, server: string, bundle: string | undefined): ConnectInput {
+  const flags = { ...input.flags, server, bundle, inline: false };
+  return { ...input, flags, typed: new Set([...input.typed, "server"]) };
 }
 
 /** The client bundles that flags, variables, the context and the config file name. */

@@ -1,9 +1,9 @@
-/** Checks servers: reachability, version and clock. */
+/** Checks servers: reachability, version, clock, and which of them owns the store. */
 
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { Overview } from "../../api/observation.ts";
+import type { HaStatus, Overview } from "../../api/observation.ts";
 import { spanText } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
@@ -13,6 +13,9 @@ const clockOffsetMsWarn = 2_000;
 
 /** Above this latency, lease requests are likely to take longer than the work they guard. */
 const latencyMsWarn = 250;
+
+/** A standby reads along once a second. */
+const behindMsWarn = 5_000;
 
 const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 
@@ -35,10 +38,44 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
     await lockd.observation.overview({ limit: 0 });
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
-    return sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
+    const found = sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
+    return [...found, ...(await roleFindings(server))];
   } catch (error) {
-    return [failureFinding(label, error)];
+    const code = error instanceof LockdError ? error.code : "";
+    if (code === "namespace_forbidden") {
+      return [failureFinding(label, error), ...(await roleFindings(server))];
+    }
+    const role = code === "node_passive" ? await roleFindings(server) : [];
+    return role.length > 0 ? role : [failureFinding(label, error)];
   }
+}
+
+/** Asked apart from the overview, which a standby refuses or has its owner answer. */
+async function roleFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
+  const { HttpLockd } = await import("../../http/http-lockd.ts");
+  // An older server does not say.
+  const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
+  return status ? roleFinding(label, status) : [];
+}
+
+/** Nothing for the owner of a store on its own disk, which is the usual case. */
+export function roleFinding(label: string, status: HaStatus): Finding[] {
+  const { active, mode, owner, frame, behindMs = 0 } = status;
+  const name = "server role";
+  if (active) {
+    return frame === undefined ? [] : [fine(name, `${label} owns the log, at frame ${frame}`)];
+  }
+  const standby = `${label} is a standby (${mode})`;
+  if (frame === undefined) return [fine(name, `${standby}, waiting for its store`)];
+  const read = `it read up to frame ${frame} ${behindMs} ms ago`;
+  if (behindMs > behindMsWarn) {
+    const fix = "see its log, and run lockd verify store on its machine";
+    return [warned(name, `${standby} that has fallen behind: ${read}`, fix)];
+  }
+  if (owner !== undefined) return [fine(name, `${standby} of ${owner}; ${read}`)];
+  return [
+    warned(name, `${standby}, and nobody owns the log; ${read}`, "if that lasts, see its log"),
+  ];
 }
 
 export function failureFinding(label: string, error: unknown): Finding {

@@ -4,9 +4,12 @@ import { accessSync, constants, type Stats } from "node:fs";
 import path from "node:path";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
+import type { StoreCheck } from "../../storage/verify.ts";
 import { shellWord } from "../output/eval-output.ts";
+import { withoutSecrets } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
-import { existingAbove, storeIsMade, verifiedStore } from "../store/verified-store.ts";
+import type { StorePlace } from "../store/store-place.ts";
+import { existingAbove, verifiedStore } from "../store/verified-store.ts";
 import { reasonOf } from "../usage-error.ts";
 import { modeText, namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
@@ -30,6 +33,7 @@ const syncBytes = 512;
 /** A probe file older than this cannot belong to a running check. */
 const probeAgeMs = 10 * 60_000;
 
+/** For every store but a shared log. */
 export async function storeFindings(
   storeUrl: string,
   encryption: EncryptionOptions = {},
@@ -57,19 +61,33 @@ export async function storeFindings(
   const keys = await encryptionFindings(storeUrl, encryption);
   // Without its keys, every check of what is stored would only repeat that.
   const opens = !keys.some(isLockedOut);
+  const place = { store: storeUrl, encryption };
   return [
     fileSystemFinding(directory, system),
     spaceFinding(directory, system),
     ...permissionFindings(directory, found),
     ...keys,
-    ...(opens ? await trustFindings(storeUrl, encryption) : []),
-    ...(opens ? await payloadFindings(storeUrl, encryption) : []),
+    ...(opens ? checkFindings(storeUrl, (await verifiedStore(place)).checks) : []),
+    ...(opens ? await payloadFindings(place) : []),
     ...(await speedFindings(directory)),
     ...leftoverProbes(directory),
   ];
 }
 
-async function notThereYet(directory: string): Promise<Finding> {
+/** What matters about the directory of a shared log, apart from the log. */
+export async function logDirectoryFindings(directory: string): Promise<Finding[]> {
+  const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
+  const system = await fileSystemOf(directory);
+  return [
+    system.trait === "network"
+      ? fine("file system", `${system.name}, shared`)
+      : fileSystemFinding(directory, system),
+    spaceFinding(directory, system),
+    ...leftoverProbes(directory),
+  ];
+}
+
+export async function notThereYet(directory: string): Promise<Finding> {
   const parent = existingAbove(directory);
   try {
     accessSync(parent, constants.W_OK | constants.X_OK);
@@ -84,8 +102,8 @@ async function notThereYet(directory: string): Promise<Finding> {
 export function fileSystemFinding(directory: string, { name, trait }: FileSystem): Finding {
   const what = "file system";
   if (trait === "network") {
-    const text = `${directory} is on ${name}, whose locks cannot carry a store`;
-    return failed(what, text, "keep the store on a local disk and reach it with lockd serve");
+    const text = `${directory} is on ${name}, whose locks cannot carry a database`;
+    return failed(what, text, "start lockd serve on it once, which makes it a shared log");
   }
   if (trait === "memory") {
     const text = `${directory} is on ${name}: gone with the next restart, and tokens start anew`;
@@ -143,28 +161,30 @@ function permissionFindings(directory: string, found: Stats): Finding[] {
 }
 
 /** The checks of `verify store`, as one line when all pass. */
-async function trustFindings(storeUrl: string, encryption: EncryptionOptions): Promise<Finding[]> {
-  const { checks } = await verifiedStore(storeUrl, encryption);
-  const bad = checks.filter(({ ok }) => !ok);
-  if (bad.length === 0) return [fine("verify store", `${checks.length} checks passed`)];
-  const fix = `lockd verify store --store ${shellWord(storeUrl)}`;
-  return bad.map(({ name, error }) => failed("verify store", `${name}: ${error}`, fix));
+export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): Finding[] {
+  const what = "verify store";
+  const again = `lockd verify store --store ${shellWord(withoutSecrets(storeUrl))}`;
+  const problems = checks.flatMap(({ name, error, warning, fix = again }) => {
+    if (warning !== undefined) return [warned(what, `${name}: ${warning}`, fix)];
+    const isNew = error !== undefined && !error.startsWith("not tried, ");
+    return isNew ? [failed(what, `${name}: ${error}`, fix)] : [];
+  });
+  const passed = checks.every(({ ok }) => ok) ? [fine(what, `${checks.length} checks passed`)] : [];
+  return [...passed, ...problems];
 }
 
-async function payloadFindings(
-  storeUrl: string,
-  encryption: EncryptionOptions,
-): Promise<Finding[]> {
-  if (!(await storeIsMade(storeUrl))) return [];
+export async function payloadFindings({ store, encryption, log }: StorePlace): Promise<Finding[]> {
+  const { storeExists } = await import("../../storage/open.ts");
+  if (!(await storeExists(store, log).catch(() => false))) return [];
   const { LocalLockd } = await import("../../local/local-lockd.ts");
-  const lockd = new LocalLockd({ store: storeUrl, encryption });
+  const lockd = new LocalLockd({ store, encryption, log });
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";
     return lostPayloadLines(await checkedQueues(lockd.queues, {})).map((line) =>
       failed("payloads", line, fix),
     );
   } catch {
-    // An unreadable store is reported by `trustFindings`.
+    // An unreadable store is reported by `checkFindings`.
     return [];
   } finally {
     await lockd.close();

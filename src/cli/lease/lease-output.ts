@@ -3,12 +3,14 @@ import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
 import type { Mode } from "../connection/connect.ts";
 import { addedNames, addedVariable } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
-import { columns, isoTime, plainText, spanText } from "../output/plain-text.ts";
+import { note } from "../output/output.ts";
+import { columns, isoTime, plainText, spanText, withoutToken } from "../output/plain-text.ts";
 
-export function acquireLines(lease: AcquireResult, mode: Mode): string {
+/** @param isStoreTyped false if the shell's next command finds the store as this one did */
+export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boolean): string {
   const place =
     mode.kind === "inline"
-      ? [exportLine("LOCKD_CLIENT_STORE", mode.storeUrl), unsetLine("LOCKD_CLIENT_SERVER")]
+      ? [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")]
       : [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
   const lines = [
     exportLine("LOCKD_CLIENT_LEASE", lease.leaseId),
@@ -25,6 +27,14 @@ export function acquireLines(lease: AcquireResult, mode: Mode): string {
     ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
   ];
   return `${lines.join("\n")}\n`;
+}
+
+/** A token is never printed: these lines end up in the logs of jobs. */
+function storeLines(url: string, isTyped: boolean): string[] {
+  const printed = withoutToken(url);
+  if (printed !== url && !isTyped) return [];
+  if (printed !== url) note("note: the SAS token is not printed; set LOCKD_AZURE_SAS_TOKEN to it");
+  return [exportLine("LOCKD_CLIENT_STORE", printed)];
 }
 
 /** The variables that `release` unsets, without their `LOCKD_CLIENT_` prefix. */

@@ -3,7 +3,7 @@ import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.t
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { nearest } from "../suggestion.ts";
 import { Interrupted, UsageError } from "../usage-error.ts";
-import { plainLines, plainText } from "./plain-text.ts";
+import { plainLines, plainText, withoutSecrets } from "./plain-text.ts";
 
 export interface FailureReport {
   readonly exitCode: number;
@@ -122,7 +122,7 @@ export function parseFailure(error: unknown, command: string): unknown {
   const near = unknown === undefined ? undefined : nearest(unknown, known);
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
   return new UsageError(
-    `${first}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
+    `${withoutSecrets(first)}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
     error,
   );
 }

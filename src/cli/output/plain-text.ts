@@ -14,6 +14,26 @@ export function plainLines(text: string): string {
     .join("\n");
 }
 
+/** Masks the credentials of URLs and flags in a text that may quote what the user has typed. */
+export function withoutSecrets(text: string): string {
+  return (
+    text
+      // A secret key of S3 may contain a slash.
+      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
+      .replace(/(:\/\/)[^/@\s,]*@/g, "$1***@")
+      .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
+      .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
+      .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
+  );
+}
+
+/** A store URL without its SAS token; it works where the environment has one. */
+export function withoutToken(url: string): string {
+  if (!/^\s*azure:.*[?&]sas=/is.test(url)) return url;
+  const endpoint = /[?&](endpoint=[^&]*)/.exec(url)?.[1];
+  return url.replace(/\?.*/s, () => (endpoint === undefined ? "" : `?${endpoint}`));
+}
+
 /** Rows with aligned columns, two spaces between them. */
 export function columns(given: readonly (readonly string[])[]): string {
   const rows = given.map((row) => row.map(plainText));

@@ -5,7 +5,6 @@ import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
 import type { StorePlace } from "../store/store-place.ts";
-import { storeIsMade } from "../store/verified-store.ts";
 
 interface RebuildPlan extends StorePlace {
   /** Undefined: all namespaces. */
@@ -19,15 +18,17 @@ interface RebuildPlan extends StorePlace {
 
 /** Rebuilds indexes, printing one line per namespace. @throws not_found, index_unavailable */
 export async function printRebuilds(plan: RebuildPlan): Promise<void> {
-  const { store, namespace, dryRun, asJson } = plan;
-  if (dryRun && !(await storeIsMade(store))) {
-    throw failure("not_found", `${store}: there is no store yet`);
+  const { store, encryption, log, namespace, dryRun, asJson } = plan;
+  const { storeExists } = await import("../../storage/open.ts");
+  const label = (await import("../../storage/store-url.ts")).storeLabel(store);
+  if (dryRun && !(await storeExists(store, log))) {
+    throw failure("not_found", `${label}: there is no store yet`);
   }
   const { openInlineEngine } = await import("../../local/inline-engine.ts");
-  const { lockd: engine } = await openInlineEngine(store, { encryption: plan.encryption });
+  const { lockd: engine } = await openInlineEngine(store, { encryption, log });
   try {
     const names = namespace === undefined ? await engine.namespaces() : [namespace];
-    if (names.length === 0) throw failure("not_found", `${store} has no namespaces yet`);
+    if (names.length === 0) throw failure("not_found", `${label} has no namespaces yet`);
     for (const name of names) {
       const normal = normalizeNamespace(name, "default");
       const result = dryRun

@@ -146,7 +146,8 @@ export interface KeepingPlan {
  * Variables by which `lockd` finds its configuration, store and server. Only these are sent: a
  * whole environment may overflow the pipe while the watchdog is still starting.
  */
-const reachingNames = /^(LOCKD_.*|XDG_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS|SSL_CERT_.*)$/;
+const reachingNames =
+  /^((LOCKD|XDG|AWS|AZURE)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS|SSL_CERT_.*)$/;
 
 /** `env` is that of the command, which says how to reach the store or server. */
 export function keepingPlan(

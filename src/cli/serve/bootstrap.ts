@@ -10,11 +10,13 @@ import { placeOf } from "../auth/bundle-places.ts";
 import { bundleProblems } from "../auth/bundle-problems.ts";
 import { familyOf, readCa } from "../auth/read-bundle.ts";
 import { changeBundlesIn } from "../auth/save-bundle.ts";
-import { expandHome, expandStoreUrl, loadConfig, serverValue } from "../connection/config-file.ts";
+import { expandHome, expandStoreUrl, loadConfig } from "../connection/config-file.ts";
+import { withoutSecrets, withoutToken } from "../output/plain-text.ts";
 import { replaceFile, writing } from "../output/replace-file.ts";
+import { blobSettingsOf } from "../store/blob-settings.ts";
 import { UsageError } from "../usage-error.ts";
 import { listenPlan } from "./serve-plan.ts";
-import { configText, readers, type SettingValues } from "./settings.ts";
+import { configText, readers, readSettings, type SettingValues } from "./settings.ts";
 
 export interface BootstrapInput {
   readonly directory: string;
@@ -58,7 +60,7 @@ export async function bootstrap(input: BootstrapInput): Promise<BootstrapFiles> 
   // A mistyped store must not end up in the file.
   const store = input.given.store.text.trim() || undefined;
   if (store !== undefined) parseStoreUrl(expandStoreUrl(store, env));
-  if (missing(files).includes("ca")) await refuseEncrypted(files, store, env);
+  if (missing(files).includes("ca")) await refuseEncrypted(files, input);
   // With nothing to make, the directory may be read-only.
   if (missing(files).length > 0) {
     const makers = await makersOf(files, input);
@@ -91,19 +93,24 @@ function missing(files: BootstrapFiles): (keyof BootstrapFiles)[] {
 /** A new CA comes with a new storage key, and would pass for the one that is lost. */
 async function refuseEncrypted(
   files: BootstrapFiles,
-  given: string | undefined,
-  env: NodeJS.ProcessEnv,
+  { given, env }: BootstrapInput,
 ): Promise<void> {
-  const config = existsSync(files.config) ? await loadConfig(files.config, env) : undefined;
-  const store = given ?? (config && serverValue(config, "store"));
-  if (store === undefined) return;
+  const none = { path: undefined, values: {} };
+  const config = existsSync(files.config) ? await loadConfig(files.config, env) : none;
+  const typed = Object.entries(given).filter(([, { source }]) => source !== "default");
+  const flags = Object.fromEntries(typed.map(([name, { text }]) => [name, text]));
+  const settings = readSettings({ flags, env, config });
+  const store = settings.store.text.trim();
+  if (store === "") return;
   const { storeEncryption } = await import("../../storage/open.ts");
-  const keyIds = (await storeEncryption(expandStoreUrl(store, env)))?.keyIds;
+  const log = { settings: blobSettingsOf(settings, env) };
+  const keyIds = (await storeEncryption(expandStoreUrl(store, env), log))?.keyIds;
   // Another server that starts at the same time may have made both the CA and the store.
   if (keyIds === undefined || existsSync(files.ca)) return;
   throw new UsageError(
-    `${store} is encrypted with the storage key ${keyIds.join(" and ")}, which a new CA would ` +
-      `not have, so none is made; put ${files.ca} back from your backup, or serve another store`,
+    `${withoutSecrets(store)} is encrypted with the storage key ${keyIds.join(" and ")}, which a ` +
+      `new CA would not have, so none is made; put ${files.ca} back from your backup, or serve ` +
+      "another store",
   );
 }
 
@@ -130,7 +137,8 @@ async function makersOf(files: BootstrapFiles, { given, nowMs }: BootstrapInput)
   const claims = claimsFrom([["default", "rw"]]);
   const ca = () => readCa(files.ca);
   const settings = {
-    store: given.store.text.trim() || "mem://",
+    // Like a key, a token is given anew at each start.
+    store: withoutToken(given.store.text.trim()) || "mem://",
     ...(existsSync(files.config) ? {} : addressOf(given)),
     bundle: files.server,
     "denylist-path": files.denylist,

@@ -11,6 +11,7 @@ import {
   variableOf,
 } from "../connection/config-file.ts";
 import { Flags } from "../flags.ts";
+import { withoutSecrets } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseSwitch, parseWhole } from "../values.ts";
 
@@ -271,9 +272,27 @@ function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   return Flags.string({ ...char, ...(options && { options: [...options] }), description });
 }
 
+/** Hold secrets: their values are never shown. */
+export const secretSettings: readonly SettingName[] = ["azure-key", "azure-sas-token"];
+
+/** With secrets masked. */
+export function shownSettings(given: SettingValues): SettingValues {
+  const shown = serverSettings.map(([name]) => {
+    const { text, source } = given[name];
+    const isSecret = text !== "" && secretSettings.includes(name);
+    return [name, { text: isSecret ? "***" : withoutSecrets(text), source }];
+  });
+  return Object.fromEntries(shown) as SettingValues;
+}
+
 export const serveFlags = Object.fromEntries(
   serverSettings.map(([name, setting]) => [name, flagOf(name, setting)]),
 ) as Record<SettingName, Interfaces.Flag<unknown>>;
+
+/** Those of `serve` that say how to reach a shared store. */
+export const sharedStoreFlags = Object.fromEntries(
+  Object.entries(serveFlags).filter(([name]) => /^(s3-(sse|kms)|aws-|azure-|ha-lease)/.test(name)),
+);
 
 /** The settings given on the command line, as strings. */
 export function typedSettings(

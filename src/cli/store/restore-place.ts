@@ -22,7 +22,7 @@ export async function newStore(input: ConnectInput, mode: Mode) {
       if (keyId !== undefined) await backupCipher(keyId, encryption);
     },
     async noteIfPlaintext(): Promise<void> {
-      for (const { text, fix } of await encryptionFindings(mode.storeUrl, encryption)) {
+      for (const { text, fix } of await encryptionFindings(mode.storeUrl, encryption, { log })) {
         if (fix !== undefined) note(plainText(`note: ${text}; ${fix}`));
       }
     },

@@ -33,5 +33,6 @@ export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Pr
   const store = await serverStore(flags, env);
   const config = await loadConfig(flags.config, env);
   const { bundle, "disable-storage-encryption": disabled } = flags;
-  return { store, encryption: commandEncryption({ bundle, disabled, env, config }) };
+  const encryption = commandEncryption({ bundle, disabled, env, config });
+  return { store, encryption, log: await logOptionsOf(store, config, env) };
 }

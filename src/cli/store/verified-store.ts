@@ -2,13 +2,13 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { LockdError } from "../../api/errors.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
-import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
-import type { StoreCheck, StoreReport } from "../../storage/verify.ts";
+import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
+import { plainLines } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
+import type { StorePlace } from "./store-place.ts";
 
 const checkName = "StoredTransactions";
 
@@ -19,24 +19,30 @@ const pagesMax = 100;
 /** This many damaged transactions are named; the rest are only counted. */
 const namedMax = 20;
 
-/** @throws invalid_store */
-export async function verifiedStore(
-  url: string,
-  encryption?: EncryptionOptions,
-): Promise<StoreReport> {
+export type CheckedStore = StorePlace & VerifyOptions;
+
+/** @throws invalid_store, the signal's reason */
+export async function verifiedStore(place: CheckedStore): Promise<StoreReport> {
   const { verifyStore } = await import("../../storage/verify.ts");
-  const report = await verifyStore(url, encryption);
-  // An unreadable store is already reported, and a missing one must not be created.
-  const isReadable = report.checks.some(({ name, ok }) => name === "StoredData" && ok);
-  if (!isReadable || !(await storeIsMade(url))) return report;
-  const check = await transactionsCheck(url, encryption);
+  const report = await verifyStore(place.store, place);
+  if (!(await hasTransactions(place, report))) return report;
+  const check = await transactionsCheck(place);
   return { ...report, checks: [...report.checks, check], passed: report.passed && check.ok };
 }
 
+/** An unreadable store is already reported, and a missing one must not be created. */
+async function hasTransactions(place: CheckedStore, report: StoreReport): Promise<boolean> {
+  const { log, checks } = report;
+  // The owner of a log may want a client bundle, which a server's settings do not name.
+  if (log !== undefined) return report.passed && log.frame > 0 && log.owner?.alive !== true;
+  const isRead = checks.some(({ name, ok, warning }) => name === "StoredData" && ok && !warning);
+  return isRead && (await import("../../storage/open.ts")).storeExists(place.store);
+}
+
 /** Goes through the server that owns the store, if there is one. */
-async function transactionsCheck(url: string, encryption?: EncryptionOptions): Promise<StoreCheck> {
+async function transactionsCheck({ store, encryption, log }: StorePlace): Promise<StoreCheck> {
   const { LocalLockd } = await import("../../local/local-lockd.ts");
-  const lockd = new LocalLockd({ store: url, encryption });
+  const lockd = new LocalLockd({ store, encryption, log });
   try {
     return await checkTransactions(lockd.transactions);
   } catch (error) {
@@ -68,32 +74,36 @@ export async function checkTransactions(
 
 /** The report of `verify store` for people. */
 export function verifyText(report: StoreReport): string {
-  const lines = [`Store: ${report.store}`, `Provider: ${report.provider}`, ""];
+  const lines = [...headLines(report), ""];
   if (report.checks.length === 0) {
     lines.push("Storage verification not implemented for this backend");
     return `${lines.join("\n")}\n`;
   }
-  for (const { name, ok, error, info } of report.checks) {
-    const more = error ?? info;
+  for (const { name, ok, error, warning, info, fix } of report.checks) {
+    const more = error ?? (warning === undefined ? info : `warning: ${warning}`);
     lines.push(`${ok ? "✔" : "✘"} ${name}${more === undefined ? "" : `: ${more}`}`);
+    if (fix !== undefined) lines.push(`  fix: ${fix}`);
   }
   lines.push(report.passed ? "Storage verification succeeded." : "Storage verification failed.");
-  return `${lines.join("\n")}\n`;
+  const policy = report.recommended_policy;
+  if (policy) lines.push("", "Recommended AWS IAM policy:", JSON.stringify(policy, null, 2));
+  // A store's messages are quoted.
+  return plainLines(`${lines.join("\n")}\n`);
 }
 
-/**
- * True when a disk store exists at this URL; read-only commands check this to avoid creating one.
- * False for memory stores, which other processes cannot inspect, and for invalid URLs.
- */
-export async function storeIsMade(storeUrl: string): Promise<boolean> {
-  const { parseStoreUrl } = await import("../../storage/store-url.ts");
-  try {
-    const parsed = parseStoreUrl(storeUrl);
-    return parsed.kind === "disk" && existsSync(path.join(parsed.directory, "lockd.db"));
-  } catch (error) {
-    if (error instanceof LockdError) return false;
-    throw error;
-  }
+function headLines(report: StoreReport): string[] {
+  const { store, provider, endpoint, insecure, bucket, prefix, credentials: key, hint } = report;
+  const facts = {
+    Store: store,
+    Provider: provider,
+    Endpoint: endpoint && `${endpoint} (insecure:${insecure})`,
+    "Bucket/Container": bucket,
+    Prefix: prefix,
+    AccessKey:
+      key && `${key.access_key || "none"} (has_secret:${key.has_secret} source:${key.source})`,
+    Hint: hint,
+  };
+  return Object.entries(facts).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
 }
 
 /** The directory itself, or its nearest existing ancestor. */
@@ -111,10 +121,10 @@ export async function whyUnreliable(
   storeUrl: string,
   look?: (directory: string) => Promise<FileSystem>,
 ): Promise<string | undefined> {
-  const { parseStoreUrl } = await import("../../storage/store-url.ts");
+  const { placeOf } = await import("../../storage/store-place.ts");
+  const parsed = await placeOf(storeUrl);
+  if (parsed.kind !== "sqlite") return undefined;
   const { fileSystemOf, whyNoDatabase } = await import("../../storage/disk/file-systems.ts");
-  const parsed = parseStoreUrl(storeUrl);
-  if (parsed.kind !== "disk") return undefined;
   const system = await (look ?? fileSystemOf)(existingAbove(parsed.directory));
   return whyNoDatabase(parsed.directory, system);
 }

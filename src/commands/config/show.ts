@@ -1,8 +1,8 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/connect.ts";
-import { shownSetting } from "../../cli/connection/contexts.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
-import { readSettings } from "../../cli/serve/settings.ts";
+import { withoutSecrets } from "../../cli/output/plain-text.ts";
+import { readSettings, shownSettings } from "../../cli/serve/settings.ts";
 import { usualListenFor } from "../../cli/serve/tls-plan.ts";
 
 export default class ConfigShow extends BaseCommand {
@@ -19,7 +19,7 @@ export default class ConfigShow extends BaseCommand {
     const client = shownMode(selectMode(this.input, config));
     const given = readSettings({ flags: {}, env: process.env, config });
     const listen = given.listen.text || usualListenFor(given, process.env);
-    const server = { ...given, listen: { ...given.listen, text: listen } };
+    const server = { ...shownSettings(given), listen: { ...given.listen, text: listen } };
     if (flags.json) {
       const context = config.context?.name;
       await writeOut(jsonText({ config_file: config.path ?? null, context, client, server }));
@@ -48,6 +48,6 @@ export default class ConfigShow extends BaseCommand {
 /** Masks credentials in the address. */
 function shownMode(mode: Mode): Mode {
   return mode.kind === "inline"
-    ? { ...mode, storeUrl: shownSetting(mode.storeUrl) }
-    : { ...mode, endpoints: shownSetting(mode.endpoints) };
+    ? { ...mode, storeUrl: withoutSecrets(mode.storeUrl) }
+    : { ...mode, endpoints: withoutSecrets(mode.endpoints) };
 }

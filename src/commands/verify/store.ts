@@ -1,25 +1,44 @@
 import { BaseCommand } from "../../cli/base-command.ts";
+import { loadConfig } from "../../cli/connection/config-file.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { haPlan } from "../../cli/serve/ha-plan.ts";
+import { readSettings, sharedStoreFlags, typedSettings } from "../../cli/serve/settings.ts";
+import { blobSettingsOf } from "../../cli/store/blob-settings.ts";
 import { serverPlace } from "../../cli/store/store-place.ts";
 import { verifiedStore, verifyText } from "../../cli/store/verified-store.ts";
 
 export default class VerifyStore extends BaseCommand {
   static override summary = "Check that a store can be trusted";
   static override description =
-    "Checks a store (--store, LOCKD_STORE or the config file): directory, write, sync, " +
-    "rename, locking, concurrent compare-and-swap, and what is stored. " +
-    "An encrypted store is decrypted with the server bundle (--bundle or the settings). " +
-    "Exit code 11 when a check fails.\n" +
-    "Settings kept in a file: set -a; . ./.env.disk; set +a; lockd verify store";
+    "Checks the store of a server's settings (--store, LOCKD_STORE or the config file). " +
+    "A local directory: write, sync, rename, locking, concurrent compare-and-swap. A bucket or a " +
+    "shared directory: rights, that a name can be created only once, clocks, lifecycle rules " +
+    "or mount options. Then what is stored; an encrypted store is decrypted with the server " +
+    "bundle (--bundle or the settings). Works beside a server and removes its probes; a missing " +
+    "Azure container is made. Exit code 11 when a check fails.\n" +
+    "Settings kept in a file such as .env.azure or .env.disk: " +
+    "set -a; . ./.env.azure; set +a; lockd verify store";
   static override examples = [
     "lockd verify store --store disk:///var/lib/lockd",
     "LOCKD_STORE=disk:///srv/lockd lockd verify store --json",
+    "LOCKD_S3_ACCESS_KEY_ID=ID LOCKD_S3_SECRET_ACCESS_KEY=SECRET " +
+      "lockd verify store --store s3://minio:9000/bucket/lockd",
+    "lockd verify store --store aws://bucket/lockd --aws-region eu-north-1",
+    "LOCKD_AZURE_ACCOUNT_KEY=KEY lockd verify store --store azure://account/container/lockd",
   ];
+  static override flags = sharedStoreFlags;
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(VerifyStore);
-    const { store, encryption } = await serverPlace(flags, process.env);
-    const report = await verifiedStore(store, encryption);
+    const { env } = process;
+    const place = await serverPlace(flags, env);
+    const config = await loadConfig(flags.config, env);
+    const settings = readSettings({ flags: typedSettings(flags), env, config });
+    const shared = place.log && {
+      log: { settings: blobSettingsOf(settings, env) },
+      leaseMs: haPlan(settings).leaseMs,
+    };
+    const report = await verifiedStore({ ...place, ...shared, signal: this.interruptible() });
     await writeResult(flags, report, verifyText(report));
     if (!report.passed) process.exitCode = 11;
   }

@@ -136,29 +136,44 @@ export class S3Blobs implements Blobs {
   }
 
   /**
-   * The ids of the bucket's lifecycle rules that would delete objects of this store by their age.
-   * @throws StoreFailure
+   * The ids of the bucket's lifecycle rules that would delete objects of this store by their age,
+   * or move them where they cannot be read. @throws StoreFailure
    */
   async expiringRules(signal?: AbortSignal): Promise<string[]> {
-    const request = { verb: "lifecycle", method: "GET", query: { lifecycle: "" }, signal } as const;
-    const answer = await this.#ask(request, (code) => code === "NoSuchLifecycleConfiguration");
-    const folders = ["log/", "checkpoint/", "content/"].map((name) => this.place.prefix + name);
-    const expires = (rule: string): boolean => {
-      const below = textOf(rule, "Prefix") ?? "";
-      return (
-        textOf(rule, "Status") === "Enabled" &&
-        /<(Days|Date)>/.test(elementsOf(rule, "Expiration").join()) &&
-        // No object of a store has tags.
-        elementsOf(rule, "Tag").length === 0 &&
-        folders.some((folder) => folder.startsWith(below) || below.startsWith(folder))
-      );
-    };
-    const rules = elementsOf(answer.body.toString(), "Rule").filter(expires);
+    const expires = (rule: string): boolean =>
+      /<(Days|Date)>/.test(elementsOf(rule, "Expiration").join()) ||
+      />(GLACIER|DEEP_ARCHIVE)</.test(elementsOf(rule, "Transition").join());
+    const rules = (await this.#rules(signal)).filter(expires);
     return rules.map((rule) => textOf(rule, "ID") || "(no id)");
+  }
+
+  /** True if what is deleted stays as an old version that no rule expires. @throws StoreFailure */
+  async keepsOldVersions(signal?: AbortSignal): Promise<boolean> {
+    const query = { versioning: "" };
+    const answer = await this.#ask({ verb: "lifecycle", method: "GET", query, signal });
+    if (textOf(answer.body.toString(), "Status") !== "Enabled") return false;
+    const rules = await this.#rules(signal);
+    return !rules.some((rule) => rule.includes("<NoncurrentVersionExpiration>"));
   }
 
   async close(): Promise<void> {
     this.#link.close();
+  }
+
+  /** The enabled lifecycle rules that apply to objects of this store, as XML. */
+  async #rules(signal: AbortSignal | undefined): Promise<string[]> {
+    const request = { verb: "lifecycle", method: "GET", query: { lifecycle: "" }, signal } as const;
+    const answer = await this.#ask(request, (code) => code === "NoSuchLifecycleConfiguration");
+    const folders = ["log/", "checkpoint/", "content/"].map((name) => this.place.prefix + name);
+    return elementsOf(answer.body.toString(), "Rule").filter((rule) => {
+      const below = textOf(rule, "Prefix") ?? "";
+      return (
+        textOf(rule, "Status") === "Enabled" &&
+        // No object of a store has tags.
+        elementsOf(rule, "Tag").length === 0 &&
+        folders.some((folder) => folder.startsWith(below) || below.startsWith(folder))
+      );
+    });
   }
 
   /** False if names may be left: deleting them one by one then works, or tells the reason. */

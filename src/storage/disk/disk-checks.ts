@@ -8,7 +8,7 @@ import path from "node:path";
 import Database from "better-sqlite3";
 import { programFile } from "../asked-thread.ts";
 import { tagOf } from "../frames/entry-frame.ts";
-import type { StoreCheck } from "../verify.ts";
+import { type NamedCheck, runChecks, type StoreCheck } from "../run-checks.ts";
 import { syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
 import { readSegment, segmentsIn } from "./journal/segment-format.ts";
@@ -21,22 +21,20 @@ import { SqliteRows } from "./sqlite-rows.ts";
 /** A larger difference between the file system's clock and ours is reported. */
 const clockSkewMs = 2_000;
 
-const wayOut = "keep the store on a local disk, and reach it from other machines by lockd serve";
-
-type Check = () => Promise<string | undefined>;
+const wayOut = "start lockd serve on it once, which makes it a shared log, or use a local disk";
 
 /** If one of these fails, the checks that write are skipped. */
 const firstOfAll = new Set(["RootExists", "RootWritable"]);
 
-/** Read-only checks, which always run. */
-const independent = new Set(["NFS", "StoredData"]);
+/** Checks that always run. */
+const independent = new Set(["NFS", "StoredData", "Cleanup"]);
 
 /** Runs all checks in order; a failure does not stop later ones that can be made without it. */
 export async function diskChecks(directory: string): Promise<StoreCheck[]> {
   const probe = path.join(directory, `.lockd-verify-${randomUUID()}`);
   const database = path.join(probe, "lockd.db");
   await using other = new Contender();
-  const checks: readonly (readonly [string, Check])[] = [
+  const checks: readonly NamedCheck[] = [
     ["RootExists", () => rootExists(directory)],
     ["RootWritable", () => rootWritable(probe)],
     ["AtomicRename", () => atomicRename(probe)],
@@ -48,30 +46,15 @@ export async function diskChecks(directory: string): Promise<StoreCheck[]> {
     ["ConcurrentStateCAS", () => checkSwap(other, database, 100_000)],
     ["ClockSkew", () => clockSkew(probe)],
     ["StoredData", async () => checkStoredData(directory)],
+    ["Cleanup", () => cleanUp(probe)],
   ];
-  const results: StoreCheck[] = [];
-  try {
-    for (const [name, check] of checks) {
-      const broken = results.find((one) => !one.ok && firstOfAll.has(one.name));
-      if (broken === undefined || independent.has(name)) results.push(await outcome(name, check));
-      else results.push({ name, ok: false, error: `not tried, as ${broken.name} failed` });
-    }
-  } finally {
-    results.push(await outcome("Cleanup", () => cleanUp(probe)));
-  }
-  return results;
+  return await runChecks(
+    checks,
+    (name, failed) => firstOfAll.has(failed) && !independent.has(name),
+  );
 }
 
-async function outcome(name: string, check: Check): Promise<StoreCheck> {
-  try {
-    const info = await check();
-    return info === undefined ? { name, ok: true } : { name, ok: true, info };
-  } catch (error) {
-    return { name, ok: false, error: error instanceof Error ? error.message : String(error) };
-  }
-}
-
-async function rootExists(directory: string): Promise<undefined> {
+export async function rootExists(directory: string): Promise<undefined> {
   const found = await stat(directory).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     throw new Error(`${directory} is not there; the first command that uses it makes it`);
@@ -79,7 +62,7 @@ async function rootExists(directory: string): Promise<undefined> {
   if (!found.isDirectory()) throw new Error(`${directory} is not a directory`);
 }
 
-async function rootWritable(probe: string): Promise<undefined> {
+export async function rootWritable(probe: string): Promise<undefined> {
   await mkdir(probe, { mode: 0o700 });
   await writeSynced(path.join(probe, "write"), "probe");
   await rm(path.join(probe, "write"));
@@ -124,7 +107,7 @@ async function clockSkew(probe: string): Promise<string | undefined> {
   return skewMs < clockSkewMs ? undefined : `files are ${Math.round(skewMs)} ms off our clock`;
 }
 
-async function cleanUp(probe: string): Promise<undefined> {
+export async function cleanUp(probe: string): Promise<undefined> {
   await rm(probe, { recursive: true, force: true });
 }
 

@@ -11,7 +11,7 @@ import { unlock } from "./open-encrypted.ts";
 import { ValueCipher } from "./value-cipher.ts";
 
 /** Milliseconds of reading records, and as many of reading bodies; a large store is sampled. */
-const readMsMax = 10_000;
+const readMsDefault = 10_000;
 
 const pageSize = 256;
 
@@ -28,7 +28,11 @@ interface Findings {
  * Encrypts and decrypts a probe, then decrypts what is stored.
  * @returns a remark for the report @throws what is wrong
  */
-export async function checkCrypto(bare: LastingStore, options: EncryptionOptions): Promise<string> {
+export async function checkCrypto(
+  bare: LastingStore,
+  options: EncryptionOptions,
+  readMsMax = readMsDefault,
+): Promise<string> {
   const { note, rootKeys } = unlock(bare, options);
   const keys = keysOfStore(rootKeys, note);
   const probe = randomBytes(100);
@@ -37,8 +41,8 @@ export async function checkCrypto(bare: LastingStore, options: EncryptionOptions
     throw new Error("a probe came back changed");
   }
   const store = encryptedStore(bare, { keys, rootKeys });
-  const records = await checkEach(recordChecks(store));
-  const bodies = await checkEach(bodyChecks(store));
+  const records = await checkEach(recordChecks(store), readMsMax);
+  const bodies = await checkEach(bodyChecks(store), readMsMax);
   const damage = [...records.damage, ...bodies.damage];
   const more = damage.length > namedMax ? `; and ${damage.length - namedMax} more` : "";
   if (damage.length > 0) throw new Error(damage.slice(0, namedMax).join("; ") + more);
@@ -48,7 +52,7 @@ export async function checkCrypto(bare: LastingStore, options: EncryptionOptions
 
 type Check = (isLate: () => boolean) => void | Promise<void>;
 
-async function checkEach(checks: AsyncIterable<Check>): Promise<Findings> {
+async function checkEach(checks: AsyncIterable<Check>, readMsMax: number): Promise<Findings> {
   const endsAt = performance.now() + readMsMax;
   const isLate = (): boolean => performance.now() > endsAt;
   const found: Findings = { count: 0, isWhole: true, damage: [] };

@@ -4,6 +4,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { Blob } from "../blobs/blobs.ts";
+import { StoreUnfit } from "../run-checks.ts";
 import type { LogNode } from "./log-line.ts";
 import type { LogRequests, Patience } from "./log-requests.ts";
 import { reach } from "./open-line.ts";
@@ -20,19 +21,6 @@ const leasePerSkew = 10;
 const laterCreates = 2;
 
 const deleteMsMax = 5_000;
-
-/** The store answers, but lockd cannot rely on it. */
-export class StoreUnfit extends Error {
-  override readonly name = "StoreUnfit";
-  readonly check: "ConditionalPut" | "ClockSkew";
-  readonly fix: string;
-
-  constructor(check: StoreUnfit["check"], message: string, fix: string) {
-    super(message);
-    this.check = check;
-    this.fix = fix;
-  }
-}
 
 /** One run of probes. It remembers the names it used, and what the store's clocks showed. */
 export class StoreProbe {
@@ -68,7 +56,7 @@ export class StoreProbe {
    * have been lost: what the name holds afterwards decides.
    * @throws StoreUnfit, StoreFailure
    */
-  async createOnce(): Promise<void> {
+  async createOnce(): Promise<undefined> {
     const requests = this.#requests;
     const sinceUpMs = requests.clock.upMs();
     const race = (): Promise<{ name: string; held: string }> => this.#race(sinceUpMs);
@@ -94,7 +82,7 @@ export class StoreProbe {
       if (skewMs * leasePerSkew <= leaseMs) return `${text}, which ha-lease-ttl allows for`;
       const seconds = Math.ceil((skewMs + 2 * resolutionMs) / 1000) * leasePerSkew;
       const fix = `synchronize the clocks of its servers, or set ha-lease-ttl to ${seconds}s`;
-      throw new StoreUnfit("ClockSkew", text, fix);
+      throw new StoreUnfit(text, fix);
     }
     const { upMs, wallMs } = this.#requests.ports.machine.read();
     const offMs = Math.max(wallMs - upMs - this.#mostMs, this.#leastMs - (wallMs - upMs));
@@ -153,7 +141,7 @@ export class StoreProbe {
       ? "use a file system with atomic hard links, such as NFS, or a bucket"
       : "upgrade the service, or use one that honours If-None-Match, as must any proxy before it";
     const text = `${label} cannot keep two writers apart: ${what}`;
-    return new StoreUnfit("ConditionalPut", text, fix);
+    return new StoreUnfit(text, fix);
   }
 }
 
@@ -171,13 +159,15 @@ export async function verifyAtStart(
   const probe = new StoreProbe(requests, { signal });
   // Fails soon at a wrong address. A store that is being founded has been reached already.
   if (leaseMs !== undefined) await reach({ requests }, signal);
+  let check = "ConditionalPut";
   try {
     await probe.createOnce();
+    check = "ClockSkew";
     const remark = leaseMs === undefined ? undefined : probe.clockSkew(leaseMs);
     if (remark !== undefined) telemetry.warn(sys, "storage.clock.skew", { detail: remark });
   } catch (error) {
     if (!(error instanceof StoreUnfit)) throw error;
-    const { check, message, fix } = error;
+    const { message, fix } = error;
     const kind = blobs.label.split(":")[0];
     throw failure(
       "verify_failed",

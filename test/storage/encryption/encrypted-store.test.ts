@@ -156,7 +156,7 @@ describe("an encrypted store", () => {
     replaceRecord(place, "foreign", recordOf(sibling, "foreign"));
     replaceRecord(place, "plain", recordOf(plain, "plain", "objects"));
     const lockd = place.open({ bundle });
-    const { checks } = await verifyStore(place.url, { bundle });
+    const { checks } = await verifyStore(place.url, { encryption: { bundle } });
     for (const key of tampered) {
       const why = `k/default/${key}: ${key === "plain" ? "not encrypted" : "cannot be decrypted"}`;
       const refusal = { code: "store_corrupt", message: expect.stringContaining(why) };

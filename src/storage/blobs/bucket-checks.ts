@@ -1,0 +1,148 @@
+/** The checks of `verify store` for a bucket of S3 or a container of Azure. */
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { probePrefix, StoreProbe } from "../log/create-once.ts";
+import type { Checked, CheckRun } from "../log/log-checks.ts";
+import { reach } from "../log/open-line.ts";
+import {
+  messageOf,
+  type NamedCheck,
+  runChecks,
+  type StoreCheck,
+  StoreUnfit,
+  type Warning,
+} from "../run-checks.ts";
+import type { AzureUrl, S3Url } from "../store-url.ts";
+import type { BlobSettings } from "./blob-settings.ts";
+import type { S3Blobs } from "./s3-blobs.ts";
+
+/** A younger probe may belong to a check that is running, and would make that one fail. */
+const leftoverMs = 10 * 60_000;
+
+const minioHint =
+  "MinIO on a single drive may lose acknowledged writes in a power cut, and fencing tokens " +
+  "with them; use erasure coding over several drives";
+
+export async function bucketChecks(
+  url: S3Url | AzureUrl,
+  settings: BlobSettings,
+  run: CheckRun,
+): Promise<Checked> {
+  const prefix = url.prefix.slice(0, -1);
+  if (url.kind === "azure") {
+    const { access } = (await import("./azure-access.ts")).azureAccess(url, settings);
+    const { endpoint, account, source } = access;
+    return {
+      endpoint,
+      insecure: endpoint.startsWith("http:"),
+      bucket: url.container,
+      prefix,
+      credentials: { access_key: account, has_secret: true, source },
+      checks: await objectChecks(run, ["ContainerExists", "ListBlobs"], []),
+    };
+  }
+  const s3 = run.requests.ports.blobs as S3Blobs;
+  const key = await s3.keys.current(run.signal);
+  const lifecycle: NamedCheck = ["LifecycleRules", () => lifecycleRules(s3, run)];
+  const checks = await objectChecks(run, ["BucketExists", "ListObjects"], [lifecycle]);
+  const needsPolicy = url.kind === "aws" && checks.some(({ ok }) => !ok);
+  return {
+    endpoint: s3.place.endpoint,
+    insecure: !url.isSecure,
+    bucket: url.bucket,
+    prefix,
+    credentials: { access_key: key?.accessKeyId ?? "", has_secret: !!key, source: s3.keys.source },
+    ...(s3.serverName?.startsWith("MinIO") && { hint: minioHint }),
+    checks,
+    ...(needsPolicy && { recommended_policy: iamPolicy(s3) }),
+  };
+}
+
+async function objectChecks(
+  { requests, stored, leaseMs, signal }: CheckRun,
+  [exists, lists]: readonly [string, string],
+  more: readonly NamedCheck[],
+): Promise<StoreCheck[]> {
+  const probe = new StoreProbe(requests, { signal });
+  const name = probe.newName();
+  const body = Buffer.from(name);
+  const sinceUpMs = requests.clock.upMs();
+  const leftovers: string[] = [];
+  let isUnreached = false;
+  const reaches = async (): Promise<undefined> => {
+    await reach({ requests }, signal).catch((error: unknown) => {
+      // A right that is missing says nothing about the other rights.
+      isUnreached = !/ needs s3:|has the rights/.test(messageOf(error));
+      if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
+      throw new StoreUnfit(error.message, "check host and port, and that the service is running");
+    });
+  };
+  const list = async (): Promise<undefined> => {
+    for await (const { at, blobs } of requests.pages(probePrefix, { signal })) {
+      const old = blobs.filter(({ written }) => at - written > leftoverMs);
+      leftovers.push(...old.map((blob) => blob.name));
+    }
+  };
+  const get = async (): Promise<undefined> => {
+    const blob = await probe.read(name, sinceUpMs);
+    if (blob?.bytes.equals(body)) return;
+    const text = `an object that was just written ${blob ? "came back changed" : "was not found"}`;
+    throw new StoreUnfit(text, "reach the service directly, without a cache or a replica between");
+  };
+  // Without the signal: this also follows an interruption.
+  const remove = async (): Promise<string | undefined> => {
+    await probe.remove(leftovers);
+    return leftovers.length > 0 ? `also ${leftovers.length} left by earlier checks` : undefined;
+  };
+  const needPut = ["GetObject", "ConditionalPut", "ClockSkew"];
+  return runChecks(
+    [
+      [exists, reaches],
+      [lists, list],
+      ["PutObject", () => requests.ensure(name, body, signal).then(() => undefined)],
+      ["GetObject", get],
+      ["ConditionalPut", () => probe.createOnce()],
+      ["ClockSkew", async () => probe.clockSkew(leaseMs)],
+      ...more,
+      ["StoredData", () => stored.check(signal)],
+      ["DeleteObjects", remove],
+    ],
+    (check, failed) => (failed === "PutObject" ? needPut.includes(check) : isUnreached),
+  );
+}
+
+/** Rules that cannot be read are only a warning: lockd itself never needs that right. */
+async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warning | undefined> {
+  let rules: string[];
+  try {
+    rules = await s3.expiringRules(signal);
+  } catch (error) {
+    const fix = "make sure yourself that no rule deletes or archives objects of the store";
+    return { warning: `they cannot be read: ${messageOf(error)}`, fix };
+  }
+  if (rules.length > 0) {
+    throw new StoreUnfit(
+      `objects of the store are deleted or archived by age, which destroys it: ${rules.join(", ")}`,
+      `remove that rule, or limit it to a prefix outside "${s3.place.prefix}"; ` +
+        "lockd deletes what it no longer needs",
+    );
+  }
+  // Many services know no versions.
+  if (!(await s3.keepsOldVersions(signal).catch(() => false))) return undefined;
+  return {
+    warning: "the bucket has versioning, and keeps for ever all that lockd deletes",
+    fix: "add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker",
+  };
+}
+
+function iamPolicy({ place: { bucket, prefix, region = "" } }: S3Blobs): object {
+  const partition = /^(cn|us-gov)-/.exec(region)?.[1];
+  const arn = `arn:${partition ? `aws-${partition}` : "aws"}:s3:::${bucket}`;
+  const allow = (Resource: string, Action: string[]) => ({ Effect: "Allow", Action, Resource });
+  return {
+    Version: "2012-10-17",
+    Statement: [
+      allow(arn, ["s3:ListBucket", "s3:GetBucketLocation", "s3:GetLifecycleConfiguration"]),
+      allow(`${arn}/${prefix}*`, ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"]),
+    ],
+  };
+}

@@ -1,0 +1,64 @@
+/** The checks of `verify store` for a directory that holds a shared log, or is going to. */
+import { randomUUID } from "node:crypto";
+import { readFileSync, realpathSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { FileBlobs } from "../blobs/file-blobs.ts";
+import { StoreProbe } from "../log/create-once.ts";
+import type { Checked, CheckRun } from "../log/log-checks.ts";
+import { LogRequests } from "../log/log-requests.ts";
+import { runChecks, StoreUnfit, type Warning } from "../run-checks.ts";
+import { cleanUp, rootExists, rootWritable } from "./disk-checks.ts";
+
+export async function directoryChecks(directory: string, run: CheckRun): Promise<Checked> {
+  const { requests, stored, leaseMs, signal } = run;
+  // Beside the log, since the first blob within it would decide what kind of store this is.
+  const root = path.join(directory, `.lockd-verify-${randomUUID()}`);
+  const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot: async () => {} });
+  const probe = new StoreProbe(new LogRequests({ ...requests.ports, blobs }), { signal });
+  const mounts = orUndefined(() => readFileSync("/proc/self/mountinfo", "utf8")) ?? "";
+  const writing = ["ConditionalPut", "ClockSkew"];
+  const checks = await runChecks(
+    [
+      ["RootExists", () => rootExists(directory)],
+      ["RootWritable", () => rootWritable(root)],
+      ["ConditionalPut", () => probe.createOnce()],
+      ["ClockSkew", async () => probe.clockSkew(leaseMs)],
+      ["MountOptions", async () => mountOptions(mounts, realpathSync(directory))],
+      ["StoredData", () => stored.check(signal)],
+      ["Cleanup", () => cleanUp(root)],
+    ],
+    (name, failed) =>
+      failed === "RootWritable"
+        ? writing.includes(name)
+        : failed === "RootExists" && name !== "Cleanup",
+  );
+  return { checks };
+}
+
+/**
+ * Judges the mount of a directory by the text of `/proc/self/mountinfo`. NFS remembers that a name
+ * was missing; the adapter gets past that by opening the directory, unless `nocto` is set.
+ * @throws StoreUnfit
+ */
+export function mountOptions(mounts: string, directory: string): string | Warning {
+  const above = mounts.split("\n").flatMap((line) => {
+    const [own = "", ofSystem = ""] = line.split(" - ");
+    const [type = "", , options = ""] = ofSystem.split(" ");
+    const point = own
+      .split(" ")[4]
+      ?.replace(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
+    const holds = point !== undefined && `${directory}/`.startsWith(path.join(point, "/"));
+    return holds ? [{ point, type, options: options.split(",") }] : [];
+  });
+  // The deepest one, and of two at one place the later.
+  const mount = above.sort((a, b) => a.point.length - b.point.length).at(-1);
+  if (mount === undefined) return "not known on this system; NFS wants lookupcache=positive";
+  const { point, type, options } = mount;
+  if (!/^nfs4?$/.test(type)) return `${type}, not NFS`;
+  const lookups = options.find((one) => /^lookupcache=(pos|none)/.test(one));
+  if (lookups !== undefined) return `${type} with ${lookups}`;
+  const fix = `mount ${point} with lookupcache=positive, on every machine`;
+  if (!options.includes("nocto")) return { warning: "NFS caches that a name is missing", fix };
+  throw new StoreUnfit("with nocto, NFS hides what other machines write for up to a minute", fix);
+}

@@ -1,0 +1,78 @@
+/** The checks of `verify store` for a shared log. They found nothing, and leave nothing behind. */
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { Blobs } from "../blobs/blobs.ts";
+import { openBlobs } from "../blobs/open-blobs.ts";
+import { outcome, type StoreCheck } from "../run-checks.ts";
+import type { LogUrl } from "../store-url.ts";
+import type { StoreReport, VerifyOptions } from "../verify.ts";
+import type { LogRequests } from "./log-requests.ts";
+import { openNode } from "./open-log.ts";
+import { StoredLog } from "./stored-log.ts";
+
+/** Of the whole time, the last quarter is kept for deleting the probes. */
+const wholeMsMax = 20_000;
+const checksShare = 0.75;
+
+/** A check is to report a failure, not to sit it out. */
+const retry = { attempts: 3, baseDelayMs: 100, maxDelayMs: 500, multiplier: 2 };
+
+const leaseMsDefault = 10_000;
+
+/** What the checks of one kind of store work with. */
+export interface CheckRun {
+  readonly requests: LogRequests;
+  readonly stored: StoredLog;
+  readonly leaseMs: number;
+  readonly signal: AbortSignal;
+}
+
+export type Checked = Omit<StoreReport, "store" | "provider" | "passed">;
+
+/** @throws invalid_store; the reason of `options.signal`, once the probes are removed */
+export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Checked> {
+  const { settings = {}, ports } = options.log ?? {};
+  const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
+  // With blobs of its own a node keeps no cache, which could hide what the store has lost.
+  const node = await openNode(url, { gear: "shared", log: { ports: { retry, ...ports, blobs } } });
+  const { requests } = node;
+  const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
+  const endsMs = requests.clock.monotonicMs() + msMax;
+  const limited = (delayMs: number) => {
+    const late = new AbortController();
+    const text = `${blobs.label} did not answer in time`;
+    const giveUp = (): void => late.abort(new StoreFailure("unavailable", text));
+    const timer = requests.clock.schedule(delayMs, giveUp);
+    const signal = AbortSignal.any([late.signal, ...(options.signal ? [options.signal] : [])]);
+    return { signal, timer };
+  };
+  const [first, whole] = [limited(msMax * checksShare), limited(msMax)];
+  try {
+    const stored = new StoredLog(node);
+    const run = { requests, stored, leaseMs, signal: first.signal };
+    const checked =
+      url.kind === "disk"
+        ? await (await import("../disk/directory-checks.ts")).directoryChecks(url.directory, run)
+        : await (await import("../blobs/bucket-checks.ts")).bucketChecks(url, settings, run);
+    options.signal?.throwIfAborted();
+    const log = stored.facts();
+    const leftMs = endsMs - requests.clock.monotonicMs();
+    const crypto = await cryptoChecks(stored, { ...options, signal: whole.signal, leftMs });
+    options.signal?.throwIfAborted();
+    return { ...checked, ...(log && { log }), checks: [...checked.checks, ...crypto] };
+  } finally {
+    for (const { timer } of [first, whole]) timer.cancel();
+    await node.close();
+  }
+}
+
+/** None for a plaintext store. */
+async function cryptoChecks(
+  stored: StoredLog,
+  options: VerifyOptions & { readonly signal: AbortSignal; readonly leftMs: number },
+): Promise<StoreCheck[]> {
+  const bare = stored.store(options.signal);
+  if (bare?.keyNote === undefined) return [];
+  const { checkCrypto } = await import("../encryption/crypto-check.ts");
+  const check = () => checkCrypto(bare, options.encryption ?? {}, options.leftMs / 3);
+  return [await outcome("CryptoRoundTrip", check).finally(() => bare.close())];
+}

@@ -1,0 +1,101 @@
+/** Reads a log for `verify store`: without a cache, without a write, and beside its owner. */
+import { StoreFailure } from "../../engine/ports/store.ts";
+import type { LastingStore } from "../lasting-store.ts";
+import { messageOf, StoreUnfit, type Warning } from "../run-checks.ts";
+import { framePrefix, numberedName, numberOfName } from "./log-frame.ts";
+import type { LogLine, LogNode } from "./log-line.ts";
+import { LogStore } from "./log-store.ts";
+import { LogWriter } from "./log-writer.ts";
+import { openLine } from "./open-line.ts";
+
+/** The log's end as the check found it. Members are named as in the JSON report. */
+export interface LogFacts {
+  /** 0 where no store was founded yet. */
+  readonly frame: number;
+  readonly checkpoint: number;
+  readonly owner?: {
+    readonly node: string;
+    readonly endpoints: readonly string[];
+    /** False once it has been silent for longer than its lease. */
+    readonly alive: boolean;
+  };
+}
+
+export class StoredLog {
+  readonly #node: LogNode;
+  #line: LogLine | undefined;
+
+  constructor(node: LogNode) {
+    this.#node = node;
+  }
+
+  /** The check `StoredData`. A log that is too large for the time is not a damaged one. */
+  async check(signal: AbortSignal): Promise<string | Warning> {
+    signal.throwIfAborted();
+    try {
+      const line = await openLine(this.#node, { signal });
+      await refuseGap(line, signal);
+      this.#line = line;
+    } catch (error) {
+      if (signal.aborted) {
+        const fix = "run lockd backup, which reads every record and has no time limit";
+        return { warning: "there was no time to read the whole log", fix };
+      }
+      if (!(error instanceof StoreFailure) || error.kind !== "corrupt") throw error;
+      const fix =
+        "stop everything that uses the store, then put that object back, " +
+        "or restore a backup into a new store";
+      throw new StoreUnfit(messageOf(error), fix);
+    }
+    const { frame = 0, checkpoint, owner } = this.facts() ?? {};
+    if (frame === 0) return "nothing is stored yet";
+    const owned = owner?.alive ? `, owned by ${owner.node}` : "";
+    return `frame ${frame}, checkpoint ${checkpoint || "none"}${owned}`;
+  }
+
+  /** Undefined unless the whole log was read. */
+  facts(): LogFacts | undefined {
+    if (this.#line === undefined) return undefined;
+    const { frame, checkpoint, owner } = this.#line.status();
+    if (owner === undefined) return { frame, checkpoint };
+    const { node, endpoints } = owner;
+    return { frame, checkpoint, owner: { node, endpoints, alive: !!this.#line.owned() } };
+  }
+
+  /** What was read, as a store that cannot be written. `signal` ends its reads of bodies. */
+  store(signal: AbortSignal): LastingStore | undefined {
+    const line = this.#line;
+    if (line === undefined) return undefined;
+    const end = (): void => void line.end(new StoreFailure("closed", messageOf(signal.reason)));
+    signal.addEventListener("abort", end);
+    return new LogStore(new NoWriter(line), { onClosed: async () => {} });
+  }
+}
+
+/** Readers take a missing frame for the end of the log. Only a listing shows what lies behind. */
+async function refuseGap(line: LogLine, signal: AbortSignal): Promise<void> {
+  let highest = 0;
+  for await (const { blobs } of line.node.requests.pages(framePrefix, { signal })) {
+    for (const { name } of blobs) highest = Math.max(highest, numberOfName(framePrefix, name) ?? 0);
+  }
+  if (highest <= line.mark.number) return;
+  // Others may have appended meanwhile.
+  const end = (): void => void line.end(new StoreFailure("closed", messageOf(signal.reason)));
+  signal.addEventListener("abort", end);
+  await line.follow().finally(() => signal.removeEventListener("abort", end));
+  if (highest > line.mark.number) throw line.lost(numberedName(framePrefix, line.mark.number + 1));
+}
+
+class NoWriter extends LogWriter {
+  readonly isOwner = false;
+
+  current(): undefined {}
+
+  catchUp(): undefined {}
+
+  async leave(): Promise<void> {}
+
+  protected async step(): Promise<void> {
+    throw new StoreFailure("read_only", `${this.line.label} was opened only to be checked`);
+  }
+}

@@ -1,0 +1,147 @@
+/** `verify store` on buckets and shared directories. */
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { expect, type TestContext, test } from "vitest";
+import { verifyText } from "../../../src/cli/store/verified-store.ts";
+import { mountOptions } from "../../../src/storage/disk/directory-checks.ts";
+import { type Gear, openStore } from "../../../src/storage/open.ts";
+import { type StoreReport, type VerifyOptions, verifyStore } from "../../../src/storage/verify.ts";
+import { blobsAt, ownS3 } from "../../support/test-blobs.ts";
+
+async function bucket(context: TestContext) {
+  const s3 = await ownS3(context);
+  const settings = { env: s3.env };
+  return {
+    s3,
+    verify: (options: VerifyOptions = {}, url = s3.url()) =>
+      verifyStore(url, { log: { settings }, ...options }),
+    async filled(gear: Gear) {
+      const log = { ports: { blobs: await blobsAt(s3.url(), settings) } };
+      const store = await openStore(s3.url(), { gear, log });
+      for (const name of ["x/1", "x/2", "x/3"]) {
+        await store.apply([{ kind: "put", name, bytes: Buffer.of(1), when: { kind: "any" } }]);
+      }
+      return store;
+    },
+  };
+}
+
+const failures = ({ checks }: StoreReport) =>
+  checks.filter(({ ok }) => !ok).map(({ name }) => name);
+
+const check = ({ checks }: StoreReport, name: string) => checks.find((one) => one.name === name);
+
+test("an empty bucket passes and stays empty", async (context) => {
+  const { s3, verify } = await bucket(context);
+  expect(verifyText(await verify()).replaceAll(s3.host, "HOST")).toBe(
+    `Store: s3://HOST/bucket/store
+Provider: s3
+Endpoint: HOST (insecure:true)
+Bucket/Container: bucket
+Prefix: store
+AccessKey: tester (has_secret:true source:LOCKD_S3_ACCESS_KEY_ID)
+
+✔ BucketExists
+✔ ListObjects
+✔ PutObject
+✔ GetObject
+✔ ConditionalPut
+✔ ClockSkew
+✔ LifecycleRules
+✔ StoredData: nothing is stored yet
+✔ DeleteObjects
+Storage verification succeeded.
+`,
+  );
+  expect(s3.objects.size).toBe(0);
+});
+
+test("the log is read beside its owner, and a gap in it is named", async (context) => {
+  const { s3, verify, filled } = await bucket(context);
+  const owner = await filled("exclusive");
+  expect(await verify()).toMatchObject({ passed: true, log: { owner: { alive: true } } });
+  await owner.close();
+  await (await filled("shared")).close();
+  const [gone = ""] = [...s3.objects.keys()].filter((key) => key.includes("/log/")).slice(-2);
+  // So that the gap is wider than what is read ahead.
+  const last = [...s3.objects].findLast(([key]) => key.includes("/log/"));
+  for (const key of [gone, last?.[0] ?? ""]) s3.objects.delete(key);
+  s3.objects.set("store/log/000000000000900", { bytes: Buffer.of(1), written: s3.nowMs() });
+  const report = await verify();
+  expect(failures(report)).toEqual(["StoredData"]);
+  expect(check(report, "StoredData")?.error).toContain(`${gone} is missing`);
+});
+
+test("a failure does not stop later checks, and AWS gets a policy", async (context) => {
+  const { s3, verify } = await bucket(context);
+  s3.ignoresConditions = true;
+  s3.lifecycle =
+    "<Rule><ID>cold</ID><Status>Enabled</Status><Transition><Days>9</Days>" +
+    "<StorageClass>GLACIER</StorageClass></Transition></Rule>";
+  s3.before = ({ verb }) => (verb === "delete" ? { status: 403, code: "AccessDenied" } : undefined);
+  const report = await verify({}, s3.awsUrl());
+  expect(failures(report)).toEqual(["ConditionalPut", "LifecycleRules", "DeleteObjects"]);
+  expect(verifyText(report)).toMatch(
+    /: cold\n {2}fix: remove that rule.*needs s3:DeleteObject.*IAM policy:.*:::bucket\/store\/\*/s,
+  );
+});
+
+test("versions without expiry and unreadable rules are warnings", async (context) => {
+  const { s3, verify } = await bucket(context);
+  const versioned = { status: 200, body: "<V><Status>Enabled</Status></V>" };
+  s3.before = ({ verb, key }) => (verb === "get" && key === "" ? versioned : undefined);
+  const rules = async () => check(await verify(), "LifecycleRules");
+  expect(await rules()).toMatchObject({ ok: true, warning: expect.stringMatching(/versioning/) });
+  s3.lifecycle =
+    "<Rule><Status>Enabled</Status><NoncurrentVersionExpiration><NoncurrentDays>1" +
+    "</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
+  expect(await rules()).toEqual({ name: "LifecycleRules", ok: true });
+  s3.before = ({ verb }) => (verb === "lifecycle" ? { status: 403, code: "Denied" } : undefined);
+  expect(await rules()).toMatchObject({ ok: true, warning: expect.stringMatching(/be read/) });
+});
+
+test("an interrupted check removes its probes, and old ones of others", async (context) => {
+  const { s3, verify } = await bucket(context);
+  const probe = (name: string, ageMs: number) =>
+    s3.objects.set(`store/lockd-diagnostics/${name}`, {
+      bytes: Buffer.of(1),
+      written: s3.nowMs() - ageMs,
+    });
+  probe("killed", 3_600_000);
+  probe("running", 5_000);
+  const stop = new AbortController();
+  s3.after = ({ verb }) => void (verb === "create" && stop.abort(new Error("interrupted")));
+  await expect(verify({ signal: stop.signal })).rejects.toThrow("interrupted");
+  expect([...s3.objects.keys()]).toEqual(["store/lockd-diagnostics/running"]);
+});
+
+test("a store that never answers fails within the time limit", async (context) => {
+  const { s3, verify } = await bucket(context);
+  s3.before = () => "hang";
+  const { checks } = await verify({ msMax: 100 });
+  expect(checks[0]).toMatchObject({ ok: false, error: expect.stringMatching(/answer in time/) });
+  expect(checks.at(-1)?.error).toBe("not tried, as BucketExists failed");
+});
+
+test("checking an empty shared directory does not make it a store", async (context) => {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-verify-"));
+  context.onTestFinished(() => rmSync(directory, { recursive: true }));
+  const { checks, passed } = await verifyStore(`disk://${directory}?shared=1`);
+  expect(checks.map(({ name }) => name).join(" ")).toBe(
+    "RootExists RootWritable ConditionalPut ClockSkew MountOptions StoredData Cleanup",
+  );
+  expect({ passed, left: readdirSync(directory) }).toEqual({ passed: true, left: [] });
+});
+
+test("NFS is judged by the options of the directory's own mount", () => {
+  const judged = (options: string, directory = "/mnt/a b/store") =>
+    mountOptions(
+      `9 1 0:5 / /mnt/a\\040b rw - nfs4 host:/x rw,${options}\n1 0 8:1 / / rw - ext4 /dev/a rw\n`,
+      directory,
+    );
+  expect(judged("lookupcache=pos")).toBe("nfs4 with lookupcache=pos");
+  expect(judged("hard")).toMatchObject({ fix: expect.stringMatching(/^mount \/mnt\/a b with/) });
+  expect(() => judged("nocto")).toThrow(/nocto/);
+  expect(judged("nocto", "/mnt/a bc")).toBe("ext4, not NFS");
+});
