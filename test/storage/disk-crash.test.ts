@@ -9,6 +9,7 @@ import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
 import type { Store } from "../../src/engine/ports/store.ts";
 import { type Gear, openStore } from "../../src/storage/open.ts";
+import { mountTmpfs } from "../support/own-file-system.ts";
 import { until } from "../support/until.ts";
 
 const any = { kind: "any" } as const;
@@ -173,14 +174,9 @@ test("what cannot be a store is refused at open, with place and reason", async (
 /** A small file system of our own; undefined where we may not mount one. */
 function mounted(options: string): string | undefined {
   const directory = directoryOf("mount");
-  try {
-    execFileSync("mount", ["-t", "tmpfs", "-o", options, "tmpfs", directory], { stdio: "ignore" });
-  } catch {
-    return undefined;
-  }
-  cleanUps.push(() => {
-    execFileSync("umount", ["-l", directory]);
-  });
+  const unmount = mountTmpfs(directory, options);
+  if (unmount === undefined) return undefined;
+  cleanUps.push(unmount);
   return directory;
 }
 
