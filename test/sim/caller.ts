@@ -47,7 +47,7 @@ export class Caller {
     const call = {
       verb: "joint" as const,
       about: { what, by: name },
-      run: (_queues: unknown, signal: AbortSignal) => run(node.lockd, signal),
+      run: (_queues: unknown, signal: AbortSignal, lockd: ServedLockd) => run(lockd, signal),
     };
     const outcome = await wire.call(node, call, callTimeoutMs);
     if (outcome.kind === "ok") return outcome.answer as T;

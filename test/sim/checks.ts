@@ -143,6 +143,7 @@ function checkVisibility(world: World, key: string, operations: readonly Operati
 }
 
 const everywhere = ["store_full", "store_unavailable", "cas_mismatch", "transport", "caller_gone"];
+const onLogs = ["node_passive", "store_owned", "shutdown_draining"];
 const holdersOnly = ["lease_required", "lease_expired", "fencing_mismatch"];
 const expectedCodes: Readonly<Record<string, readonly string[]>> = {
   acquire: ["waiting", "already_exists"],
@@ -166,6 +167,7 @@ function checkCodes(world: World): void {
     const expected =
       outcome.kind === "failed" &&
       (everywhere.includes(outcome.code) ||
+        (world.isOnLog && onLogs.includes(outcome.code)) ||
         (expectedCodes[call.verb] ?? []).includes(outcome.code));
     if (!expected) world.violate("P15 error codes", call.key, describeOperation(operation));
   }

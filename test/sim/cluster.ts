@@ -4,6 +4,7 @@
  */
 import { Chaos } from "./chaos.ts";
 import { canHappen, type FaultKind, type Faults } from "./faults.ts";
+import { LogCluster, type OnLog } from "./log/log-cluster.ts";
 import type { Mutant } from "./mutant.ts";
 import { SimNode } from "./node.ts";
 import { QueueWire } from "./queue/wire.ts";
@@ -31,6 +32,7 @@ export interface ClusterParts {
   /** Drawn unless given. */
   readonly nodes?: number;
   readonly mutant: Mutant | undefined;
+  readonly log?: OnLog | undefined;
 }
 
 export class Cluster {
@@ -49,13 +51,16 @@ export class Cluster {
     const healed = new Promise<void>((resolve) => {
       this.#heal = resolve;
     });
+    const violate = this.violate.bind(this);
+    const log =
+      parts.log && new LogCluster(parts.log, { ...parts, truth: this.truth, healed, violate });
     const length = parts.nodes ?? (exclusive ? 1 : rng.pick([1, 2, 3]));
     this.nodes = Array.from(
       { length },
       (_, number) =>
         new SimNode({
           ...{ name: `n${number}`, number: number + 1, truth: this.truth, exclusive },
-          ...{ scheduler, faults, trace, healed, clockFaults, mutant },
+          ...{ scheduler, faults, trace, healed, clockFaults, mutant, log },
           rng: rng.fork(`node ${number}`),
           onPoint: () => {},
         }),

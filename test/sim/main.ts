@@ -7,6 +7,7 @@ import { bankCampaign, replayBank } from "./bank/main.ts";
 import { keptSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
 import { coreWorld } from "./core-main.ts";
+import { runEnginesSeed } from "./log/engine-worlds.ts";
 import { runLogSeed } from "./log/world.ts";
 import { plainWorld } from "./plain-world.ts";
 import { queueCampaign, replayQueues } from "./queue/main.ts";
@@ -35,6 +36,8 @@ const { values } = parseArgs({
     "clock-seeds": { type: "string", default: "1000" },
     log: { type: "boolean", default: false },
     "log-seeds": { type: "string", default: "150" },
+    "log-engines": { type: "boolean", default: false },
+    "log-engines-seeds": { type: "string", default: "30" },
     trace: { type: "boolean", default: false },
   },
 });
@@ -111,6 +114,16 @@ const others: readonly Listed[] = [
     world: plainWorld({ flag: "log", run: runLogSeed, counts: ({ counts }) => counts }),
     isChosen: values.log,
     seeds: values["log-seeds"],
+  },
+  {
+    flag: "log-engines",
+    world: plainWorld({
+      flag: "log-engines",
+      run: runEnginesSeed,
+      counts: ({ operations }) => ({ calls: operations }),
+    }),
+    isChosen: values["log-engines"],
+    seeds: values["log-engines-seeds"],
   },
 ];
 

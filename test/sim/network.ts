@@ -20,7 +20,8 @@ export class Network {
   }
 
   /** Calls a node; the client stops listening after `timeoutMs`. Never rejects. */
-  call(node: SimNode, call: Call, timeoutMs: number): Promise<Outcome> {
+  call(asked: SimNode, call: Call, timeoutMs: number): Promise<Outcome> {
+    const node = asked.route();
     const execute = (signal: AbortSignal) => {
       const { history } = this.#parts;
       const operation = history.invoke(node.name, call);

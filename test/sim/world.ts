@@ -13,6 +13,7 @@ import { Client } from "./client.ts";
 import { converge } from "./convergence.ts";
 import { type FaultKind, Faults } from "./faults.ts";
 import { describeOperation, History } from "./history.ts";
+import { LogCluster, type OnLog } from "./log/log-cluster.ts";
 import type { Mutant } from "./mutant.ts";
 import { Network } from "./network.ts";
 import { SimNode } from "./node.ts";
@@ -25,6 +26,7 @@ import type { Violation } from "./violation.ts";
 
 export interface RunOptions {
   readonly mutant?: Mutant | undefined;
+  readonly log?: OnLog;
   /** Keep the text of the trace. */
   readonly trace?: boolean;
   /** Called between two steps of a store write. */
@@ -65,10 +67,12 @@ export class World {
   readonly rng: Rng;
   readonly violations: Violation[] = [];
   readonly keys: readonly string[];
+  readonly isOnLog: boolean;
   #heal: () => void = () => {};
 
   constructor(scenario: Scenario, options: RunOptions = {}) {
     this.scenario = scenario;
+    this.isOnLog = options.log !== undefined;
     this.rng = new Rng(scenario.seed, "world");
     this.trace = new Trace(options.trace ?? false);
     this.scheduler = new Scheduler(this.rng.fork("ties"));
@@ -81,6 +85,9 @@ export class World {
     const healed = new Promise<void>((resolve) => {
       this.#heal = resolve;
     });
+    const violate = (property: string, text: string): void => this.violate(property, "", text);
+    const shared = { scheduler, rng: this.rng, truth, faults, healed, violate };
+    const log = options.log && new LogCluster(options.log, shared);
     this.nodes = Array.from(
       { length: scenario.nodes },
       (_, number) =>
@@ -97,6 +104,7 @@ export class World {
           onPoint: options.onPoint ?? (() => {}),
           clockFaults: scenario.clockFaults,
           mutant: options.mutant,
+          log,
         }),
     );
   }

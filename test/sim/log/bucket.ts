@@ -36,11 +36,11 @@ export class Bucket {
   #gone: { readonly object: Held; readonly atMs: number }[] = [];
   #era = 0;
 
-  constructor(scheduler: Scheduler, rng: Rng) {
+  constructor(scheduler: Scheduler, rng: Rng, spreadMs = rng.pick([0, 0, 900])) {
     this.#scheduler = scheduler;
     this.#rng = rng;
     this.#tickMs = rng.pick([1, 1_000, 1_000]);
-    this.#spreadMs = rng.pick([0, 0, 900]);
+    this.#spreadMs = spreadMs;
     this.#pageSize = rng.pick([8, 1_000]);
   }
 

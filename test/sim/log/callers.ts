@@ -1,5 +1,6 @@
 /** What is done with one open store: reads, plans and bodies, each reported to the oracle. */
 import {
+  LogOwned,
   type Plan,
   type Precondition,
   type Step,
@@ -104,7 +105,9 @@ export class Callers {
       await store.putStream(name, source());
       for (let looks = rng.chance(0.25) ? rng.below(14) : 0; looks > 0; looks -= 1) {
         await pause(shortTimes.trustMs / 3);
-        await this.read();
+        await this.read().catch((error: unknown) => {
+          if (!(error instanceof LogOwned)) throw error;
+        });
       }
       const old = (await this.read()).at(-1);
       const when = unchanged(old?.tag);

@@ -1,4 +1,4 @@
-/** Looks for a seed that shows a mutant. As a program, it prints one for each, or for those named. */
+/** Looks for a seed that shows a mutant. As a program: for all mutants, or those named. */
 import { seedsFrom } from "../campaign.ts";
 import { patched } from "./log-code.ts";
 import { type LogMutant, logMutants } from "./mutants.ts";

@@ -19,7 +19,7 @@ export const product = {
 
 export type LogCode = typeof product;
 
-/** In a file of the log's folder, a text that it has exactly once, and what stands there instead. */
+/** A file of the log's folder, a text that it has exactly once, and what stands there instead. */
 export type Patch = readonly [file: string, from: string, to: string];
 
 type Exports = Record<string, unknown>;
@@ -58,7 +58,7 @@ function sourceOf(file: string, patches: readonly Patch[]): string {
   return source;
 }
 
-/** Turns a module into a function body that gets its imports from `need` and returns its exports. */
+/** A module as a function body that gets its imports from `need` and returns its exports. */
 function bodyOf(source: string): string {
   const known = bodies.get(source);
   if (known !== undefined) return known;

@@ -138,7 +138,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "fromBegin",
     bug: "an owner's lease runs from the answer to its append",
     seed: 1,
-    focus: { troubles: ["answer-slow"], serverShare: 0.6 },
+    focus: { troubles: ["stalls-in-write"], serverShare: 0.6 },
     patches: [
       [
         "owner-writer",

@@ -15,9 +15,11 @@ import type { Scheduler } from "../scheduler.ts";
 import type { Bucket } from "./bucket.ts";
 import { lagMsMax, leaseMs, shortTimes, type Troubles } from "./troubles.ts";
 
-/** The way from one machine to the store. While it crawls, each request nearly uses up the trust. */
+/** A machine's way to the store. While it crawls, each request nearly uses up the trust. */
 export interface StoreLink {
   state: "works" | "cut" | "crawls";
+  /** Called as an object is sent. */
+  onCreate?: () => void;
 }
 
 export interface SimBlobsParts {
@@ -64,6 +66,7 @@ export class SimBlobs implements Blobs {
       note(`${made ? "created" : "found taken"} ${name}`);
       return made ? { made, at: bucket.clock() } : { made, why: "412" };
     };
+    this.#parts.link.onCreate?.();
     const sending = this.#send({ verb: "create", name, signal, uploadMs, land });
     return sending.catch((): Created => ({ made: false, why: "no answer" }));
   }

@@ -14,6 +14,7 @@ const usualRates = {
   refused: 0.005,
   "upload-slow": 0.3,
   "listing-lags": 0.5,
+  "stalls-in-write": 0.01,
   crash: 0.04,
   freeze: 0.04,
   sleep: 0.04,

@@ -8,7 +8,7 @@ import { Bucket } from "./bucket.ts";
 import { type Cache, Life } from "./life.ts";
 import { type LogCode, product } from "./log-code.ts";
 import { LogTruth } from "./log-truth.ts";
-import { Machine } from "./machine.ts";
+import { Machine, type Stillness } from "./machine.ts";
 import { Oracle } from "./oracle.ts";
 import { drawTroubles, leaseMs, shortTimes, type Trouble, type Troubles } from "./troubles.ts";
 
@@ -116,6 +116,10 @@ export class LogWorld {
     for (const host of this.#hosts) {
       this.#start(host, undefined);
       this.#round(host);
+      host.machine.link.onCreate = () => {
+        if (!this.troubles.strikes("stalls-in-write")) return;
+        this.#later(0, () => this.#standStill(host, this.rng.pick(stillnesses)));
+      };
     }
     await this.#pass(troubledMs);
   }
@@ -193,14 +197,8 @@ export class LogWorld {
   #strike(host: Host): void {
     const { rng, troubles } = this;
     const { machine, name } = host;
-    const longMs = rng.between(0, rng.pick([leaseMs, 3 * leaseMs, 3 * shortTimes.keepMs]));
-    const how = stillnesses.find((kind) => !machine.process.frozen && troubles.strikes(kind));
-    if (how !== undefined) {
-      const { life } = machine.process;
-      this.note(`${name} stands still: ${how}`);
-      machine.standStill(how);
-      this.#later(longMs, () => machine.process.isAlive(life) && machine.goOn());
-    }
+    const longMs = this.#longMs();
+    for (const how of stillnesses) if (troubles.strikes(how)) this.#standStill(host, how);
     if (!machine.process.frozen && troubles.strikes("wall-set")) {
       machine.setWall(rng.pick([-1, 1]) * rng.pick([5_000, 60_000, 86_400_000]));
     }
@@ -218,6 +216,19 @@ export class LogWorld {
       for (const one of this.#hosts) this.#crash(one, leaseMs + rng.between(0, leaseMs));
       this.#setBack();
     }
+  }
+
+  #standStill({ name, machine }: Host, how: Stillness): void {
+    const { life, up, frozen } = machine.process;
+    if (!up || frozen) return;
+    this.note(`${name} stands still: ${how}`);
+    machine.standStill(how);
+    this.#later(this.#longMs(), () => machine.process.isAlive(life) && machine.goOn());
+  }
+
+  /** Up to what would be three hours with the usual times. */
+  #longMs(): number {
+    return this.rng.between(0, this.rng.pick([leaseMs, 3 * leaseMs, 3 * shortTimes.keepMs]));
   }
 
   #later(delayMs: number, run: () => unknown): void {

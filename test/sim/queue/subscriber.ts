@@ -57,7 +57,7 @@ export class Subscriber {
         visibilityTimeoutSeconds: rng.pick([3, 5, 10, 20]),
       };
       const queue = `q${rng.below(scenario.queues)}`;
-      await this.#session({ node: rng.pick(nodes), queue, ask, arrived: [] });
+      await this.#session({ node: rng.pick(nodes).route(), queue, ask, arrived: [] });
     }
   }
 

@@ -90,7 +90,9 @@ export class QueueWire {
   }
 
   /** Calls a node; the client stops listening after `timeoutMs`. Never rejects. */
-  call(node: SimNode, call: QueueCall, timeoutMs: number): Promise<QueueOutcome> {
+  call(asked: SimNode, call: QueueCall, timeoutMs: number): Promise<QueueOutcome> {
+    // A subscriber has found its node already.
+    const node = call.verb === "subscribe" ? asked : asked.route();
     const execute = (signal: AbortSignal) => {
       const operation = this.begin(node.name, call);
       return {

@@ -1,6 +1,7 @@
 /** One run of the queue workload: clients under faults; then recovery and checks. */
 import { Cluster } from "../cluster.ts";
 import { type FaultKind, Faults } from "../faults.ts";
+import type { OnLog } from "../log/log-cluster.ts";
 import type { Mutant } from "../mutant.ts";
 import { Rng } from "../rng.ts";
 import { Scheduler } from "../scheduler.ts";
@@ -32,6 +33,12 @@ export interface QueueReport {
 const workMsMax = 30 * 60_000;
 const settleMs = 90_000;
 
+export interface QueueOptions {
+  readonly mutant?: Mutant;
+  readonly trace?: boolean;
+  readonly log?: OnLog;
+}
+
 export class QueueWorld {
   readonly #scenario: QueueScenario;
   readonly #rng: Rng;
@@ -41,7 +48,7 @@ export class QueueWorld {
   readonly #aftermath: Aftermath;
   #final: FinalState = { dead: new Set(), left: new Set() };
 
-  constructor(scenario: QueueScenario, options: { mutant?: Mutant; trace?: boolean }) {
+  constructor(scenario: QueueScenario, options: QueueOptions) {
     this.#scenario = scenario;
     const rng = new Rng(scenario.seed, "queue world");
     this.#rng = rng;
@@ -50,7 +57,7 @@ export class QueueWorld {
     this.#scheduler = scheduler;
     const faults = new Faults(rng.fork("faults"), scenario.rates);
     const { exclusive, clockFaults, nodes } = scenario;
-    const kind = { exclusive, clockFaults, nodes, mutant: options.mutant };
+    const kind = { exclusive, clockFaults, nodes, mutant: options.mutant, log: options.log };
     this.#cluster = new Cluster({ rng, scheduler, faults, trace, ...kind });
     this.#ledger = new QueueLedger(this.#cluster.truth, scheduler);
     const queues = Array.from({ length: scenario.queues }, (_, queue) => `q${queue}`);
@@ -125,7 +132,7 @@ export class QueueWorld {
 /** Runs one seed to its end and checks it. */
 export async function runQueueScenario(
   scenario: QueueScenario,
-  options: { mutant?: Mutant; trace?: boolean } = {},
+  options: QueueOptions = {},
 ): Promise<QueueReport> {
   const uninstall = options.mutant?.install?.();
   try {

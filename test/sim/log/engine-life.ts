@@ -1,0 +1,184 @@
+/**
+ * One life of a node whose engine runs on a shared log: a server with one engine for each
+ * ownership, or a command that opens the store again when it has lost it. When the faults end, all
+ * go on as commands, so that every node can answer and an idle one has no timers.
+ */
+import { failure } from "../../../src/api/errors.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import type { Clock, MachineClock } from "../../../src/engine/ports/clock.ts";
+import type { Random } from "../../../src/engine/ports/random.ts";
+import { LogOwned, type Store } from "../../../src/engine/ports/store.ts";
+import { callStore } from "../../../src/engine/store-failure.ts";
+import type { LogNode } from "../../../src/storage/log/log-line.ts";
+import { logTimes } from "../../../src/storage/log/log-ports.ts";
+import type { LogStore } from "../../../src/storage/log/log-store.ts";
+import type { SimNode } from "../node.ts";
+import type { Rng } from "../rng.ts";
+import type { Scheduler } from "../scheduler.ts";
+import { isExpected } from "./callers.ts";
+import type { LogCluster } from "./log-cluster.ts";
+import { simPorts } from "./sim-ports.ts";
+import { leaseMs, shortTimes } from "./troubles.ts";
+
+export interface EngineLifeParts {
+  readonly cluster: LogCluster;
+  readonly node: SimNode;
+  readonly scheduler: Scheduler;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly rng: Rng;
+  readonly note: (text: string) => void;
+  readonly engineOn: (store: Store, clock: Clock) => Engine;
+}
+
+interface Session {
+  readonly store: LogStore;
+  readonly engine: Engine;
+}
+
+type Methods = Record<string, (...args: unknown[]) => unknown>;
+
+const groups = new Set(["attachments", "queues", "transactions"]);
+const founding = async (): Promise<undefined> => undefined;
+
+export class EngineLife {
+  /** Stands for whichever engine the node has when it is called. */
+  readonly engine: Engine;
+  readonly #parts: EngineLifeParts;
+  readonly #life: number;
+  #isServer: boolean;
+  #session: Session | undefined;
+  #opening: Promise<Session> | undefined;
+
+  constructor(parts: EngineLifeParts) {
+    const { cluster, node, rng } = parts;
+    this.#parts = parts;
+    this.#life = node.process.life;
+    this.#isServer = !cluster.isHealed && rng.chance(cluster.serverShare);
+    this.engine = this.#front((engine) => engine) as Engine;
+    cluster.lives.set(node.name, this);
+    if (this.#isServer) void this.#serve();
+  }
+
+  /** Where a client of this node ends up: mostly at a node that believes it owns the log. */
+  route(): SimNode {
+    const { cluster, rng, node } = this.#parts;
+    const owners = [...cluster.lives.values()].filter((life) => life.#owns());
+    if (this.#owns() || owners.length === 0 || rng.chance(0.05)) return node;
+    return rng.pick(owners).#parts.node;
+  }
+
+  retire(): void {
+    const { process } = this.#parts.node;
+    process.deliver(this.#life, () => {
+      this.#isServer = false;
+      this.#end(this.#session);
+    });
+  }
+
+  #owns(): boolean {
+    const isAlive = this.#parts.node.process.isAlive(this.#life);
+    return isAlive && this.#session?.store.capabilities.exclusive === true;
+  }
+
+  #front(partOf: (engine: Engine) => object): object {
+    const get = (_: object, name: string): unknown => {
+      if (groups.has(name)) return this.#front((engine) => Reflect.get(engine, name));
+      return async (...args: unknown[]) => {
+        const { engine, store } = await callStore(() => this.#caughtUp());
+        const answer = await (partOf(engine) as Methods)[name]?.(...args);
+        // What a sweep has deleted rides on the next frame, and the checks do not wait for one.
+        if (name === "sweep") await store.listStreams("", { limit: 1 });
+        return answer;
+      };
+    };
+    return new Proxy({}, { get });
+  }
+
+  async #caughtUp(): Promise<Session> {
+    for (let isFirst = true; ; isFirst = false) {
+      if (this.#isServer && this.#session === undefined) throw failure("node_passive", "passive");
+      const session = this.#session ?? (await this.#opened());
+      try {
+        await session.store.log.catchUp();
+        return session;
+      } catch (error) {
+        if (!isFirst || !session.store.log.ended.aborted) throw error;
+      }
+    }
+  }
+
+  #opened(): Promise<Session> {
+    const { CommandWriter, LogStore, certain, openLine } = this.#parts.cluster.code;
+    this.#opening ??= certain(openLine(this.#logNode(), { founding }))
+      .then((line) => new LogStore(new CommandWriter(line, true), { onClosed: async () => {} }))
+      .then((store) => this.#begin(store))
+      .finally(() => {
+        this.#opening = undefined;
+      });
+    return this.#opening;
+  }
+
+  async #serve(): Promise<void> {
+    const { cluster, node, rng } = this.#parts;
+    const logNode = this.#logNode();
+    const { pause } = logNode.requests.ports;
+    const standby = new cluster.code.LogStandby(logNode, founding);
+    const claim = { node: node.name, endpoints: [], leaseMs };
+    while (this.#isServer) {
+      const closed = Promise.withResolvers<void>();
+      try {
+        const taken = await standby.take(claim, async () => closed.resolve());
+        if (!(taken instanceof LogOwned)) {
+          if (this.#isServer) this.#own(taken);
+          else void taken.close();
+          await closed.promise;
+        }
+      } catch (error) {
+        if (!isExpected(error)) cluster.violate("L09 failures", String(error));
+      }
+      await pause(rng.between(500, 1_500));
+    }
+  }
+
+  /** Hands the log over after a while, as a server that is stopped. */
+  #own(store: LogStore): void {
+    const { clock, rng } = this.#parts;
+    const session = this.#begin(store);
+    const timer = clock.schedule(rng.between(0, 10 * leaseMs), () => this.#end(session));
+    store.log.ended.addEventListener("abort", () => timer.cancel());
+  }
+
+  #begin(store: LogStore): Session {
+    const session = { store, engine: this.#parts.engineOn(store, store.log.clock) };
+    this.#parts.note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
+    this.#session = session;
+    store.log.ended.addEventListener("abort", () => this.#end(session));
+    return session;
+  }
+
+  #end(session: Session | undefined): void {
+    if (session === undefined || session !== this.#session) return;
+    this.#parts.note("closes its engine");
+    this.#session = undefined;
+    void session.engine.close();
+  }
+
+  /** After the faults the usual times apply: the checks let minutes pass between two sweeps. */
+  #logNode(): LogNode {
+    const { cluster, node, scheduler, clock, random, rng, note } = this.#parts;
+    const { bucket, troubles, code } = cluster;
+    const machine: MachineClock = {
+      wallMs: () => clock.wallMs(),
+      monotonicMs: () => clock.monotonicMs(),
+      schedule: (delayMs, run) => clock.schedule(delayMs, run),
+      read: () => ({ boot: "", upMs: clock.monotonicMs(), wallMs: clock.wallMs() }),
+    };
+    const ports = simPorts(
+      { bucket, troubles, scheduler, rng, note, process: node.process, link: { state: "works" } },
+      { machine, random, times: cluster.isHealed ? logTimes : shortTimes },
+    );
+    const requests = new code.LogRequests(ports);
+    return { requests, replica: new code.MemoryReplica(), writer: random.uuid() };
+  }
+}

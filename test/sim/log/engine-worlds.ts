@@ -1,0 +1,24 @@
+/** The clients and checks of other worlds, with their engines on a shared log. */
+import { runBankSeed } from "../bank/world.ts";
+import { queueScenarioOf } from "../queue/scenario.ts";
+import { runQueueScenario } from "../queue/world.ts";
+import { scenarioOf } from "../scenario.ts";
+import type { Replayed } from "../seed-plan.ts";
+import { runScenario } from "../world.ts";
+import type { OnLog } from "./log-cluster.ts";
+
+export interface EnginesReport extends Replayed {
+  readonly seed: number;
+  readonly operations: number;
+}
+
+/** The seed also chooses the world: core, bank or queues. */
+export function runEnginesSeed(
+  seed: number,
+  { trace = false, ...log }: OnLog & { readonly trace?: boolean } = {},
+): Promise<EnginesReport> {
+  const options = { trace, log };
+  if (seed % 3 === 0) return runScenario(scenarioOf(seed, { exclusive: false }), options);
+  if (seed % 3 === 1) return runBankSeed(seed, options);
+  return runQueueScenario(queueScenarioOf(seed, false), options);
+}

@@ -1,0 +1,34 @@
+import { expect, test } from "vitest";
+import { seedsFrom } from "../campaign.ts";
+import { runEnginesSeed } from "./engine-worlds.ts";
+import { hunt } from "./hunt.ts";
+import { patched } from "./log-code.ts";
+import { logMutants } from "./mutants.ts";
+import { runLogSeed } from "./world.ts";
+
+test("the same seed gives the same trace, also in the copy that mutants are made from", async () => {
+  const [one, copy] = [await runLogSeed(3), await runLogSeed(3, { code: await patched([]) })];
+  expect(copy.traceHash).toBe(one.traceHash);
+  expect(one.counts.acknowledged).toBeGreaterThan(0);
+});
+
+test.each(logMutants)("found within the budget: $name", async (mutant) => {
+  const report = await hunt(mutant);
+  expect(report).toBeDefined();
+  const { violations } = await runLogSeed(report?.seed ?? 0, { focus: mutant.focus });
+  expect(violations).toEqual([]);
+});
+
+test.each(["core", "bank", "queues"].map((world, first) => ({ world, first })))(
+  "the checks of $world see a log that does not decide again",
+  async ({ first }) => {
+    const code = await patched(logMutants.find(({ name }) => name === "redecide")?.patches ?? []);
+    for (const round of seedsFrom(0, 100)) {
+      const seed = first + 3 * round;
+      if ((await runEnginesSeed(seed, { code })).violations.length === 0) continue;
+      expect((await runEnginesSeed(seed)).violations).toEqual([]);
+      return;
+    }
+    expect.unreachable("no seed shows it");
+  },
+);
