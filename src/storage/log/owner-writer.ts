@@ -50,10 +50,11 @@ export class OwnerWriter extends LogWriter {
   /** Others may go on as soon as the release lands, so reading stops first. */
   async leave(): Promise<void> {
     const { line } = this;
-    const before = line.mark;
     this.#stopReading();
     const giveUp = (): void => void line.end(this.#passive("the store does not answer"));
     const timer = line.node.requests.clock.schedule(renewalWaitMs, giveUp);
+    await this.idle();
+    const before = line.mark;
     const draft = { ...this.queue.decide().draft, kind: "release" } as const;
     if (await line.append(draft).finally(() => timer.cancel())) this.onAppended?.(before);
   }
@@ -61,6 +62,8 @@ export class OwnerWriter extends LogWriter {
   protected async step(): Promise<void> {
     const { line, queue } = this;
     await queue.gather();
+    // The release may be on its way, and two frames for one number would confuse the line.
+    if (this.#began === undefined) throw this.#passive("it has given the store up");
     const batch = queue.decide();
     // A conflict is a read like any other, and needs the lease.
     if (!batch.needsFrame && this.lasts()) return queue.answer(batch);
