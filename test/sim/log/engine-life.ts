@@ -150,7 +150,8 @@ export class EngineLife {
   }
 
   #begin(store: LogStore): Session {
-    const session = { store, engine: this.#parts.engineOn(store, store.log.clock) };
+    const { cluster, engineOn } = this.#parts;
+    const session = { store, engine: engineOn(cluster.sealed(store), store.log.clock) };
     this.#parts.note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
     this.#session = session;
     store.log.ended.addEventListener("abort", () => this.#end(session));

@@ -24,6 +24,8 @@ const storeClockErrorMs = 2_000;
 const founding = async (): Promise<undefined> => undefined;
 
 export class Life {
+  /** Calls, openings and closings that have not ended yet. */
+  readonly pending = new Set<Promise<unknown>>();
   readonly #world: LogWorld;
   readonly #name: string;
   readonly #machine: Machine;
@@ -69,9 +71,14 @@ export class Life {
       const sinceMs = this.#world.scheduler.now;
       const catchesUp = this.#rng.chance(0.5);
       try {
-        const got = await (role === "server" ? standby.take(claim) : this.#open(catchesUp));
+        const opening = role === "server" ? standby.take(claim) : this.#open(catchesUp);
+        const got = await this.#watched(opening);
         if (got instanceof LogOwned) this.#checkWait(got, sinceMs);
-        else await this.#use(got, catchesUp);
+        else {
+          await this.#use(got, catchesUp);
+          // A server that came back at once would leave commands no time.
+          if (role === "server") await this.#pause(this.#rng.pick([0, 3 * leaseMs]));
+        }
       } catch (error) {
         this.#note(`cannot open: ${String(error)}`);
         if (!isExpected(error)) this.#world.violate("L09 failures", String(error));
@@ -106,7 +113,7 @@ export class Life {
     this.#note(store.capabilities.exclusive ? "owns the log" : "has opened the log");
     const keepCalling = async (pauseMs: number): Promise<void> => {
       while (!isClosed) {
-        await callers.call();
+        await this.#watched(callers.call());
         left -= 1;
         if (left <= 0 || store.log.ended.aborted) over.resolve();
         await this.#pause(rng.between(0, left <= 0 ? 1_000 : pauseMs));
@@ -118,11 +125,12 @@ export class Life {
     // A call that follows another's answer at once is the likeliest to meet an old state.
     const { process } = this.#machine;
     const { life } = process;
-    const echo = (): void => process.deliver(life, () => isClosed || void callers.call());
+    const echo = (): void =>
+      process.deliver(life, () => isClosed || void this.#watched(callers.call()));
     this.#world.listeners.set(this.#name, echo);
     await over.promise;
     this.#note("closes");
-    await store.close();
+    await this.#watched(store.close());
     isClosed = true;
   }
 
@@ -133,7 +141,7 @@ export class Life {
       violate: (property, text) => world.violate(property, `${this.#name}: ${text}`),
       note: (text) => this.#note(text),
       isExcused: () => this.#machine.isMisled && !world.twist.excusesNobody,
-      pause: (delayMs) => this.#pause(delayMs),
+      pause: (delayMs) => this.#pause(world.isCalm ? 0 : delayMs),
       newName: () => `body${world.count()}`,
     });
   }
@@ -148,6 +156,11 @@ export class Life {
       seen.freeInMs > landedMs + leaseMs - Math.max(sinceMs, landedMs) + storeClockErrorMs;
     if (!isShort && !isLong) return;
     this.#world.violate("L08 time", `${this.#name} says the log is free in ${seen.freeInMs} ms`);
+  }
+
+  #watched<T>(work: Promise<T>): Promise<T> {
+    this.pending.add(work);
+    return work.finally(() => this.pending.delete(work));
   }
 
   #pause(delayMs: number): Promise<void> {

@@ -2,9 +2,15 @@
  * Puts the engines of another world on a shared log. The true history is mirrored into that world's
  * `StoreTruth`, so its checks see the records as they would on any other store.
  */
-import type { Step } from "../../../src/engine/ports/store.ts";
+import type { Step, Store } from "../../../src/engine/ports/store.ts";
+import type { StorageKeys } from "../../../src/security/storage-keys.ts";
+import { BodyCipher } from "../../../src/storage/encryption/body-cipher.ts";
+import { partsOfStoredName } from "../../../src/storage/encryption/encrypted-bodies.ts";
+import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
+import { ValueCipher } from "../../../src/storage/encryption/value-cipher.ts";
 import { type BodyParts, countOfParts, partName } from "../../../src/storage/log/body-parts.ts";
 import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
+import { wholeBody } from "../answer.ts";
 import type { Faults } from "../faults.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
@@ -32,6 +38,11 @@ export interface LogClusterParts {
 
 const bodyPrefix = `${ownPrefix}body/`;
 
+const keys: StorageKeys = {
+  active: { id: "0".repeat(16), bytes: Buffer.alloc(32, 7) },
+  retired: [],
+};
+
 export class LogCluster {
   readonly code: LogCode;
   readonly bucket: Bucket;
@@ -42,6 +53,8 @@ export class LogCluster {
   readonly lives = new Map<string, EngineLife>();
   isHealed = false;
   readonly #truth: StoreTruth;
+  readonly #isEncrypted: boolean;
+  readonly #values = new ValueCipher(keys, {});
 
   constructor({ code = product }: OnLog, parts: LogClusterParts) {
     const { scheduler, truth, faults, violate } = parts;
@@ -55,7 +68,12 @@ export class LogCluster {
     const isCalm = !faults.isEnabled("store-answer-lost");
     if (isCalm) this.troubles.stop();
     this.serverShare = rng.pick(isCalm && !faults.isEnabled("node-pause") ? [0] : [0, 0.5, 1, 1]);
-    new LogTruth(this.bucket, violate).onFrame = (frame) => this.#mirror(frame);
+    this.#isEncrypted = rng.chance(0.25);
+    // Mirroring waits for nothing outside, so it is over before the next event.
+    let mirrored = Promise.resolve();
+    new LogTruth(this.bucket, violate).onFrame = (frame) => {
+      mirrored = mirrored.then(() => this.#mirror(frame));
+    };
     void parts.healed.then(() => {
       this.isHealed = true;
       this.troubles.stop();
@@ -63,25 +81,39 @@ export class LogCluster {
     });
   }
 
-  #mirror({ entries }: TrueFrame): void {
+  /** The store as an engine gets it. */
+  sealed(store: Store): Store {
+    return this.#isEncrypted ? encryptedStore(store, { keys, rootKeys: keys }) : store;
+  }
+
+  async #mirror({ entries }: TrueFrame): Promise<void> {
     const plan: Step[] = [];
     const when = { kind: "any" } as const;
-    for (const { name, bytes } of entries) {
-      if (name.startsWith(bodyPrefix)) this.#mirrorBody(name.slice(bodyPrefix.length), bytes);
+    for (const { name, bytes: stored } of entries) {
+      if (name.startsWith(bodyPrefix))
+        await this.#mirrorBody(name.slice(bodyPrefix.length), stored);
       if (name.startsWith(ownPrefix)) continue;
+      const bytes = stored && this.#isEncrypted ? this.#values.decrypt(name, stored) : stored;
       plan.push(bytes ? { kind: "put", name, bytes, when } : { kind: "delete", name, when });
     }
     this.#truth.stage(plan);
     this.#truth.sync();
   }
 
-  #mirrorBody(name: string, record: Uint8Array | undefined): void {
+  async #mirrorBody(storedName: string, record: Uint8Array | undefined): Promise<void> {
+    const { name } = partsOfStoredName(storedName);
     this.#truth.streams.delete(name);
     if (record === undefined) return;
-    const body = JSON.parse(textOf(record)) as BodyParts;
-    const parts = Array.from({ length: countOfParts(body) }, (_, part) => {
-      return this.bucket.objects.get(partName(body.id, part))?.bytes ?? Buffer.alloc(0);
-    });
-    this.#truth.streams.set(name, Buffer.concat(parts));
+    const parts = JSON.parse(textOf(record)) as BodyParts;
+    const { objects } = this.bucket;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      for (let part = 0; part < countOfParts(parts); part += 1) {
+        yield objects.get(partName(parts.id, part))?.bytes ?? Buffer.alloc(0);
+      }
+    }
+    const body = { [Symbol.asyncIterator]: chunks, close: async () => {} };
+    const stored = { size: parts.size, body };
+    const plain = this.#isEncrypted ? await new BodyCipher(keys, {}).decrypt(name, stored) : stored;
+    this.#truth.streams.set(name, await wholeBody(plain.body));
   }
 }

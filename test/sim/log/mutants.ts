@@ -74,6 +74,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "storeClock",
     bug: "the trust is measured by the machine's clock",
     seed: 1,
+    focus: { troubles: ["clocks-stop"], serverShare: 0 },
     patches: [["log-line", isTrusted, "this.sinceEndMs() <"]],
   },
   {
@@ -171,6 +172,7 @@ export const logMutants: readonly LogMutant[] = [
     name: "forget",
     bug: "a writer goes on although a frame has forgotten its upload",
     seed: 1,
+    focus: { troubles: [], serverShare: 0 },
     patches: [["log-bodies", "this.#unnamed().has(idIn(name))", "false"]],
   },
   {
@@ -200,8 +202,8 @@ export const logMutants: readonly LogMutant[] = [
     patches: [
       [
         "memory-replica",
-        "this.#entries())",
-        "this.#entries().filter(({ seq }) => seq < this.mark.seq))",
+        "(this.mark, records)",
+        "(this.mark, records.filter(({ seq }) => seq < this.mark.seq))",
       ],
     ],
   },

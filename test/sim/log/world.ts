@@ -64,13 +64,13 @@ export class LogWorld {
   readonly violations: Violation[] = [];
   /** By machine: makes a call there. */
   readonly listeners = new Map<string, () => void>();
+  isCalm = false;
   readonly #hosts: readonly Host[];
   readonly #serverShare: number;
   /** All that processes have ever left behind, oldest first. */
   readonly #caches: Cache[] = [];
   #setBack: (() => void) | undefined;
   #count = 0;
-  #isCalm = false;
 
   constructor(seed: number, options: LogOptions) {
     const rng = new Rng(seed, "log world");
@@ -127,7 +127,7 @@ export class LogWorld {
   /** Without faults, those who lived through them go on, and so does a newcomer with any cache. */
   async converge(): Promise<void> {
     const { oracle, rng } = this;
-    this.#isCalm = true;
+    this.isCalm = true;
     this.troubles.stop();
     for (const host of this.#hosts) {
       host.machine.goOn();
@@ -136,7 +136,12 @@ export class LogWorld {
     }
     const before = oracle.counts.acknowledged;
     const hasMoved = (): boolean => oracle.counts.acknowledged > before + 2;
-    await this.#pass(20 * shortTimes.keepMs, hasMoved);
+    const begun = this.#hosts.flatMap(({ name, life }) =>
+      [...(life?.pending ?? [])].map((work) => ({ name, isOver: () => !life?.pending.has(work) })),
+    );
+    const hanging = () => begun.find(({ isOver }) => !isOver())?.name;
+    await this.#pass(20 * shortTimes.keepMs, () => hasMoved() && hanging() === undefined);
+    if (hanging() !== undefined) this.violate("L10 progress", `a call hangs at ${hanging()}`);
     if (!hasMoved()) this.violate("L10 progress", "nothing is acknowledged any more");
     for (const host of this.#hosts) this.#kill(host);
     await this.#pass(4 * shortTimes.keepMs);
@@ -232,7 +237,7 @@ export class LogWorld {
   }
 
   #later(delayMs: number, run: () => unknown): void {
-    this.scheduler.after(delayMs, () => this.#isCalm || run());
+    this.scheduler.after(delayMs, () => this.isCalm || run());
   }
 }
 
