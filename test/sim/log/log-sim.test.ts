@@ -6,7 +6,7 @@ import { patched } from "./log-code.ts";
 import { logMutants } from "./mutants.ts";
 import { runLogSeed } from "./world.ts";
 
-test("the same seed gives the same trace, also in the copy that mutants are made from", async () => {
+test("the same seed gives the same trace, also in a copy of the source", async () => {
   const [one, copy] = [await runLogSeed(3), await runLogSeed(3, { code: await patched([]) })];
   expect(copy.traceHash).toBe(one.traceHash);
   expect(one.counts.acknowledged).toBeGreaterThan(0);

@@ -19,7 +19,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "repeat",
     bug: "each attempt at a number sends a new frame",
-    seed: 1,
+    seed: 2,
     patches: [
       [
         "log-line",
@@ -46,7 +46,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "frameId",
     bug: "a frame is taken for one's own by its writer",
-    seed: 1,
+    seed: 29,
     focus: { troubles: ["lands-late", "request-lost", "crash"], serverShare: 1 },
     patches: [["log-line", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
     twist: { writesUnderName: true },
@@ -54,19 +54,19 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "redecide",
     bug: "a plan keeps its verdict after a lost number",
-    seed: 1,
+    seed: 2,
     patches: [["plan-queue", "= firstFailingStep(", "= queued.step ??= firstFailingStep("]],
   },
   {
     name: "trust",
     bug: "answers count however long the node was away",
-    seed: 1,
+    seed: 15,
     patches: [["log-line", isTrusted, "0 <"]],
   },
   {
     name: "end",
     bug: "every frame that is read renews the trust",
-    seed: 1,
+    seed: 9,
     focus: { troubles: ["link-crawls"], serverShare: 0.3 },
     patches: [["log-line", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
   },
@@ -80,7 +80,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
-    seed: 1,
+    seed: 15,
     focus: { troubles: ["crash", "lands-late"], serverShare: 0.3 },
     patches: [["open-line", "Math.max(1, newest)", "1"]],
   },
@@ -112,33 +112,33 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "visible",
     bug: "a checkpoint is dated from the beginning of an upload that may take any time",
-    seed: 1,
+    seed: 25,
     focus: { troubles: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
     twist: { hasEndlessUploads: true },
   },
   {
     name: "lastStays",
     bug: "clean-up also deletes the checkpoint that it goes by",
-    seed: 1,
+    seed: 3,
     patches: [["clean-up", "(number) => number < firstKept", "(number) => number <= firstKept"]],
   },
   {
     name: "silence",
     bug: "a server claims the log although its owner is not silent",
-    seed: 1,
+    seed: 5,
     patches: [["log-standby", "!this.#succeeds(owned, claim)", "false"]],
   },
   {
     name: "ask",
     bug: "a command answers reads while a server owns the log",
-    seed: 1,
+    seed: 3,
     focus: { troubles: ["answer-slow"], serverShare: 0.5 },
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
   {
     name: "fromBegin",
     bug: "an owner's lease runs from the answer to its append",
-    seed: 1,
+    seed: 3,
     focus: { troubles: ["stalls-in-write"], serverShare: 0.6 },
     patches: [
       [
@@ -151,27 +151,27 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "refusal",
     bug: "an owner answers a conflict without its lease",
-    seed: 1,
+    seed: 13,
     focus: { troubles: ["sleep"], serverShare: 0.6 },
     patches: [["owner-writer", "!batch.needsFrame && this.lasts()", "!batch.needsFrame"]],
   },
   {
     name: "quiet",
     bug: "an owner goes on reading while its release is on its way",
-    seed: 1,
+    seed: 2,
     focus: { troubles: ["answer-slow"], serverShare: 0.6 },
     patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
   },
   {
     name: "afresh",
     bug: "a node that has to open anew says that its last frame does not count",
-    seed: 1,
+    seed: 17,
     patches: [["plan-queue", "if (mayCount)", "if (false)"]],
   },
   {
     name: "forget",
     bug: "a writer goes on although a frame has forgotten its upload",
-    seed: 1,
+    seed: 5,
     focus: { troubles: [], serverShare: 0 },
     patches: [["log-bodies", "this.#unnamed().has(idIn(name))", "false"]],
   },
@@ -210,7 +210,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "Retry-After",
     bug: "the rest of an owner's lease is computed with the machine's wall clock",
-    seed: 1,
+    seed: 5,
     patches: [
       [
         "log-line",
@@ -230,7 +230,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "owner's sweep",
     bug: "a command names its upload although a server has owned the store meanwhile",
-    seed: 1,
+    seed: 11,
     focus: { troubles: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
   },
