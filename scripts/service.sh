@@ -12,7 +12,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 home=${TEST_SERVICES:-$root/tmp/services}
-PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$root/node_modules/.bin:$PATH
+PATH=$home/minio-server/bin:$home/azurite/node_modules/.bin:$PATH
 verb=${1:-} name=${2:-} port=${3:-}
 
 needs() {
@@ -68,6 +68,7 @@ run_minio() {
 
 run_azurite() {
   needs azurite-blob "scripts/service.sh install azurite"
+  PATH=$root/node_modules/.bin:$PATH
   # The client library is usually newer than the versions that Azurite knows.
   AZURITE_ACCOUNTS=lockdtest:bG9ja2Q= spawn azurite-blob --blobHost 127.0.0.1 --blobPort "$port" \
     --inMemoryPersistence --skipApiVersionCheck --disableTelemetry --silent

@@ -206,7 +206,8 @@ async function oversleep(cluster: Cluster, childOf: (name: string) => ChildProce
   s3.agedMs += logTimes.keepMs + 60_000;
   await cluster.until(() => !s3.objects.has(held.key));
   landing.resolve();
-  await cluster.until(() => s3.objects.has(held.key));
+  // Lets the answer arrive first. Should it be late, the sleeper looks and finds its frame instead.
+  await sleep(10 * s3.latencyMs);
   childOf(held.name)?.kill("SIGCONT");
 }
 
@@ -234,8 +235,8 @@ const mainFaults: Faults = {
   },
 
   async "the owner sleeps for an hour"(cluster) {
-    const { name, child } = await cluster.owner();
-    await oversleep(cluster, (writer) => (writer === name ? child : undefined));
+    await cluster.owner();
+    await oversleep(cluster, (name) => cluster.servers.get(name));
   },
 };
 
