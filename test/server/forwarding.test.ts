@@ -42,7 +42,7 @@ test("state and queries pass through a standby", async (context) => {
   const missing = await call(`${standby.url}/v1/attachment?key=k&name=none&public=1`);
   expect(missing.status).toBe(404);
   const raw = new RawConnection(standby.url);
-  const query = "/v1/query?return=documents&engine=scan";
+  const query = "/v1/query?return=documents&refresh=wait_for";
   raw.say(`POST ${query} HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}`);
   expect(await raw.until(/^HTTP\/1.1 [^2]|\r\n0\r\n(.+\r\n)*\r\n$/)).toMatch(/\r\n0\r\nX-Lockd-/i);
   raw.socket.destroy();
