@@ -1,4 +1,5 @@
 /** `lockd status --ha`: who owns the store, and how far each standby is behind. */
+import { LockdProtocolError } from "../../api/errors.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { haStatus } from "../../api/operations/observation.ts";
@@ -32,18 +33,23 @@ async function rowsOf({ lockd, mode, credentials }: Connection): Promise<readonl
     const { ha: status } = await lockd.observation.overview({ limit: 0 });
     return status === undefined ? [] : [{ endpoint: status.ownerEndpoints[0] ?? "", status }];
   }
-  const [{ askHaStatus }, { parseEndpoints }] = await Promise.all([
-    import("../../http/ha-status.ts"),
+  const [{ HttpLockd }, { parseEndpoints }] = await Promise.all([
+    import("../../http/http-lockd.ts"),
     import("../../http/endpoints.ts"),
   ]);
   const errors: unknown[] = [];
   const ask = async (endpoint: string): Promise<Row> => {
     const options = { endpoints: endpoint, credentials, httpTimeoutMs: answerMsMax };
+    const server = new HttpLockd({ ...options, httpLibrary: "node", failureRetries: 0 });
     try {
-      return { endpoint, status: await askHaStatus({ ...options, httpLibrary: "node" }) };
+      return { endpoint, status: await server.haStatus() };
     } catch (error) {
+      // An older server answers with an empty body.
+      if (error instanceof LockdProtocolError) return { endpoint };
       errors.push(error);
       return { endpoint, error: reasonOf(error) };
+    } finally {
+      await server.close();
     }
   };
   const rows = await Promise.all(parseEndpoints(mode.endpoints, {}).map(({ url }) => ask(url)));
