@@ -172,7 +172,8 @@ export class EngineLife {
     const machine: MachineClock = {
       wallMs: () => clock.wallMs(),
       monotonicMs: () => clock.monotonicMs(),
-      schedule: (delayMs, run) => clock.schedule(delayMs, run),
+      // As with real timers; else one that waits for a rounding error would never let time pass.
+      schedule: (delayMs, run) => clock.schedule(Math.max(1, delayMs), run),
       read: () => ({ boot: "", upMs: clock.monotonicMs(), wallMs: clock.wallMs() }),
     };
     const ports = simPorts(
