@@ -1,5 +1,5 @@
 /** Calls to the object that writes an index, which lives in a worker thread. */
-import { MessageChannel, type MessagePort } from "node:worker_threads";
+import type { MessagePort } from "node:worker_threads";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { StoreFailure } from "../engine/ports/store.ts";
 import {
