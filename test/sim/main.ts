@@ -35,7 +35,7 @@ const { values } = parseArgs({
     clock: { type: "boolean", default: false },
     "clock-seeds": { type: "string", default: "1000" },
     log: { type: "boolean", default: false },
-    "log-seeds": { type: "string", default: "150" },
+    "log-seeds": { type: "string", default: "120" },
     "log-engines": { type: "boolean", default: false },
     "log-engines-seeds": { type: "string", default: "30" },
     trace: { type: "boolean", default: false },

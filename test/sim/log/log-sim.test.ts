@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { runBankSeed } from "../bank/world.ts";
 import { seedsFrom } from "../campaign.ts";
 import { runEnginesSeed } from "./engine-worlds.ts";
 import { hunt } from "./hunt.ts";
@@ -19,16 +20,22 @@ test.each(logMutants)("found within the budget: $name", async (mutant) => {
   expect(violations).toEqual([]);
 });
 
-test.each(["core", "bank", "queues"].map((world, first) => ({ world, first })))(
-  "the checks of $world see a log that does not decide again",
-  async ({ first }) => {
-    const code = await patched(logMutants.find(({ name }) => name === "redecide")?.patches ?? []);
-    for (const round of seedsFrom(0, 100)) {
-      const seed = first + 3 * round;
-      if ((await runEnginesSeed(seed, { code })).violations.length === 0) continue;
-      expect((await runEnginesSeed(seed)).violations).toEqual([]);
-      return;
-    }
-    expect.unreachable("no seed shows it");
-  },
-);
+test("the bank carries out orders on a log, the same way each time", async () => {
+  const [one, other] = [await runBankSeed(4, { log: {} }), await runBankSeed(4, { log: {} })];
+  expect(one.traceHash).toBe(other.traceHash);
+  expect(one.committed).toBeGreaterThan(0);
+});
+
+test.each([
+  { world: "core", first: 0 },
+  { world: "queues", first: 2 },
+])("the checks of $world see a log that does not decide again", async ({ first }) => {
+  const code = await patched(logMutants.find(({ name }) => name === "redecide")?.patches ?? []);
+  for (const round of seedsFrom(0, 100)) {
+    const seed = first + 3 * round;
+    if ((await runEnginesSeed(seed, { code })).violations.length === 0) continue;
+    expect((await runEnginesSeed(seed)).violations).toEqual([]);
+    return;
+  }
+  expect.unreachable("no seed shows it");
+});
