@@ -22,6 +22,10 @@ const minioHint =
   "MinIO on a single drive may lose acknowledged writes in a power cut, and fencing tokens " +
   "with them; use erasure coding over several drives";
 
+/** Only Azure's management API tells those rules, and it takes other credentials. */
+const azureHint =
+  "lockd cannot see the account's lifecycle rules; none may delete or archive the store's blobs";
+
 export async function bucketChecks(
   url: S3Url | AzureUrl,
   settings: BlobSettings,
@@ -37,6 +41,7 @@ export async function bucketChecks(
       bucket: url.container,
       prefix,
       credentials: { access_key: account, has_secret: true, source },
+      hint: azureHint,
       checks: await objectChecks(run, ["ContainerExists", "ListBlobs"], []),
     };
   }
@@ -122,8 +127,7 @@ async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warnin
   if (rules.length > 0) {
     throw new StoreUnfit(
       `objects of the store are deleted or archived by age, which destroys it: ${rules.join(", ")}`,
-      `remove that rule, or limit it to a prefix outside "${s3.place.prefix}"; ` +
-        "lockd deletes what it no longer needs",
+      "remove that rule, or limit it to another prefix; lockd deletes what it no longer needs",
     );
   }
   // Many services know no versions.
