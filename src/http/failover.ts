@@ -52,14 +52,18 @@ export async function firstAnswer(
   wire: WireCall,
   progress: CallProgress,
 ): Promise<HttpAnswer> {
+  let before: HttpAnswer | undefined;
   for (let count = 1; ; count += 1) {
     const round = await tryEach(ports, wire, progress);
     const pauseMs = updatePauseMs(count);
     if (awaitsTakeover(ports.options, round, progress, pauseMs)) {
+      before = round.answer;
       await pause(ports.options.clock, pauseMs, progress.signal);
       continue;
     }
-    if (round.answer !== undefined) return round.answer;
+    // The last round may have had too little time for any answer.
+    const answer = round.answer ?? (round.isFinal ? undefined : before);
+    if (answer !== undefined) return answer;
     const { outcomeUnknown, call } = progress;
     const made = { operation: wire.operation, endpoints: round.tried, outcomeUnknown };
     throw transportFailure({ ...made, correlationId: call.correlationId }, round.fault);

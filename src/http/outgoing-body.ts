@@ -1,6 +1,9 @@
 import { isReplayable } from "../api/bodies.ts";
 import type { BodyIn } from "../api/lockd.ts";
 
+/** A stream of at most this size is kept, in case its server turns out not to take it. */
+const keptBytesMax = 256 * 1024;
+
 /** A request body that tracks whether reading has begun and whether its source failed. */
 export class OutgoingBody {
   /** True when it can be sent any number of times. */
@@ -11,6 +14,8 @@ export class OutgoingBody {
   failure: { readonly cause: unknown } | undefined;
   readonly #source: BodyIn;
   #touched = false;
+  /** All of a short stream that was read to its end. */
+  #kept: Uint8Array | undefined;
 
   constructor(source: BodyIn) {
     this.#source = source;
@@ -20,18 +25,27 @@ export class OutgoingBody {
 
   /** True when it can be sent once more. */
   get sendable(): boolean {
-    return this.replayable || !this.#touched;
+    return this.replayable || !this.#touched || this.#kept !== undefined;
   }
 
   open(): Uint8Array | AsyncIterable<Uint8Array> {
-    const source = this.#source;
+    const source = this.#kept ?? this.#source;
     return source instanceof Uint8Array ? source : this.#watch(source);
   }
 
   async *#watch(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     this.#touched = true;
     try {
-      yield* source;
+      let chunks: Uint8Array[] | undefined = this.replayable ? undefined : [];
+      let size = 0;
+      for await (const chunk of source) {
+        size += chunk.byteLength;
+        if (size > keptBytesMax) chunks = undefined;
+        // The source may reuse its buffer.
+        chunks?.push(Buffer.from(chunk));
+        yield chunk;
+      }
+      this.#kept = chunks && Buffer.concat(chunks);
     } catch (cause) {
       this.failure = { cause };
       throw cause;

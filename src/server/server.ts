@@ -194,7 +194,8 @@ async function stopServer(
   const { clock, telemetry } = options;
   const startedAt = clock.monotonicMs();
   const budgetMs = options.shutdownTimeoutMs === 0 ? Infinity : options.shutdownTimeoutMs;
-  router.draining = true;
+  // Clients give their leases up when they hear of a drain; a successor carries them on.
+  router.draining = handOver === undefined;
   if (handOver === undefined) await drain(options, router, budgetMs);
   else {
     const quiet = async (): Promise<void> => {

@@ -60,6 +60,7 @@ export class ScriptedServer {
   readonly requests: RecordedRequest[] = [];
   /** The answer to clients that ask whether calls are served; it is not part of the script. */
   readiness: Step = { kind: "answer" };
+  probes = 0;
   readonly #script: Script;
   readonly #server = createServer({ keepAliveTimeout: 60_000 });
   #arrivals: (() => void)[] = [];
@@ -105,7 +106,10 @@ export class ScriptedServer {
 
   async #play(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = new URL(request.url ?? "/", "http://unix");
-    if (url.searchParams.has("serving")) return act(this.readiness, request, response);
+    if (url.searchParams.has("serving")) {
+      this.probes += 1;
+      return act(this.readiness, request, response);
+    }
     const closed = new Promise<void>((resolve) => {
       response.once("close", resolve);
     });

@@ -1,0 +1,189 @@
+/** Programs on a shared log: by themselves, and while owners come and go. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, type TestContext, test } from "vitest";
+import { LogOwned } from "../../src/engine/ports/store.ts";
+import { createClient } from "../../src/index.ts";
+import { LocalLockd } from "../../src/local/local-lockd.ts";
+import type { LocalLockdOptions } from "../../src/local/local-options.ts";
+import type { Blobs } from "../../src/storage/blobs/blobs.ts";
+import { LogStandby } from "../../src/storage/log/log-standby.ts";
+import { openNode } from "../../src/storage/log/open-log.ts";
+import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
+import { addressOf, refusal } from "../conformance/lockd-suite.ts";
+import { Fleet, leaseMs, type Member } from "../support/fleet.ts";
+import { ManualClock } from "../support/manual-clock.ts";
+import { startRealServer } from "../support/real-server.ts";
+import { refusingUrl } from "../support/scripted-server.ts";
+import { until } from "../support/until.ts";
+
+const store = "aws://never-asked";
+const terms = { key: "k", owner: "w1", ttlSeconds: 1_800, blockSeconds: -1 };
+
+function program(context: TestContext, blobs: Blobs, more: Partial<LocalLockdOptions> = {}) {
+  const routes: string[] = [];
+  const lockd = new LocalLockd({
+    store,
+    log: { ports: { blobs } },
+    owner: { closeTimeoutMs: 30_000 },
+    onRoute: (text) => routes.push(text),
+    onNotice: (text) => routes.push(text),
+    ...more,
+  });
+  context.onTestFinished(() => lockd.close());
+  return { lockd, routes };
+}
+
+/** An owner without a server, which says that it is at these endpoints. */
+async function claimed(context: TestContext, blobs: Blobs, endpoints: string[]) {
+  const url = parseStoreUrl(store) as LogUrl;
+  const node = await openNode(url, { gear: "exclusive", log: { ports: { blobs } } });
+  const claim = { node: "far-away", endpoints, leaseMs };
+  const owned = await new LogStandby(node, node.founding).take(claim, node.close);
+  if (owned instanceof LogOwned) throw owned;
+  context.onTestFinished(() => owned.close());
+  return owned;
+}
+
+/** Ends a server without its giving the log up. */
+async function kill(member: Member): Promise<void> {
+  member.link.isCut = true;
+  await member.stop();
+}
+
+test.concurrent("each call sees what others were told before it", async (context) => {
+  const { blobs } = new Fleet(context);
+  const [{ lockd: a }, { lockd: b }] = [program(context, blobs), program(context, blobs)];
+  for (let turn = 0; turn < 5; turn += 1) {
+    const lease = await a.acquire(terms);
+    expect((await b.status(terms)).leaseId).toBe(lease.leaseId);
+    await a.release(addressOf(lease));
+    expect((await b.status(terms)).held).toBe(false);
+  }
+});
+
+test.concurrent("a cold acquire makes at most six round trips", async (context) => {
+  const { blobs } = new Fleet(context);
+  const first = program(context, blobs).lockd;
+  for (let key = 0; key < 100; key += 1) await first.acquire({ ...terms, key: `k${key}` });
+  await first.close();
+  let [trips, open] = [0, 0];
+  const counting = new Proxy(blobs, {
+    get(target, name) {
+      const member: unknown = Reflect.get(target, name);
+      if (typeof member !== "function") return member;
+      return async (...given: unknown[]) => {
+        if (open === 0) trips += 1;
+        open += 1;
+        await new Promise(setImmediate);
+        open -= 1;
+        return member.apply(target, given);
+      };
+    },
+  });
+  // Time stands still, so that a slow machine does not have to look at the log again.
+  const machine = Object.assign(new ManualClock(), {
+    read: () => ({ upMs: 0, wallMs: Date.now(), boot: "" }),
+  });
+  const log = { ports: { blobs: counting, machine } };
+  await program(context, counting, { log }).lockd.acquire(terms);
+  expect(trips).toBeLessThanOrEqual(6);
+});
+
+test.concurrent("a program that has not read the log for hours opens it anew", async (context) => {
+  const fleet = new Fleet(context);
+  const { lockd } = program(context, fleet.blobs);
+  await lockd.acquire(terms);
+  fleet.skip(2 * 3_600_000);
+  expect((await lockd.acquire(terms)).fencingToken).toBe(2);
+});
+
+test.concurrent("a lease and a waiter outlast owners that come, stop and die", async (context) => {
+  const fleet = new Fleet(context);
+  const [holder, other] = [program(context, fleet.blobs), program(context, fleet.blobs)];
+  const lease = { ...addressOf(await holder.lockd.acquire(terms)), ttlSeconds: 1_800 };
+  const waiting = other.lockd.acquire({ ...terms, owner: "w2", blockSeconds: 0 });
+  const a = await fleet.start();
+  await until(async () => (await a.lockd.status(terms)).waiters === 1);
+  await holder.lockd.keepAlive(lease);
+  expect(holder.routes.at(-1)).toContain(a.url);
+
+  const b = await fleet.start();
+  await a.stop();
+  await until(b.isActive);
+  await holder.lockd.keepAlive(lease);
+  expect(holder.routes.at(-1)).toContain(b.url);
+
+  await kill(b);
+  const releasing = holder.lockd.release(lease);
+  await until(() => holder.routes.at(-1)?.includes(`cannot be reached (${b.url}`) === true);
+  fleet.skip(leaseMs + 2_000);
+  await releasing;
+  expect(holder.routes.at(-1)).toContain("no server owns it");
+  expect((await waiting).fencingToken).toBe(2);
+});
+
+test.concurrent("another server at the owner's address gets nothing to do", async (context) => {
+  const fleet = new Fleet(context);
+  const stranger = await startRealServer({});
+  context.onTestFinished(stranger.stop);
+  const owner = await claimed(context, fleet.blobs, [stranger.url]);
+  const { lockd, routes } = program(context, fleet.blobs);
+  const acquiring = lockd.acquire(terms);
+  await until(() => routes.length > 0);
+  expect(routes[0]).toContain("another server answers at this address");
+  await owner.close();
+  await acquiring;
+  expect((await stranger.lockd.status(terms)).held).toBe(false);
+  expect((await lockd.status(terms)).held).toBe(true);
+});
+
+test.concurrent("an owner that lives beyond reach is named", async (context) => {
+  const { blobs } = new Fleet(context);
+  const endpoint = await refusingUrl();
+  const owner = await claimed(context, blobs, [endpoint]);
+  const { lockd } = program(context, blobs);
+  expect(await refusal(lockd.status(terms, { timeoutMs: 50 }))).toBe("timeout");
+  let error: unknown;
+  lockd.status(terms).catch((thrown: unknown) => {
+    error = thrown;
+  });
+  const step = { kind: "put", name: "x", bytes: Buffer.of(1), when: { kind: "any" } } as const;
+  await until(async () => {
+    await owner.apply([step]);
+    await sleep(200);
+    return error !== undefined;
+  });
+  expect(error).toMatchObject({ code: "store_owned" });
+  expect(String(error)).toContain(`owned by far-away at ${endpoint}, which is running`);
+});
+
+test.concurrent("sessions and subscriptions move to the next server", async (context) => {
+  const fleet = new Fleet(context);
+  const [a, b, c] = [await fleet.start(), await fleet.start(), await fleet.start()];
+  const client = createClient({ endpoints: [a.url, b.url, c.url], httpTimeoutMs: 60_000 });
+  context.onTestFinished(() => client.close());
+  const session = await client.acquire({ key: "k", owner: "w1", ttlMs: 1_800_000 });
+  const messages = client.subscribe("jobs", { owner: "w1" })[Symbol.asyncIterator]();
+  const next = async (): Promise<string> => {
+    const { value } = await messages.next();
+    const text = await value.payload.text();
+    await value.ack();
+    return text;
+  };
+  await client.enqueue("jobs", "1");
+  expect(await next()).toBe("1");
+
+  const second = next();
+  await Promise.all([a.stop(), session.keepAlive(), client.enqueue("jobs", "2")]);
+  expect(await second).toBe("2");
+
+  const third = next();
+  await kill(b.isActive() ? b : c);
+  fleet.skip(leaseMs + 2_000);
+  await client.enqueue("jobs", "3");
+  expect(await third).toBe("3");
+  expect(session.signal.aborted).toBe(false);
+  await session.save({ isKept: true });
+  await session.release();
+  await messages.return?.();
+});
