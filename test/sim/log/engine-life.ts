@@ -54,7 +54,7 @@ export class EngineLife {
     const { cluster, node, rng } = parts;
     this.#parts = parts;
     this.#life = node.process.life;
-    this.#isServer = !cluster.isHealed && rng.chance(cluster.serverShare);
+    this.#isServer = !cluster.isAtRest && rng.chance(cluster.serverShare);
     this.engine = this.#front((engine) => engine) as Engine;
     cluster.lives.set(node.name, this);
     if (this.#isServer) void this.#serve();
@@ -165,7 +165,7 @@ export class EngineLife {
     void session.engine.close();
   }
 
-  /** After the faults the usual times apply: the checks let minutes pass between two sweeps. */
+  /** At rest the usual times apply: the checks let minutes pass between two sweeps. */
   #logNode(): LogNode {
     const { cluster, node, scheduler, clock, random, rng, note } = this.#parts;
     const { bucket, troubles, code } = cluster;
@@ -178,7 +178,7 @@ export class EngineLife {
     };
     const ports = simPorts(
       { bucket, troubles, scheduler, rng, note, process: node.process, link: { state: "works" } },
-      { machine, random, times: cluster.isHealed ? logTimes : shortTimes },
+      { machine, random, times: cluster.isAtRest ? logTimes : shortTimes },
     );
     const requests = new code.LogRequests(ports);
     return { requests, replica: new code.MemoryReplica(), writer: random.uuid() };

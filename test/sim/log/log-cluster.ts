@@ -51,7 +51,8 @@ export class LogCluster {
   readonly serverShare: number;
   /** The latest life of each node. */
   readonly lives = new Map<string, EngineLife>();
-  isHealed = false;
+  /** Only commands, with the usual times. */
+  isAtRest: boolean;
   readonly #truth: StoreTruth;
   readonly #isEncrypted: boolean;
   readonly #values = new ValueCipher(keys, {});
@@ -67,7 +68,9 @@ export class LogCluster {
     // The checks of a run without faults of the store expect that no call fails.
     const isCalm = !faults.isEnabled("store-answer-lost");
     if (isCalm) this.troubles.stop();
-    this.serverShare = rng.pick(isCalm && !faults.isEnabled("node-pause") ? [0] : [0, 0.5, 1, 1]);
+    // Nor, if nodes have no faults either, that an engine is closed.
+    this.isAtRest = isCalm && !faults.isEnabled("node-pause");
+    this.serverShare = rng.pick(this.isAtRest ? [0] : [0, 0.5, 1, 1]);
     this.#isEncrypted = rng.chance(0.25);
     // Mirroring waits for nothing outside, so it is over before the next event.
     let mirrored = Promise.resolve();
@@ -75,7 +78,8 @@ export class LogCluster {
       mirrored = mirrored.then(() => this.#mirror(frame));
     };
     void parts.healed.then(() => {
-      this.isHealed = true;
+      if (this.isAtRest) return;
+      this.isAtRest = true;
       this.troubles.stop();
       for (const life of this.lives.values()) life.retire();
     });
