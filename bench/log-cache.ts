@@ -6,6 +6,7 @@
  */
 import { randomBytes, randomUUID } from "node:crypto";
 import { monitorEventLoopDelay } from "node:perf_hooks";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Store } from "../src/engine/ports/store.ts";
 import { absentRecord, recordName } from "../src/engine/record/key-record.ts";
 import { encodeRecord } from "../src/engine/record/record-codec.ts";
@@ -59,8 +60,15 @@ async function body(store: Store, mebibytes: number): Promise<void> {
   });
 }
 
+/** Waits for the checkpoint that a claim makes due. */
+async function checkpointed({ log }: Store): Promise<void> {
+  const frame = log?.status().frame ?? 0;
+  while (log?.ended.aborted === false && log.status().checkpoint < frame) await sleep(20);
+}
+
 const gear = task === "command" ? "shared" : "exclusive";
 const store = await measured("open", () => openStore(url, { gear }));
 if (task === "fill") await measured("fill", () => fill(store, Number(amount)));
+if (task === "server") await measured("checkpoint", () => checkpointed(store));
 if (task === "body") await body(store, Number(amount));
 await measured("close", () => store.close());

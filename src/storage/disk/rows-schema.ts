@@ -57,6 +57,11 @@ export function prepareForWriting(db: Database.Database, path: string, keyNote?:
   db.exec("COMMIT");
 }
 
+/** For a database that is filled in the order of names: sorting once is much faster. */
+export function setChangesIndex(db: Database.Database, format: Format, isKept: boolean): void {
+  db.exec(isKept ? schema(tables[format]) : "DROP INDEX IF EXISTS changes");
+}
+
 function has(db: Database.Database, name: string): boolean {
   return db.prepare("SELECT 1 FROM sqlite_master WHERE name = ?").get(name) !== undefined;
 }

@@ -72,7 +72,7 @@ export class LogUpkeep {
 
   async #checkpoint(): Promise<void> {
     const { node, ended } = this.#line;
-    const made = await node.replica.checkpoint();
+    const made = await node.replica.checkpoint(ended);
     const { number, body } = made;
     try {
       await node.requests.ensure(numberedName(checkpointPrefix, number), body, ended);

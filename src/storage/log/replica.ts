@@ -63,7 +63,7 @@ export interface Replica {
   ): Promise<void>;
   /** Holds at least all frames taken before the call, and only whole ones. */
   still(): Promise<StillRecords>;
-  /** Likewise. */
-  checkpoint(): Promise<MadeCheckpoint>;
+  /** Likewise. @throws the signal's reason, if it aborts while that takes long */
+  checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint>;
   close(): Promise<void>;
 }

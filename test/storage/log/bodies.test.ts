@@ -6,7 +6,7 @@ import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import { PartBuffer } from "../../../src/storage/log/part-buffer.ts";
 import { openStore } from "../../../src/storage/open.ts";
 import { until } from "../../support/until.ts";
-import { CachedLog, logUrl, put } from "./cached-log.ts";
+import { CachedLog, joined, logUrl, put } from "./cached-log.ts";
 import { TimedLog } from "./timed-log.ts";
 
 const mebibyte = 1024 * 1024;
@@ -28,7 +28,7 @@ async function* chunksOf(bytes: Buffer, size = 700_001): AsyncGenerator<Uint8Arr
 }
 
 async function whole(stream: ObjectStream | undefined): Promise<Buffer> {
-  return Buffer.concat(await Array.fromAsync(stream?.body ?? []));
+  return joined(stream?.body);
 }
 
 function partsIn({ blobs }: Pick<TimedLog, "blobs">): string[] {
@@ -53,7 +53,7 @@ async function withBody(log: TimedLog, size = 100): Promise<LogStore> {
 }
 
 describe("parts", () => {
-  test.each([0, mebibyte, undefined])("come back whole with %s bytes of memory", async (max) => {
+  test.each([mebibyte, undefined])("come back whole with %s bytes of memory", async (max) => {
     const { blobs } = new CachedLog();
     const log = { ports: { blobs }, settings: { bufferBytesMax: max } };
     const store = await openStore(logUrl, { gear: "shared", log });

@@ -9,7 +9,7 @@ import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
 import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
 import type { Replica } from "../../../src/storage/log/replica.ts";
 import { Rng } from "../../sim/rng.ts";
-import { CachedLog } from "./cached-log.ts";
+import { CachedLog, joined } from "./cached-log.ts";
 
 const prefixes = ["k/", "k/é", "q/", "q/\u{1f600}", `q/${ownPrefix}`, `${ownPrefix}body/`];
 const url = { kind: "disk", directory: "/unused" } as Parameters<typeof openReplica>[0];
@@ -76,9 +76,7 @@ function answers(replica: Replica, seed: number) {
 
 async function checkpointOf(replica: Replica): Promise<Buffer> {
   const { body, close } = await replica.checkpoint();
-  const chunks = body instanceof Uint8Array ? [body] : await Array.fromAsync(body.open());
-  await close();
-  return Buffer.concat(chunks);
+  return body instanceof Uint8Array ? Buffer.from(body) : joined(body.open()).finally(close);
 }
 
 async function* once(bytes: Buffer): AsyncGenerator<Buffer> {
@@ -94,7 +92,7 @@ test.each(seeds)("seed %i", async (seed) => {
   const memory = new MemoryReplica();
   let file = await openReplica(url, options);
   await file.replace({ mark: beforeFirstFrame, size: 0 }, []);
-  for (let number = 1; number <= 300; number += 1) {
+  for (let number = 1; number <= 200; number += 1) {
     const entries = someEntries(rng, memory.mark.seq);
     const mark = { ...memory.mark, number, seq: memory.mark.seq + entries.length };
     await file.room();

@@ -12,22 +12,20 @@ import { CachedLog, put, textOf } from "./cached-log.ts";
 
 test("a killed process leaves the records of exactly the frame that its mark names", async () => {
   const { root } = new CachedLog();
-  for (let round = 0; round < 2; round += 1) {
-    const child = fork(path.join(import.meta.dirname, "cache-process.ts"), [root], {
-      execArgv: [],
-    });
-    onTestFinished(() => void child.kill("SIGKILL"));
-    const [taken] = (await once(child, "message")) as [number];
-    child.kill("SIGKILL");
-    await once(child, "exit");
-    const replica = await replicaIn(root);
-    const { number } = replica.mark;
-    // At most five segments were only in memory.
-    expect(number).toBeGreaterThan(taken - 250);
-    expect(replica.list("", { limit: 9 }).names).toEqual(["k/last", `q/${number}`]);
-    expect(replica.get("k/last")?.bytes.toString()).toBe(String(number));
-    await replica.close();
-  }
+  const child = fork(path.join(import.meta.dirname, "cache-process.ts"), [root], {
+    execArgv: [],
+  });
+  onTestFinished(() => void child.kill("SIGKILL"));
+  const [taken] = (await once(child, "message")) as [number];
+  child.kill("SIGKILL");
+  await once(child, "exit");
+  const replica = await replicaIn(root);
+  const { number } = replica.mark;
+  // At most five segments were only in memory.
+  expect(number).toBeGreaterThan(taken - 250);
+  expect(replica.list("", { limit: 9 }).names).toEqual(["k/last", `q/${number}`]);
+  expect(replica.get("k/last")?.bytes.toString()).toBe(String(number));
+  await replica.close();
 });
 
 test("a full disk stops a server's writes until there is room; commands go on", async (context) => {

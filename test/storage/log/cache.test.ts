@@ -7,7 +7,7 @@ import type { Store } from "../../../src/engine/ports/store.ts";
 import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
 import { checkpointBytesMin } from "../../../src/storage/log/cache/cached-replica.ts";
 import { LogStandby } from "../../../src/storage/log/log-standby.ts";
-import { openNode } from "../../../src/storage/log/open-log.ts";
+import { type OpenNode, openNode } from "../../../src/storage/log/open-log.ts";
 import { type LogUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
 import { until } from "../../support/until.ts";
 import { CachedLog, logUrl, put, textOf } from "./cached-log.ts";
@@ -18,14 +18,27 @@ function directoryOf(store: Store): string {
   return store.log?.cache?.directory ?? "in memory";
 }
 
-/** A log that a server has written and left. */
+/** A log that a server has left, and the cache that a standby has left. */
 async function served({ isLarge = false } = {}): Promise<{ log: CachedLog; copy: string }> {
   const log = new CachedLog();
-  const server = await log.server();
+  const server = await log.elsewhere("exclusive");
   await put(server, "k/a", secret);
   if (isLarge) await put(server, "k/large", randomBytes(2 * checkpointBytesMin));
   await server.close();
-  return { log, copy: directoryOf(server) };
+  return { log, copy: (await readAlong(log)).copy };
+}
+
+/** Where a standby keeps its cache, and what it finds under `k/a`. */
+async function readAlong(log: CachedLog): Promise<{ copy: string; text: string | undefined }> {
+  const node = await standbyNode(log);
+  await new LogStandby(node, undefined).follow();
+  const text = node.replica.get("k/a")?.bytes.toString();
+  await node.close();
+  return { copy: node.replica.cache?.directory ?? "in memory", text };
+}
+
+function standbyNode(log: CachedLog): Promise<OpenNode> {
+  return openNode(parseStoreUrl(logUrl) as LogUrl, log.options("exclusive"));
 }
 
 function overwrite(file: string, text: string): void {
@@ -50,10 +63,7 @@ test("a server continues its private cache; a second one takes another slot", as
   const server = await log.server();
   expect(directoryOf(server)).toBe(copy);
   expect([await textOf(server, "k/a"), await textOf(server, "k/b")]).toEqual([secret, "meanwhile"]);
-  const node = await openNode(parseStoreUrl(logUrl) as LogUrl, log.options("exclusive"));
-  await new LogStandby(node, undefined).follow();
-  expect(path.relative(copy, node.replica.cache?.directory ?? "")).toMatch(/^\.\.\/\.\.\/1\//);
-  await node.close();
+  expect(path.relative(copy, (await readAlong(log)).copy)).toMatch(/^\.\.\/\.\.\/1\//);
   await server.close();
   const places = log.files().flatMap((file) => [file, path.dirname(file)]);
   expect(places.filter((place) => (fs.statSync(place).mode & 0o077) !== 0)).toEqual([]);
@@ -126,10 +136,9 @@ describe("is thrown away in silence", () => {
   test.each(Object.entries(cases))("%s", async (_title, spoil) => {
     const { log, copy } = await served();
     await spoil(path.join(copy, "lockd.db"), log);
-    const server = await log.server();
-    expect(await textOf(server, "k/a")).toBe(secret);
-    expect([fs.existsSync(copy), fs.existsSync(directoryOf(server))]).toEqual([false, true]);
-    await server.close();
+    const next = await readAlong(log);
+    expect(next.text).toBe(secret);
+    expect([fs.existsSync(copy), fs.existsSync(next.copy)]).toEqual([false, true]);
     expect(log.notices).toEqual([]);
   });
 });
@@ -143,15 +152,12 @@ test("damage that shows only later reaches neither a reader nor a checkpoint", a
   await until(() => server.log?.ended.aborted === true);
   await server.close();
   expect(log.notices).toEqual(["storage.log.cache_discarded"]);
-  const node = await openNode(parseStoreUrl(logUrl) as LogUrl, log.options("exclusive"));
-  await new LogStandby(node, undefined).follow();
-  expect(node.replica.get("k/a")?.bytes.toString()).toBe(secret);
-  await node.close();
+  expect((await readAlong(log)).text).toBe(secret);
 });
 
 test("a standby whose cache is deleted makes a new one", async () => {
   const { log, copy } = await served();
-  const node = await openNode(parseStoreUrl(logUrl) as LogUrl, log.options("exclusive"));
+  const node = await standbyNode(log);
   const standby = new LogStandby(node, undefined);
   await standby.follow();
   for (const name of fs.readdirSync(copy)) fs.rmSync(path.join(copy, name));
@@ -165,6 +171,15 @@ test("a standby whose cache is deleted makes a new one", async () => {
   expect(node.replica.list("k/", { limit: 9 }).names).toEqual(["k/a", "k/b"]);
   expect(fs.readdirSync(path.dirname(copy))).toContain("owner.db");
   await node.close();
+});
+
+test("a checkpoint that is given up leaves the cache usable", async () => {
+  const { log } = await served();
+  const node = await standbyNode(log);
+  await expect(node.replica.checkpoint(AbortSignal.abort("ended"))).rejects.toBe("ended");
+  await (await node.replica.checkpoint()).close();
+  await node.close();
+  expect(log.notices).toEqual([]);
 });
 
 describe("when the store is encrypted, no plaintext stays", () => {

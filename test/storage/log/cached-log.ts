@@ -57,3 +57,9 @@ export async function textOf(store: Store, name: string): Promise<string | undef
   const found = await store.get(name);
   return found && Buffer.from(found.bytes).toString();
 }
+
+export async function joined(chunks: AsyncIterable<Uint8Array> | undefined): Promise<Buffer> {
+  const all: Uint8Array[] = [];
+  for await (const chunk of chunks ?? []) all.push(chunk);
+  return Buffer.concat(all);
+}

@@ -27,6 +27,7 @@ import {
   takeJob,
   type WrittenCheckpoint,
 } from "./cache-file.ts";
+import { sizeOfCopy } from "./cache-place.ts";
 import { removeCopy } from "./cache-slot.ts";
 
 /** A segment is sealed at this weight, or this long after its first frame. */
@@ -35,6 +36,9 @@ const segmentMsMax = 2_000;
 
 /** What an entry costs in memory beyond its name and bytes. */
 const entryWeight = 128;
+
+/** The checkpoint of a smaller database is made so quickly that the mover does it on the side. */
+const ownThreadBytesMin = 1024 * 1024;
 
 interface Segment {
   readonly path: string;
@@ -158,20 +162,30 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     };
   }
 
-  async checkpoint(): Promise<MadeCheckpoint> {
+  async checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint> {
     const { openUnnamed, fileBody } = await import("../../../host/body-spool.ts");
     await this.#saved();
     const file = await this.#explained(openUnnamed(this.cache.directory));
+    const isAborted = new Uint8Array(new SharedArrayBuffer(1));
+    const abort = (): void => void Atomics.store(isAborted, 0, 1);
+    signal?.addEventListener("abort", abort);
     try {
+      signal?.throwIfAborted();
       this.#refuseWhenClosed();
-      const job: CacheJob = { kind: "checkpoint", descriptor: file.fd };
-      const written = this.#hasThreads ? this.#checkpointer.perform(job) : this.#performHere(job);
-      const { number, size } = (await this.#explained(written)) as WrittenCheckpoint;
+      const job: CacheJob = { kind: "checkpoint", descriptor: file.fd, isAborted };
+      const isSmall = sizeOfCopy(this.cache.directory) < ownThreadBytesMin;
+      const thread = isSmall ? this.#mover : this.#checkpointer;
+      const writing = this.#hasThreads ? thread.perform(job) : this.#performHere(job);
+      const written = await this.#explained(writing);
+      signal?.throwIfAborted();
+      const { number, size } = written as WrittenCheckpoint;
       const body = fileBody(file, size, () => new Error("the checkpoint's file became shorter"));
       return { number, body: { size, open: () => body }, close: () => file.close() };
     } catch (error) {
       await file.close();
       throw error;
+    } finally {
+      signal?.removeEventListener("abort", abort);
     }
   }
 
@@ -233,8 +247,8 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   async #move({ entries, from, to }: Segment): Promise<void> {
     if (this.#isDiscarded) return;
     const job = takeJob(entries, { from, to });
-    // Starting a thread takes longer than a short command's only segment, or an empty one.
-    const isBrief = this.#closed !== undefined || (from === undefined && entries.length === 0);
+    // Starting a thread takes longer than a short command's only segment, or a small store's load.
+    const isBrief = this.#closed !== undefined || (from === undefined && to.mark !== undefined);
     this.#isMoverStarted ||= this.#hasThreads && !isBrief;
     try {
       await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));

@@ -40,7 +40,14 @@ export type CacheJob =
       readonly from: CacheState | undefined;
       readonly to: CacheState;
     }
-  | { readonly kind: "checkpoint"; readonly descriptor: number };
+  | CheckpointJob;
+
+interface CheckpointJob {
+  readonly kind: "checkpoint";
+  readonly descriptor: number;
+  /** Shared memory. Once it is not 0, the job ends without a result. */
+  readonly isAborted: Uint8Array;
+}
 
 export interface WrittenCheckpoint {
   readonly number: number;
@@ -56,12 +63,15 @@ export function takeJob(
 
 /** May be repeated after a failure. @throws StoreFailure, file system errors */
 export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint | undefined {
-  if (job.kind === "checkpoint") return rows.inOneView(() => writeCheckpoint(rows, job.descriptor));
+  if (job.kind === "checkpoint") return rows.inOneView(() => writeCheckpoint(rows, job));
   const frame = Buffer.from(job.frame.buffer, job.frame.byteOffset, job.frame.length);
   const entries = decodeFrame(frame, 0, salt)?.entries;
   if (entries === undefined) throw damaged(rows);
   const change = { key: stateKey, from: JSON.stringify(job.from), to: JSON.stringify(job.to) };
   if (rows.getMeta(stateKey) !== change.to) {
+    const isLoading = job.to.mark === undefined;
+    const wasLoading = job.from !== undefined && job.from.mark === undefined;
+    if (isLoading !== wasLoading) rows.keepChangesIndex(!isLoading);
     rows.writeMoved(withSums(entries), job.to.mark?.seq ?? 0, change);
   }
   freeBytes(frame);
@@ -157,14 +167,15 @@ function sumOf(name: string, seq: number, bytes: Uint8Array): number {
   return bytes.length === 0 ? ofName : crc32(bytes, ofName);
 }
 
-function writeCheckpoint(rows: SqliteRows, descriptor: number): WrittenCheckpoint {
+function writeCheckpoint(rows: SqliteRows, job: CheckpointJob): WrittenCheckpoint | undefined {
   const mark = stateOf(rows)?.mark;
   if (mark === undefined) throw damaged(rows);
   const checked = checkedRows(rows);
   const records = recordsOf((after) => checked.scan("", after, listLimitMax));
   let size = 0;
   for (const chunk of encodeCheckpoint(mark, records)) {
-    writeFileSync(descriptor, chunk);
+    if (Atomics.load(job.isAborted, 0) !== 0) return undefined;
+    writeFileSync(job.descriptor, chunk);
     size += chunk.length;
   }
   return { number: mark.number, size };

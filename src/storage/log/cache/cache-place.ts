@@ -59,9 +59,8 @@ export function textOf(file: string): string | undefined {
   }
 }
 
-/** Bytes of the slot's database; 0 if it has none. */
-export function sizeOfSlot(slot: string): number {
-  const [copy] = copiesIn(slot);
+/** Bytes of its database; 0 if there is none. */
+export function sizeOfCopy(copy: string | undefined): number {
   try {
     return copy === undefined ? 0 : statSync(databaseOf(copy)).size;
   } catch {

@@ -11,7 +11,14 @@ import type { LogMark } from "../log-frame.ts";
 import { MemoryReplica } from "../memory-replica.ts";
 import type { Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
-import { cacheRoot, sizeOfSlot, slotOf, slotsWithOldData, storeDirectory } from "./cache-place.ts";
+import {
+  cacheRoot,
+  copiesIn,
+  sizeOfCopy,
+  slotOf,
+  slotsWithOldData,
+  storeDirectory,
+} from "./cache-place.ts";
 import type { FileCache } from "./file-cache.ts";
 
 /** A command makes a cache for a checkpoint of this size, and opens a database of that size. */
@@ -71,7 +78,7 @@ class CachedReplica implements Replica {
   hasMoreKeysThan: Replica["hasMoreKeysThan"] = (count) => this.#records.hasMoreKeysThan(count);
   room: Replica["room"] = () => this.#records.room();
   still: Replica["still"] = () => this.#records.still();
-  checkpoint: Replica["checkpoint"] = () => this.#records.checkpoint();
+  checkpoint: Replica["checkpoint"] = (signal) => this.#records.checkpoint(signal);
 
   take(...[entries, mark]: Parameters<Replica["take"]>): void {
     const isRekeyed = mark.keyNote !== this.mark.keyNote;
@@ -80,7 +87,8 @@ class CachedReplica implements Replica {
   }
 
   async reopen(): Promise<void> {
-    if (this.#isCommand && sizeOfSlot(slotOf(this.#store, 0)) < databaseBytesMin) return;
+    if (this.#isCommand && sizeOfCopy(copiesIn(slotOf(this.#store, 0))[0]) < databaseBytesMin)
+      return;
     // What stands in the way here does so again in `replace`, which reports it.
     const copy = await this.#withFiles((files) => files.reopen()).catch(() => undefined);
     this.#records = copy ?? this.#records;
