@@ -49,7 +49,7 @@ test("times are the file system's, also before the directory exists", async (con
   for (const { at } of answers) expect(Math.abs(at - trueMs)).toBeLessThan(600_000);
 });
 
-test("a log that disappears, as with its mount, is neither empty nor made anew", async (context) => {
+test("a log that has lost its mount is neither empty nor made anew", async (context) => {
   const { root, blobs } = opened(context);
   await blobs.create(frame(1), bytes);
   renameSync(root, `${root}-away`);

@@ -13,6 +13,7 @@ import { callStore, isDamage, scanPages, unlessDamaged } from "../store-failure.
 import { decodeMarker, decodeTxn } from "../txn/txn-codec.ts";
 import { markerPrefix, txnPrefix } from "../txn/txn-record.ts";
 import { type BackupHeader, FrameWriter, named } from "./backup-format.ts";
+import { type BackupSource, readingAhead } from "./read-ahead.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
 import { kindOf, storedKinds } from "./stored-kinds.ts";
 
@@ -42,7 +43,8 @@ export class EngineBackups implements Backups {
       for (const namespace of chosen) await refuseEmpty(snapshot, namespace);
       const keyId = store.encryption?.keys.active.id;
       const cipher = keyId === undefined ? undefined : store.encryption?.backupCipher(keyId);
-      const bytes = writeBackup(snapshot, new FrameWriter(cipher), {
+      const source = store.log === undefined ? inTurn(snapshot) : readingAhead(snapshot);
+      const bytes = writeBackup({ snapshot, source }, new FrameWriter(cipher), {
         createdAtMs: clock.wallMs(),
         ...(version === undefined ? {} : { lockd: version }),
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
@@ -79,16 +81,20 @@ export class EngineBackups implements Backups {
   }
 }
 
+function inTurn(snapshot: Snapshot): BackupSource {
+  return { records: (all) => all, getStream: (name) => snapshot.getStream(name) };
+}
+
 /** @throws not_found for a namespace that has nothing, store errors */
 async function* writeBackup(
-  snapshot: Snapshot,
+  { snapshot, source }: { readonly snapshot: Snapshot; readonly source: BackupSource },
   frames: FrameWriter,
   header: BackupHeader,
 ): AsyncGenerator<Uint8Array> {
   const damaged: string[] = [];
   const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0, damaged };
   frames.add("H", Buffer.from(JSON.stringify(header)));
-  for await (const object of chosen(snapshot, header.namespaces)) {
+  for await (const object of source.records(chosen(snapshot, header.namespaces))) {
     const { name, bytes } = object;
     const read = unlessDamaged(() => kindOf(name)?.bodies(object) ?? []);
     if ("damage" in read) {
@@ -102,7 +108,7 @@ async function* writeBackup(
     if (frames.isFull) yield frames.take();
     for (const bodyName of read.value) {
       try {
-        const size = yield* writeBody(snapshot, frames, bodyName);
+        const size = yield* writeBody(source, frames, bodyName);
         // The body was lost before the backup; reading it through its record reports that.
         if (size === undefined) continue;
         counts.bodies += 1;
@@ -119,11 +125,11 @@ async function* writeBackup(
 
 /** @returns the body's size, undefined when it is absent @throws store errors */
 async function* writeBody(
-  snapshot: Snapshot,
+  source: BackupSource,
   frames: FrameWriter,
   name: string,
 ): AsyncGenerator<Uint8Array, number | undefined> {
-  const found = await callStore(() => snapshot.getStream(name));
+  const found = await callStore(() => source.getStream(name));
   if (found === undefined) return undefined;
   const length = Buffer.alloc(8);
   length.writeBigUInt64LE(BigInt(found.size));

@@ -39,6 +39,20 @@ class Bucket {
 
 const saved = async (lockd: Lockd): Promise<Buffer> => bytesOf(await lockd.backups.save({}));
 
+/** Answers no request about content before ten are on their way. */
+function onlyTogether<More extends unknown[], Answer>(
+  call: (name: string, ...more: More) => Promise<Answer>,
+): typeof call {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let count = 0;
+  return async (name, ...more) => {
+    if (!name.startsWith("content/")) return call(name, ...more);
+    if (++count === 10) resolve();
+    await promise;
+    return call(name, ...more);
+  };
+}
+
 test("encrypting says that old objects stay, and deletes them after the keep time", async () => {
   const bundle = new EncryptedPlace().bundle("old");
   const bucket = new Bucket();
@@ -93,17 +107,12 @@ test("a restore from a clock that was ahead keeps order and delays, in few frame
   const backup = await from.using({}, async (lockd) => {
     await lockd.queues.enqueue({ queue: "q" }, Buffer.from("first"));
     await lockd.queues.enqueue({ queue: "q", delaySeconds: 600 }, Buffer.from("delayed"));
-    const many = Array.from({ length: 40 }, () => Buffer.alloc(20_000));
+    const many = Array.from({ length: 40 }, () => Buffer.alloc(100_000));
     await Promise.all(many.map((body) => lockd.queues.enqueue({ queue: "large" }, body)));
+    from.blobs.get = onlyTogether(from.blobs.get.bind(from.blobs));
     return saved(lockd);
   });
-  let [running, most] = [0, 0];
-  const create = to.blobs.create.bind(to.blobs);
-  to.blobs.create = async (name, body) => {
-    most = Math.max(most, ++running);
-    while (name.startsWith("content/") && most < 20) await new Promise(setImmediate);
-    return create(name, body).finally(() => running--);
-  };
+  to.blobs.create = onlyTogether(to.blobs.create.bind(to.blobs));
   await to.using({}, (lockd) => lockd.backups.restore({}, backup));
   expect([...to.blobs.objects.keys()].filter((name) => /^log/.test(name)).length).toBeLessThan(12);
 
