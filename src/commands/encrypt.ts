@@ -45,7 +45,7 @@ export default class Encrypt extends BaseCommand {
     const signal = this.interruptible();
     const log = await logOptionsOf(store, config, env);
     const result = await encryptPlace({ store, encryption, log }, { progress, signal });
-    await writeResult(flags, encryptedJson(store, result), encryptedText(store, result));
+    await writeResult(flags, encryptedJson(result), encryptedText(result));
     refuseUndecrypted(result);
   }
 }

@@ -1,7 +1,6 @@
 /** `lockd encrypt`: runs the conversion and words its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
-import { parseStoreUrl, storeLabel } from "../../storage/store-url.ts";
 import { numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
@@ -20,11 +19,13 @@ export async function encryptPlace(
   if (encryption.disabled === true) {
     throw new UsageError("storage encryption is turned off; remove disable-storage-encryption");
   }
-  const [{ encryptStore }, { storeExists }, { callStore }] = await Promise.all([
-    import("../../storage/encryption/encrypt-store.ts"),
-    import("../../storage/open.ts"),
-    import("../../engine/store-failure.ts"),
-  ]);
+  const [{ encryptStore }, { storeExists }, { parseStoreUrl, storeLabel }, { callStore }] =
+    await Promise.all([
+      import("../../storage/encryption/encrypt-store.ts"),
+      import("../../storage/open.ts"),
+      import("../../storage/store-url.ts"),
+      import("../../engine/store-failure.ts"),
+    ]);
   // A mistyped path must not look like success.
   if (parseStoreUrl(store).kind !== "memory" && !(await storeExists(store, log))) {
     throw failure("invalid_store", `${storeLabel(store)}: there is no store yet`);
@@ -53,9 +54,8 @@ const oldDataText = {
     "versions and snapshots of them, or the caches of other machines",
 };
 
-export function encryptedText(url: string, result: Encrypted): string {
-  const { keyId, records, bodies, bodyBytes, retiredKeyIds, oldData } = result;
-  const store = storeLabel(url);
+export function encryptedText(result: Encrypted): string {
+  const { store, keyId, records, bodies, bodyBytes, retiredKeyIds, oldData } = result;
   const large = `${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`;
   const lines = [
     result.changed && (oldData === undefined || records + bodies > 0)
@@ -69,9 +69,8 @@ export function encryptedText(url: string, result: Encrypted): string {
   return `${lines.join("\n")}\n`;
 }
 
-export function encryptedJson(url: string, result: Encrypted): Record<string, unknown> {
-  const { keyId, retiredKeyIds, changed, records, bodies, bodyBytes, damage } = result;
-  const store = storeLabel(url);
+export function encryptedJson(result: Encrypted): Record<string, unknown> {
+  const { store, keyId, retiredKeyIds, changed, records, bodies, bodyBytes, damage } = result;
   const counts = { records, bodies, body_bytes: bodyBytes, old_data: result.oldData };
   return { store, key_id: keyId, changed, ...counts, unused_key_ids: retiredKeyIds, damage };
 }

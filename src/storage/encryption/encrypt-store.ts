@@ -33,6 +33,8 @@ interface EncryptOptions {
 }
 
 export interface Encrypted {
+  /** Its URL without secrets. */
+  readonly store: string;
   /** The key that everything is encrypted with now. */
   readonly keyId: string;
   /** The bundle's retired keys; the store needs none of them. */
@@ -91,7 +93,15 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
     }
   }
   const retiredKeyIds = roots.retired.map(({ id }) => id);
-  return { keyId, retiredKeyIds, changed, oldData, ...done, damage: [...damage] };
+  return {
+    store: storeLabel(url),
+    keyId,
+    retiredKeyIds,
+    changed,
+    oldData,
+    ...done,
+    damage: [...damage],
+  };
 }
 
 /**

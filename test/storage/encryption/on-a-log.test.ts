@@ -13,7 +13,7 @@ import { EncryptedPlace, expectFilled, fill, marker, newKey, setState } from "./
 
 /** A bucket in memory whose clock can be set forward. */
 class Bucket {
-  readonly url = "aws://bucket";
+  readonly url = "aws://bucket?region=x";
   aheadMs = 0;
   readonly blobs = new MemoryBlobs(() => Date.now() + this.aheadMs);
   readonly log = { ports: { blobs: this.blobs } };
@@ -61,7 +61,7 @@ test("encrypting says that old objects stay, and deletes them after the keep tim
 
   const first = await bucket.encrypt(bundle);
   expect(first).toMatchObject({ oldData: "kept", bodies: 3 });
-  expect(encryptedText(`${bucket.url}?region=x`, first)).toMatch(/^aws:..bucket: .*still there/s);
+  expect(encryptedText(first)).toMatch(/^aws:..bucket: .*still there/s);
   bucket.aheadMs = logTimes.keepMs / 2;
   expect(await bucket.encrypt(bundle)).toMatchObject({ oldData: "kept", records: 0 });
   expect(bucket.namesWithMarker()).not.toEqual([]);
