@@ -70,7 +70,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
     const { storeLabel } = await import("../../storage/store-url.ts");
     const place =
       mode.kind === "inline" ? `store ${storeLabel(mode.storeUrl)}` : `endpoints ${mode.endpoints}`;
-    note(`client.mode mode=${mode.kind} source=${mode.source} ${place}`);
+    note(`client.mode mode=${mode.kind} source=${mode.source} ${withoutSecrets(place)}`);
   }
   // Validated in inline mode too, so that a bad value fails early.
   const limits = timeLimits(input.flags, config);

@@ -1,5 +1,5 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
-import { numbered, plainText } from "../output/plain-text.ts";
+import { numbered, plainText, withoutSecrets } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
 
@@ -27,7 +27,8 @@ export interface Diagnosis {
   readonly warnings: number;
 }
 
-export function diagnosisOf(findings: readonly Finding[]): Diagnosis {
+export function diagnosisOf(found: readonly Finding[]): Diagnosis {
+  const findings = found.map((one) => ({ ...one, text: withoutSecrets(one.text) }));
   const count = (level: Level): number => findings.filter((one) => one.level === level).length;
   return { findings, failures: count("fail"), warnings: count("warn") };
 }

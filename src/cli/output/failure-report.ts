@@ -42,7 +42,7 @@ export function failureReport(error: unknown): FailureReport {
   }
   const exitCode = exitCodeOf(error);
   if (!(error instanceof LockdError)) {
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = withoutSecrets(error instanceof Error ? error.message : String(error));
     return {
       exitCode,
       text: `lockd: internal: ${plainLines(detail)}\n`,
@@ -52,7 +52,7 @@ export function failureReport(error: unknown): FailureReport {
   const next = nextStep(error);
   const api = error instanceof LockdApiError ? error : undefined;
   // `detail` is the message without its code prefix.
-  const detail = api === undefined ? error.message : api.detail || "no detail";
+  const detail = withoutSecrets(api === undefined ? error.message : api.detail || "no detail");
   const retryAfter = api?.retryAfterMs;
   // A server's detail is untrusted and kept to one line; local messages may have several.
   const shown = api === undefined ? plainLines(detail) : plainText(detail);
@@ -122,7 +122,7 @@ export function parseFailure(error: unknown, command: string): unknown {
   const near = unknown === undefined ? undefined : nearest(unknown, known);
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
   return new UsageError(
-    `${withoutSecrets(first)}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
+    `${first}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
     error,
   );
 }
