@@ -164,7 +164,7 @@ test("what cannot be a store is refused at open, with place and reason", async (
   db.exec("UPDATE meta SET value = 99 WHERE key = 'format'");
   db.close();
   await expect(refused(newer)).rejects.toMatchObject({ code: "store_version_unknown" });
-  for (const url of ["disk://", "disc:///x", "/tmp/x", "s3://h/b", "mem://x", "disk:///a/../b"]) {
+  for (const url of ["disk://", "disc:///x", "/tmp/x", "s3://h", "mem://x", "disk:///a/../b"]) {
     await expect(openStore(url, { gear: "shared" })).rejects.toMatchObject({
       code: "invalid_store",
     });
