@@ -227,7 +227,9 @@ export class StoreIndex implements NamespaceIndex {
    * the run catches up even under a steady write load.
    */
   async #catchUp(): Promise<void> {
-    const { terms, clock } = this.#parts;
+    const { store, terms, clock } = this.#parts;
+    // Notices a cache that was deleted, and the index with it.
+    if (store.log !== undefined) await store.log.cache?.saved();
     let since = await terms.cursor();
     let limit = changesPageMin;
     let pagesWhileClosing = 0;

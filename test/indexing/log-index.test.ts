@@ -1,5 +1,5 @@
 /** The index of a shared log: a server has one beside its cache, and commands scan. */
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { expect, test } from "vitest";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
@@ -57,4 +57,14 @@ test("it goes with the cache when the store was set back", async () => {
   expect(await second.candidates("n", open)).toEqual(["a", "b", "c"]);
   expect(existsSync(first.store.log?.cache?.directory ?? ".")).toBe(false);
   await close(second);
+});
+
+test("a deleted cache ends the store, so that its server starts anew", async () => {
+  const log = new CachedLog();
+  const server = await opened(log, "exclusive");
+  await server.index.flush("n");
+  rmSync(server.store.log?.cache?.directory ?? "", { recursive: true, maxRetries: 9 });
+  await expect(server.index.flush("n")).rejects.toMatchObject({ kind: "outdated" });
+  expect(server.store.log?.ended.aborted).toBe(true);
+  await close(server);
 });

@@ -236,6 +236,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   async #saved(): Promise<void> {
     this.#refuseWhenClosed();
+    if (!existsSync(this.#rows.path)) throw this.#lost(this.#replaced());
     if (this.#state?.mark !== this.mark) {
       await this.room();
       this.#refuseWhenClosed();
