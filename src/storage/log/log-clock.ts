@@ -12,6 +12,9 @@ const resolutionMs = 1_000;
 const backMsMax = 2_000;
 const driftMax = 0.15;
 
+/** A clock that is further ahead runs slower by this share, until the store's has caught up. */
+const slewShare = 0.01;
+
 export class LogClock implements Clock {
   readonly #machine: MachineClock;
   /** The log's time minus the machine's uptime. */
@@ -51,15 +54,19 @@ export class LogClock implements Clock {
     if (lastUpMs === undefined) {
       if (this.#baseMs < least || this.#baseMs > most) this.#baseMs = least + resolutionMs / 2;
     } else if (this.#baseMs < least) this.#baseMs = least;
-    // A larger step means that the store's clock was set back. Following would stop all leases.
-    else if (this.#baseMs - most <= backMsMax + driftMax * (upMs - lastUpMs)) {
-      this.#baseMs = Math.min(this.#baseMs, most);
+    else if (this.#baseMs > most) {
+      const sinceMs = upMs - lastUpMs;
+      // A large step means that the store's clock was set back. Following would stop all leases.
+      const isSmall = this.#baseMs - most <= backMsMax + driftMax * sinceMs;
+      this.#baseMs = isSmall ? most : this.#baseMs - slewShare * sinceMs;
     }
   }
 
   /** Never stays behind a frame of this time that the store has held for `ageMs`. */
   passed(frameTime: number, ageMs: number): void {
     const atLeastMs = frameTime + Math.max(0, ageMs - resolutionMs);
+    // A time that this clock has shown itself must not undo a correction made since.
+    if (atLeastMs <= this.#lastMs) return;
     this.#baseMs = Math.max(this.#baseMs, atLeastMs - this.upMs());
     this.#lastMs = Math.max(this.#lastMs, frameTime);
   }

@@ -24,7 +24,7 @@ import type { LogRequests } from "./log-requests.ts";
 import type { Replica } from "./replica.ts";
 
 /** Max frames that are read at once. */
-const windowMax = 32;
+export const windowMax = 32;
 
 /** What one life of a process keeps from line to line. */
 export interface LogNode {

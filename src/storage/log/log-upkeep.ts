@@ -8,6 +8,9 @@ import type { LogLine } from "./log-line.ts";
 /** The least weight of frames between two checkpoints: 16 small frames. */
 const intervalMin = 512 * 1024;
 
+/** A stopping owner does not wait for a larger checkpoint; its successor's claim makes one due. */
+const leavingBytesMax = 8 * 1024 * 1024;
+
 /** One kind of background work, of which one run at a time is enough. */
 class Chore {
   readonly #run: () => Promise<void>;
@@ -110,7 +113,10 @@ export class LogUpkeep {
  * key note changes, since commands learn both from its head.
  */
 function makesCheckpointDue(before: LogMark, after: LogMark, checkpointSize: number): boolean {
-  if (before.owner?.writer !== after.owner?.writer || before.keyNote !== after.keyNote) return true;
+  if (before.keyNote !== after.keyNote) return true;
+  if (before.owner?.writer !== after.owner?.writer) {
+    return after.owner !== undefined || checkpointSize <= leavingBytesMax;
+  }
   const interval = 2 ** Math.round(Math.log2(Math.max(intervalMin, 2 * checkpointSize)));
   return Math.floor(before.weight / interval) < Math.floor(after.weight / interval);
 }

@@ -1,10 +1,20 @@
 /** Opens a log: from the node's cache or the newest checkpoint, then frame by frame to its end. */
+import { orUndefined } from "../../api/or-undefined.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import type { Got } from "../blobs/blobs.ts";
 import { checkpointBlocks, checkpointHead } from "./checkpoint.ts";
 import { listCheckpoints } from "./clean-up.ts";
-import { beforeFirstFrame, checkpointPrefix, framePrefix, numberedName } from "./log-frame.ts";
-import { askFrames, LogLine, type LogNode } from "./log-line.ts";
+import {
+  beforeFirstFrame,
+  checkpointPrefix,
+  continues,
+  decodeLogFrame,
+  framePrefix,
+  type LogMark,
+  markAfter,
+  numberedName,
+} from "./log-frame.ts";
+import { askFrames, LogLine, type LogNode, windowMax } from "./log-line.ts";
 
 /** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
 const headBytes = 256 * 1024;
@@ -72,6 +82,7 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
     throw new LogOwned(line.label, head.mark.owner);
   }
   const tail = (from: number) => askFrames(requests, { from, count: firstWindow + 1 }, line.ended);
+  if (head !== undefined) await bringUpTo(line, head);
   // Behind an older cache, frames may be missing.
   if (line.mark.number >= Math.max(1, newest)) {
     const [last, ...next] = await tail(line.mark.number);
@@ -85,6 +96,27 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
   const [last, ...next] = await tail(newest);
   if (last !== undefined && line.accepts(last)) return next;
   throw line.lost(numberedName(framePrefix, newest));
+}
+
+/**
+ * Reads an older cache on to the newest checkpoint, if that is cheaper than loading it. Its frames
+ * may have been deleted and their numbers used again. But each names the one before it, so if the
+ * cache arrives at the checkpoint's own frame, all of them were the right ones.
+ */
+async function bringUpTo(line: LogLine, head: { mark: LogMark; size: number }): Promise<void> {
+  const { replica, requests } = line.node;
+  const { number, storeId, weight } = head.mark;
+  if (storeId !== line.mark.storeId || weight - line.mark.weight > 4 * head.size) return;
+  while (line.mark.number < number) {
+    await replica.room();
+    const from = line.mark.number + 1;
+    const count = Math.min(windowMax, number - line.mark.number);
+    for (const { blob } of await askFrames(requests, { from, count }, line.ended)) {
+      const frame = blob && orUndefined(() => decodeLogFrame(blob.bytes, ""));
+      if (blob === undefined || frame === undefined || !continues(line.mark, frame)) return;
+      replica.take(frame.entries, markAfter(line.mark, frame, blob.size));
+    }
+  }
 }
 
 async function readHead(line: LogLine) {

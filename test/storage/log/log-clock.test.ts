@@ -28,7 +28,17 @@ test("time goes on when the store's clock is set back, also for those who come l
   await log.run(() => write(first));
   await log.run(() => log.scheduler.sleep(60_000));
   const later = await log.run(() => log.command(-hourMs));
-  expect(first.log.clock.wallMs()).toBe(Math.floor(log.trueMs));
+  expect(log.trueMs - first.log.clock.wallMs()).toBeLessThan(5);
   expect(log.trueMs - later.log.clock.wallMs()).toBeGreaterThanOrEqual(0);
   expect(log.trueMs - later.log.clock.wallMs()).toBeLessThan(2_000);
+});
+
+test("a log that is ahead of its store runs a little slower until they agree", async () => {
+  const log = new TimedLog();
+  const { clock } = (await log.run(() => log.owner())).log;
+  log.storeAheadMs = -20_000;
+  await log.run(() => log.scheduler.sleep(100_000));
+  expect(log.trueMs - clock.wallMs()).toBeLessThan(1_100);
+  await log.run(() => log.scheduler.sleep(hourMs));
+  expect(Math.abs(log.trueMs + log.storeAheadMs - clock.wallMs())).toBeLessThan(1_100);
 });

@@ -62,8 +62,12 @@ export class TimedLog {
     return { ...this.requests, ms: this.scheduler.now - fromMs };
   }
 
-  async command(wallAheadMs = 0, catchesUp = true): Promise<LogStore> {
-    const line = await openLine(this.#node(wallAheadMs), { founding });
+  async command(
+    wallAheadMs = 0,
+    catchesUp = true,
+    replica = new MemoryReplica(),
+  ): Promise<LogStore> {
+    const line = await openLine({ ...this.#node(wallAheadMs), replica }, { founding });
     return new LogStore(new CommandWriter(line, catchesUp), { onClosed: async () => {} });
   }
 
