@@ -1,6 +1,6 @@
 /** The checks of `verify store` for a bucket of S3 or a container of Azure. */
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { probePrefix, StoreProbe } from "../log/create-once.ts";
+import { leftoverMs, probePrefix, StoreProbe } from "../log/create-once.ts";
 import type { Checked, CheckRun } from "../log/log-checks.ts";
 import { reach } from "../log/open-line.ts";
 import {
@@ -14,9 +14,6 @@ import {
 import type { AzureUrl, S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { S3Blobs } from "./s3-blobs.ts";
-
-/** A younger probe may belong to a check that is running, and would make that one fail. */
-const leftoverMs = 10 * 60_000;
 
 const minioHint =
   "MinIO on a single drive may lose acknowledged writes in a power cut, and fencing tokens " +

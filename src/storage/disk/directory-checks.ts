@@ -1,19 +1,21 @@
 /** The checks of `verify store` for a directory that holds a shared log, or is going to. */
 import { randomUUID } from "node:crypto";
-import { readFileSync, realpathSync } from "node:fs";
+import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
-import { StoreProbe } from "../log/create-once.ts";
+import { leftoverMs, StoreProbe } from "../log/create-once.ts";
 import type { Checked, CheckRun } from "../log/log-checks.ts";
 import { LogRequests } from "../log/log-requests.ts";
 import { runChecks, StoreUnfit, type Warning } from "../run-checks.ts";
 import { cleanUp, rootExists, rootWritable } from "./disk-checks.ts";
 
+const probeStart = ".lockd-verify-";
+
 export async function directoryChecks(directory: string, run: CheckRun): Promise<Checked> {
   const { requests, stored, leaseMs, signal } = run;
   // Beside the log, since the first blob within it would decide what kind of store this is.
-  const root = path.join(directory, `.lockd-verify-${randomUUID()}`);
+  const root = path.join(directory, probeStart + randomUUID());
   const blobs = new FileBlobs({ label: `disk://${directory}`, root, makeRoot: async () => {} });
   const probe = new StoreProbe(new LogRequests({ ...requests.ports, blobs }), { signal });
   const mounts = orUndefined(() => readFileSync("/proc/self/mountinfo", "utf8")) ?? "";
@@ -26,7 +28,7 @@ export async function directoryChecks(directory: string, run: CheckRun): Promise
       ["ClockSkew", async () => probe.clockSkew(leaseMs)],
       ["MountOptions", async () => mountOptions(mounts, realpathSync(directory))],
       ["StoredData", () => stored.check(signal)],
-      ["Cleanup", () => cleanUp(root)],
+      ["Cleanup", () => removeProbes(root)],
     ],
     (name, failed) =>
       failed === "RootWritable"
@@ -34,6 +36,18 @@ export async function directoryChecks(directory: string, run: CheckRun): Promise
         : failed === "RootExists" && name !== "Cleanup",
   );
   return { checks };
+}
+
+/** Also those of checks that were killed; one of another user may have to stay. */
+async function removeProbes(own: string): Promise<undefined> {
+  await cleanUp(own);
+  const directory = path.dirname(own);
+  const names = orUndefined(() => readdirSync(directory)) ?? [];
+  for (const name of names.filter((one) => one.startsWith(probeStart))) {
+    const probe = path.join(directory, name);
+    const ageMs = orUndefined(() => Date.now() - statSync(probe).mtimeMs) ?? 0;
+    if (ageMs > leftoverMs) await cleanUp(probe).catch(() => {});
+  }
 }
 
 /**

@@ -11,6 +11,9 @@ import { reach } from "./open-line.ts";
 
 export const probePrefix = "lockd-diagnostics/";
 
+/** A younger probe may belong to a check that is running, which would fail without it. */
+export const leftoverMs = 10 * 60_000;
+
 /** Stores tell whole seconds. */
 const resolutionMs = 1_000;
 

@@ -1,5 +1,5 @@
 /** `verify store` on buckets and shared directories. */
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
@@ -127,6 +127,7 @@ test("a store that never answers fails within the time limit", async (context) =
 test("checking an empty shared directory does not make it a store", async (context) => {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-verify-"));
   context.onTestFinished(() => rmSync(directory, { recursive: true }));
+  utimesSync(mkdtempSync(path.join(directory, ".lockd-verify-killed")), 0, 0);
   const { checks, passed } = await verifyStore(`disk://${directory}?shared=1`);
   expect(checks.map(({ name }) => name).join(" ")).toBe(
     "RootExists RootWritable ConditionalPut ClockSkew MountOptions StoredData Cleanup",
