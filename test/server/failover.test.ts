@@ -136,6 +136,15 @@ test("a server under the owner's --self owns the store at once", async (context)
   expect((await fleet.start({ self: "http://127.0.0.1:1" })).isActive()).toBe(true);
 });
 
+test("a live server that is pushed out by its namesake says so, and stays out", async (context) => {
+  const fleet = new Fleet(context);
+  const self = "http://127.0.0.1:1";
+  const [first, second] = [await fleet.start({ self }), await fleet.start({ self })];
+  expect(await acquire(first, "k")).toMatchObject(passive);
+  await until(() => first.said("ha.self.duplicate").length === 1);
+  expect((await acquire(second, "k")).status).toBe(200);
+});
+
 test("a server that cannot listen leaves its namesake alone", async (context) => {
   const fleet = new Fleet(context);
   const self = "http://127.0.0.1:1";

@@ -106,7 +106,7 @@ lockd_storage_retries_total counter storage_operation
 lockd_ha_active gauge
 lockd_ha_changes_total counter ha_state
 lockd_ha_frame gauge
-lockd_ha_standby_lag_ms_milliseconds gauge
+lockd_ha_standby_lag_milliseconds gauge
 lockd_tc_leader gauge
 lockd_tc_term gauge
 lockd_lsf_lag_ms_milliseconds gauge

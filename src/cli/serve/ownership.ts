@@ -246,6 +246,11 @@ export class Ownership implements Gate {
   #saw(seen: Occupied): void {
     if (this.#stopped !== undefined) return;
     const isNew = seen.detail !== this.#seen.detail;
+    const { node, telemetry } = this.#parts;
+    if (seen.owner?.node === node && seen.owner.writer !== this.#owner?.writer) {
+      const advice = "another server runs with the same --self; give each server its own";
+      telemetry.error(sys, "ha.self.duplicate", { self: node, advice });
+    }
     this.#seen = seen;
     this.#knowOwner(seen.owner);
     if (isNew) this.#logState();

@@ -111,32 +111,33 @@ async function newEngine(
   return { engine, indexBacklog: () => index.backlog() };
 }
 
+/** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
+async function targetOf(engine: Engine, store: Store, observers: Observers): Promise<ServedLockd> {
+  const { onlyRestorable, readRestoreMark, unfinished } = await import(
+    "../../engine/backup/restore-mark.ts"
+  );
+  const mark = await readRestoreMark(store);
+  if (mark === undefined || mark.isWhole) return await observers.lockd(engine);
+  const reason = (): Error => unfinished(store.label, mark);
+  const fields = { error: reason().message };
+  observers.telemetry.error("server.lifecycle.core", "restore.unfinished", fields);
+  return onlyRestorable(engine, reason);
+}
+
 /** Closing the result closes the store. @throws store errors */
 export async function openServedEngine(parts: EngineParts, taken: Store) {
   const { observers, random } = parts;
   const place = await openPlace(parts, taken);
   const { store, clock } = place;
-  const { onlyRestorable, readRestoreMark, unfinished } = await import(
-    "../../engine/backup/restore-mark.ts"
-  );
+  const { onlyRestorable } = await import("../../engine/backup/restore-mark.ts");
   let isRestoring = false;
   let isClosed = false;
   let open = await newEngine(parts, place, restore);
-  let lockd = await served().catch(async (error: unknown) => {
+  let lockd = await targetOf(open.engine, store, observers).catch(async (error: unknown) => {
     await open.engine.close();
     throw error;
   });
   const keys = store.encryption && (await watchKeys(store.encryption, parts.plan.encryption));
-
-  /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-  async function served(): Promise<ServedLockd> {
-    const mark = await readRestoreMark(store);
-    if (mark === undefined || mark.isWhole) return await observers.lockd(open.engine);
-    const reason = (): Error => unfinished(store.label, mark);
-    const fields = { error: reason().message };
-    observers.telemetry.error("server.lifecycle.core", "restore.unfinished", fields);
-    return onlyRestorable(open.engine, reason);
-  }
 
   /** Other requests are refused while a restore runs, and until one has succeeded. */
   async function restore(
@@ -159,7 +160,7 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
         // The ownership may have ended meanwhile, and nobody would close a new engine.
         if (!isClosed) {
           open = await newEngine(parts, place, restore);
-          lockd = await served();
+          lockd = await targetOf(open.engine, store, observers);
         }
       }
     } finally {

@@ -122,7 +122,7 @@ export const metricTable = {
   "lockd.ha.active": gauge([], "1 while this server owns its store"),
   "lockd.ha.changes": counter(["lockd_ha_state"], "times this server became active or passive"),
   "lockd.ha.frame": gauge([], "last frame of the shared log that this server knows"),
-  "lockd.ha.standby.lag_ms": {
+  "lockd.ha.standby.lag": {
     ...gauge([], "time since this standby saw the end of the shared log; 0 for the owner"),
     unit: "ms",
   },

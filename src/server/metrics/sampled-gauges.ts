@@ -58,7 +58,7 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   const ha = sources.ha?.();
   metrics.gauge("lockd.ha.active").set(lockd === undefined ? 0 : 1);
   metrics.gauge("lockd.ha.frame").set(ha?.frame ?? 0);
-  metrics.gauge("lockd.ha.standby.lag_ms").set(ha?.behindMs ?? 0);
+  metrics.gauge("lockd.ha.standby.lag").set(ha?.behindMs ?? 0);
   // A server coordinates only its own store.
   metrics.gauge("lockd.tc.leader").set(lockd === undefined ? 0 : 1);
   metrics.gauge("lockd.tc.term").set(0);
