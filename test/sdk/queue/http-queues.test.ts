@@ -178,7 +178,8 @@ describe("enqueue", () => {
     const { queues } = carrier([passive.url, active.url]);
     await queues.enqueue({ queue: "q" }, Buffer.from("x"));
     expect(active.requests).toHaveLength(1);
-    const error = await failureOf(queues.enqueue({ queue: "q" }, pieces("x")));
+    const fresh = carrier([passive.url, active.url]).queues;
+    const error = await failureOf(fresh.enqueue({ queue: "q" }, pieces("x".repeat(300_000))));
     expect((error as LockdError).code).toBe("node_passive");
     expect(active.requests).toHaveLength(1);
   });
