@@ -21,7 +21,7 @@ export function isLockedOut(finding: Finding): boolean {
 
 /**
  * Nothing for a store that is not there yet.
- * @param shared for a shared log: how to reach it, and whether a server owns it
+ * @param shared for a shared log: how to reach it, and whether calls go through a server
  */
 export async function encryptionFindings(
   url: string,
@@ -43,11 +43,12 @@ export async function encryptionFindings(
     const text = `${label} is plaintext, although there is a server bundle with a storage key`;
     return [warned(name, text, `stop its server, then ${encrypt}`)];
   }
-  if (
-    search !== undefined &&
-    !search.keys &&
-    (shared.isServed ?? (await storeSocket(url))?.listens)
-  ) {
+  const lacksKeys = search !== undefined && !search.keys;
+  // The machines of a bucket's clients are not meant to have the key.
+  if (lacksKeys && shared.isServed === true) {
+    return [fine(keyless, `${label} is encrypted; calls through its server need no key here`)];
+  }
+  if (lacksKeys && (await storeSocket(url))?.listens) {
     const text = `${label} is served, but not checked without its key: ${search.report}`;
     return [warned(keyless, text, "name its server's bundle with --bundle")];
   }

@@ -90,7 +90,8 @@ async function placeFindings(input: ConnectInput, version: string): Promise<Find
     const served = expandStoreUrl(settings.store.text.trim(), env);
     if (mode.kind === "server" || mode.storeUrl !== served) {
       const log = await logOptionsOf(served, config, env).catch(() => undefined);
-      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env), { log })));
+      const shared = { log, isServed: log !== undefined && mode.kind === "server" };
+      findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env), shared)));
     }
     if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
     const { encryption, ignored: bundle } = await inlineKeys(input, config);

@@ -6,6 +6,7 @@ import { reasonOf } from "../usage-error.ts";
 import { statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
+import { isRefusal } from "./server-findings.ts";
 import {
   checkFindings,
   logDirectoryFindings,
@@ -69,6 +70,9 @@ export async function ownerFindings({ owner }: LogFacts, askServer: AskServer): 
   const answers = await Promise.all(endpoints.map(askServer));
   const reached = answers.find(([first]) => first?.level !== "fail");
   if (reached !== undefined) return [fine(name, `${node}; commands go through it`), ...reached];
+  const refusal = answers.flat().find(isRefusal);
+  if (refusal !== undefined)
+    return [fine(name, `${node}; commands have to go through it`), refusal];
   const text = `${node} owns the log and cannot be reached, so commands here fail`;
   const fix =
     "if it was just killed, wait for its lease to end; else give it a --self that this " +

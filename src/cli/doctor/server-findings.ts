@@ -17,6 +17,8 @@ const latencyMsWarn = 250;
 /** A standby reads along once a second. */
 const behindMsWarn = 5_000;
 
+const refusing = " cannot be used: ";
+
 const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
 
 export interface ServerToExamine {
@@ -78,6 +80,11 @@ export function roleFinding(label: string, status: HaStatus): Finding[] {
   ];
 }
 
+/** True for the finding about a server that is there, but does not accept this client. */
+export function isRefusal({ level, text }: Finding): boolean {
+  return level === "fail" && text.includes(refusing);
+}
+
 export function failureFinding(label: string, error: unknown): Finding {
   const code = error instanceof LockdError ? error.code : "";
   if (code === "namespace_forbidden") {
@@ -85,9 +92,11 @@ export function failureFinding(label: string, error: unknown): Finding {
   }
   const entry = errorEntry(code);
   if (entry?.exit === exitCodes.denied) {
-    const verify = "lockd auth verify client --in BUNDLE, here and on the server";
-    const fix = code === "tls_fatal" ? verify : entry.next;
-    return failed("server", `${label} cannot be used: ${reasonOf(error)}`, fix);
+    const bundleFix = reasonOf(error).includes("no client bundle found")
+      ? "copy a client bundle from the server's machine, and name it with --bundle"
+      : "lockd auth verify client --in BUNDLE, here and on the server";
+    const fix = code === "tls_fatal" ? bundleFix : entry.next;
+    return failed("server", `${label}${refusing}${reasonOf(error)}`, fix);
   }
   // Something listens there, so there is nothing to start.
   if (
