@@ -1,6 +1,6 @@
 /** Types shared by the calls of simulated clients, and their answers reduced for the checkers. */
 import { createHash } from "node:crypto";
-import type { BodyOut, LeaseAddress } from "../../src/api/lockd.ts";
+import type { LeaseAddress } from "../../src/api/lockd.ts";
 import type { Files } from "./files.ts";
 
 /** A lease as its holder knows it. */
@@ -29,7 +29,7 @@ export interface Answer {
   readonly file?: string;
 }
 
-export async function wholeBody(body: BodyOut): Promise<Uint8Array> {
+export async function wholeBody(body: Uint8Array | AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   if (body instanceof Uint8Array) return body;
   const parts: Uint8Array[] = [];
   for await (const part of body) parts.push(part);

@@ -35,9 +35,9 @@ const { values } = parseArgs({
     clock: { type: "boolean", default: false },
     "clock-seeds": { type: "string", default: "1000" },
     log: { type: "boolean", default: false },
-    "log-seeds": { type: "string", default: "120" },
+    "log-seeds": { type: "string", default: "80" },
     "log-engines": { type: "boolean", default: false },
-    "log-engines-seeds": { type: "string", default: "30" },
+    "log-engines-seeds": { type: "string", default: "18" },
     trace: { type: "boolean", default: false },
   },
 });

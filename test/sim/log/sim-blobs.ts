@@ -8,6 +8,7 @@ import type {
   Created,
   Got,
 } from "../../../src/storage/blobs/blobs.ts";
+import { wholeBody } from "../answer.ts";
 import type { SimProcess } from "../process.ts";
 import type { Rng } from "../rng.ts";
 import type { Scheduler } from "../scheduler.ts";
@@ -55,9 +56,7 @@ export class SimBlobs implements Blobs {
 
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
     const { bucket, troubles, rng, note, hasEndlessUploads } = this.#parts;
-    const bytes = Buffer.concat(
-      body instanceof Uint8Array ? [body] : await Array.fromAsync(body.open()),
-    );
+    const bytes = Buffer.from(await wholeBody(body instanceof Uint8Array ? body : body.open()));
     if (troubles.strikes("refused")) throw new StoreFailure("full", "the bucket is full");
     const isSlow = !name.startsWith("log/") && troubles.strikes("upload-slow");
     const isEndless = hasEndlessUploads && name.startsWith("checkpoint/");
