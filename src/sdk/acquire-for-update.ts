@@ -7,7 +7,7 @@ import { pause } from "../host/pause.ts";
 import { acquireLease } from "./acquire.ts";
 import { anySignal, callOptions, isTransient, limitedSignal } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
-import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { Snapshot } from "./once-body.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
 import { Session, SessionWithState } from "./session.ts";
@@ -172,7 +172,7 @@ function isCausedBy(thrown: unknown, reason: unknown): boolean {
 
 /** Failures after which a new attempt may succeed. */
 function isWorthRerun(error: unknown): boolean {
-  if (error instanceof LeaseLostError) return true;
+  if (error instanceof LeaseLostError || isOwnConflict(error)) return true;
   return isTransient(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
 }
 

@@ -193,3 +193,9 @@ export class HeldLease {
 export function isOutcomeUnknown(error: unknown): boolean {
   return error instanceof LockdError && error.outcomeUnknown;
 }
+
+/** True if a change was repeated after a lost answer, and may have met its own first attempt. */
+export function isOwnConflict(error: unknown): boolean {
+  if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
+  return error.code === "version_conflict" || error.code === "etag_mismatch";
+}

@@ -214,6 +214,17 @@ describe("acquireForUpdate", () => {
     expect(await failureOf(advancing(clock, thrown))).toBe(own);
   });
 
+  it.each([true, false])("reruns after a conflict with a lost answer: %s", async (isLost) => {
+    const { client, lockd, clock } = sessionFixture();
+    const details = { status: 409, outcomeUnknown: isLost };
+    lockd.lose("update", apiErrorOf("version_conflict", "at version 1", details));
+    const update = client.acquireForUpdate(request, async (context) => {
+      await context.save((await context.loadOr(0)) + 1);
+    });
+    await Promise.allSettled([advancing(clock, update)]);
+    expect(await client.loadOr("orders/1", 0)).toBe(isLost ? 1 : 0);
+  });
+
   it("does not run the handler again when a lost answer turns out to be a commit", async () => {
     const { client, lockd, clock } = sessionFixture();
     lockd.lose("release", lostAnswer());

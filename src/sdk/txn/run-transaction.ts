@@ -4,7 +4,7 @@ import { pause, untilAborted } from "../../host/pause.ts";
 import { type Outcome, tooBusy } from "../acquire-for-update.ts";
 import { callOptions, defaultOwner, limitedSignal, positiveMs } from "../call-options.ts";
 import { isRetryable } from "../error-tests.ts";
-import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
+import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { Call } from "../types.ts";
 import { mintTxnId } from "./own-txn.ts";
@@ -82,7 +82,7 @@ const rerunCodes: ReadonlySet<string> = new Set([
 ]);
 
 function isWorthRerun(error: unknown): boolean {
-  if (error instanceof LockdTimeoutError) return true;
+  if (error instanceof LockdTimeoutError || isOwnConflict(error)) return true;
   if (error instanceof LockdApiError && rerunCodes.has(error.code)) return true;
   return isRetryable(error);
 }
