@@ -157,7 +157,7 @@ test.concurrent("an owner that lives beyond reach is named", async (context) => 
   expect(String(error)).toContain(`owned by far-away at ${endpoint}, which is running`);
 });
 
-test.concurrent("sessions and subscriptions move to the next server", async (context) => {
+test.concurrent("sessions and streams move to the next server", async (context) => {
   const fleet = new Fleet(context);
   const [a, b, c] = [await fleet.start(), await fleet.start(), await fleet.start()];
   const client = createClient({ endpoints: [a.url, b.url, c.url], httpTimeoutMs: 60_000 });
@@ -170,6 +170,9 @@ test.concurrent("sessions and subscriptions move to the next server", async (con
     await value.ack();
     return text;
   };
+  const watching = (async () => {
+    for await (const { available } of client.watch("idle")) if (available) return;
+  })();
   await client.enqueue("jobs", "1");
   expect(await next()).toBe("1");
 
@@ -182,6 +185,8 @@ test.concurrent("sessions and subscriptions move to the next server", async (con
   fleet.skip(leaseMs + 2_000);
   await client.enqueue("jobs", "3");
   expect(await third).toBe("3");
+  await client.enqueue("idle", "4");
+  await watching;
   expect(session.signal.aborted).toBe(false);
   await session.save({ isKept: true });
   await session.release();
