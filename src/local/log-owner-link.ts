@@ -26,6 +26,10 @@ const stoppingMs = 3_000;
 /** One that writes and answers as passive may be starting, for this long. */
 const startingMs = 30_000;
 
+/** How long a process without the store's key waits for a claim: after a lost owner, or else. */
+const successorMs = 8_000;
+const standbyMs = 1_500;
+
 /** The user is told of a wait that may be longer than the usual lease. */
 const quietWaitMsMax = 15_000;
 
@@ -52,6 +56,9 @@ export class LogOwnerLink implements OwnerLink {
   readonly #options: LogLinkOptions;
   readonly #closing = new AbortController();
   #approach: OwnerApproach | undefined;
+  #hadOwner = false;
+  /** When the log was first and last seen free, since it last had an owner. */
+  #seenFree: { readonly sinceMs: number; readonly atMs: number } | undefined;
 
   constructor(options: LogLinkOptions) {
     this.#options = options;
@@ -68,13 +75,27 @@ export class LogOwnerLink implements OwnerLink {
     return "broken";
   }
 
-  refused(error: LockdError): number | LockdError {
+  refused(error: LockdError, elapsedMs: number): number | LockdError {
+    if (error.code === "store_encrypted") return this.#withoutKey(error, elapsedMs);
     const owned = storeFailureIn(error);
-    // An owner whose checkpoint is still on its way shows only at the end of the log.
-    const lacksKey = error.code === "store_encrypted" && !this.wasFree;
-    if (!(owned instanceof LogOwned) && !lacksKey) return error;
-    if (this.lockd === undefined) this.#begin(owned instanceof LogOwned ? owned.owner : undefined);
+    if (!(owned instanceof LogOwned)) return error;
+    if (this.lockd === undefined) this.#begin(owned.owner);
     return 0;
+  }
+
+  /** Only a server can help then, and a free log may be about to be claimed by a standby. */
+  #withoutKey(error: LockdError, elapsedMs: number): number | LockdError {
+    if (this.lockd !== undefined) return 0;
+    const { sinceMs = 0, atMs = -Infinity } = this.#seenFree ?? {};
+    const isRecent = this.#options.clock.monotonicMs() - atMs <= elapsedMs;
+    if (!isRecent || atMs - sinceMs < (this.#hadOwner ? successorMs : standbyMs)) {
+      this.#begin(undefined);
+      return lookSoonMs;
+    }
+    if (!this.#hadOwner) return error;
+    const detail = "the store's server has gone and none has taken over; start one";
+    const message = `${detail}, or name a server bundle: ${error.message}`;
+    return failure("store_unavailable", message, { cause: error });
   }
 
   async close(): Promise<void> {
@@ -126,6 +147,8 @@ export class LogOwnerLink implements OwnerLink {
   #free(): void {
     this.#leave();
     this.wasFree = true;
+    const atMs = this.#options.clock.monotonicMs();
+    this.#seenFree = { sinceMs: this.#seenFree?.sinceMs ?? atMs, atMs };
   }
 
   #leave(): void {
@@ -142,6 +165,8 @@ export class LogOwnerLink implements OwnerLink {
       return this.#approach !== approach;
     });
     this.#approach = approach;
+    this.#hadOwner = true;
+    this.#seenFree = undefined;
     return approach;
   }
 

@@ -6,6 +6,7 @@ import { createClient } from "../../src/index.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 import type { LocalLockdOptions } from "../../src/local/local-options.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
+import { encodeKeyNote, newKeyNote } from "../../src/storage/encryption/key-note.ts";
 import { LogStandby } from "../../src/storage/log/log-standby.ts";
 import { openNode } from "../../src/storage/log/open-log.ts";
 import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
@@ -34,11 +35,14 @@ function program(context: TestContext, blobs: Blobs, more: Partial<LocalLockdOpt
 }
 
 /** An owner without a server, which says that it is at these endpoints. */
-async function claimed(context: TestContext, blobs: Blobs, endpoints: string[]) {
+async function claimed(context: TestContext, blobs: Blobs, endpoints: string[], writer?: string) {
   const url = parseStoreUrl(store) as LogUrl;
   const node = await openNode(url, { gear: "exclusive", log: { ports: { blobs } } });
   const claim = { node: "far-away", endpoints, leaseMs };
-  const owned = await new LogStandby(node, node.founding).take(claim, node.close);
+  const owned = await new LogStandby(
+    { ...node, writer: writer ?? node.writer },
+    node.founding,
+  ).take(claim, node.close);
   if (owned instanceof LogOwned) throw owned;
   context.onTestFinished(() => owned.close());
   return owned;
@@ -120,6 +124,34 @@ test.concurrent("a lease and a waiter outlast owners that come, stop and die", a
   await releasing;
   expect(holder.routes.at(-1)).toContain("no server owns it");
   expect((await waiting).fencingToken).toBe(2);
+});
+
+test.concurrent("a program without the key waits for the owner's successor", async (context) => {
+  const fleet = new Fleet(context);
+  const a = await fleet.start();
+  const { lockd, routes } = program(context, fleet.blobs);
+  const lease = addressOf(await lockd.acquire(terms));
+  await a.stop();
+  // From here on the store counts as encrypted, and the next owner is a server over memory.
+  const between = await claimed(context, fleet.blobs, []);
+  const active = { id: "0123456789abcdef", bytes: Buffer.alloc(32) };
+  const note = newKeyNote(active.id, { isConverting: false });
+  await between.replaceKeyNote(encodeKeyNote(note, { active, retired: [] }));
+  await between.close();
+  const serverOptions = { writer: "next" };
+  const next = await startRealServer({ serverOptions });
+  context.onTestFinished(next.stop);
+  let looks = 0;
+  const { list } = fleet.blobs;
+  fleet.blobs.list = (...given) => {
+    looks += 1;
+    return list.apply(fleet.blobs, given);
+  };
+  const renewing = refusal(lockd.keepAlive(lease));
+  await Promise.race([renewing, until(() => looks >= 4)]);
+  await claimed(context, fleet.blobs, [next.url], "next");
+  expect(await renewing).toBe("lease_required");
+  expect(routes.at(-1)).toContain(next.url);
 });
 
 test.concurrent("another server at the owner's address gets nothing to do", async (context) => {
