@@ -1,6 +1,5 @@
 /** The settings of a shared store, from flags, environment and config file. */
-import type { BlobSettings } from "../../storage/blobs/blob-settings.ts";
-import type { RetryPolicy } from "../../storage/log/log-ports.ts";
+import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
 import type { LoadedConfig } from "../connection/config-file.ts";
 import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 import { UsageError } from "../usage-error.ts";

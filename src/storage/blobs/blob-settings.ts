@@ -1,4 +1,10 @@
-import type { RetryPolicy } from "../log/log-ports.ts";
+/** How requests are repeated after a failure that may pass. */
+export interface RetryPolicy {
+  readonly attempts: number;
+  readonly baseDelayMs: number;
+  readonly maxDelayMs: number;
+  readonly multiplier: number;
+}
 
 /** How to reach a bucket. Whatever is left out comes from `env`, or has a default. */
 export interface BlobSettings {

@@ -2,6 +2,7 @@
 import type { MachineClock } from "../../engine/ports/clock.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
+import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 
 export interface LogTimes {
@@ -26,14 +27,6 @@ export const logTimes: LogTimes = {
   cleanUpEveryMs: 10 * minuteMs,
   contentSweepEveryMs: 24 * 60 * minuteMs,
 };
-
-/** How requests are repeated after a failure that may pass. */
-export interface RetryPolicy {
-  readonly attempts: number;
-  readonly baseDelayMs: number;
-  readonly maxDelayMs: number;
-  readonly multiplier: number;
-}
 
 export interface LogPorts {
   readonly blobs: Blobs;

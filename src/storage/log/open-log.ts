@@ -2,13 +2,14 @@
 import { failure } from "../../api/errors.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
 import { silentTelemetry } from "../../engine/ports/telemetry.ts";
+import type { RetryPolicy } from "../blobs/blob-settings.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
 import { askFrames, type LogNode } from "./log-line.ts";
-import { type LogPorts, logTimes, type RetryPolicy } from "./log-ports.ts";
+import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { certain, LogStandby } from "./log-standby.ts";
 import { LogStore } from "./log-store.ts";
