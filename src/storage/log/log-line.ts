@@ -20,7 +20,7 @@ import {
   markAfter,
   numberedName,
 } from "./log-frame.ts";
-import type { LogRequests } from "./log-requests.ts";
+import type { LogRequests, Patience } from "./log-requests.ts";
 import type { Replica } from "./replica.ts";
 
 /** Max frames that are read at once. */
@@ -107,10 +107,11 @@ export class LogLine {
   /**
    * Reads on until nothing is there.
    * @param first answers about the next numbers, if they were asked for already
+   * @param attempts for a caller that will soon look again anyway
    * @throws StoreFailure
    */
-  async follow(first?: readonly Got[]): Promise<void> {
-    for (let answers = first ?? (await this.#ask(1)); ; ) {
+  async follow(first?: readonly Got[], attempts = Infinity): Promise<void> {
+    for (let answers = first ?? (await this.#ask(1, attempts)); ; ) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob }] of answers.entries()) {
         this.refuseUntrusted(at);
@@ -118,7 +119,7 @@ export class LogLine {
         else if (answers.slice(index).every((later) => !later.blob)) return this.#sawEnd(at);
         else this.#learn(await this.#passedOver());
       }
-      answers = await this.#ask(Math.min(2 * answers.length, windowMax));
+      answers = await this.#ask(Math.min(2 * answers.length, windowMax), attempts);
     }
   }
 
@@ -200,9 +201,13 @@ export class LogLine {
     return new StoreFailure("corrupt", `${place} is missing or was replaced: ${why}`);
   }
 
-  async #ask(count: number): Promise<Got[]> {
+  async #ask(count: number, attempts: number): Promise<Got[]> {
     await this.node.replica.room();
-    return askFrames(this.node.requests, { from: this.mark.number + 1, count }, this.ended);
+    return askFrames(
+      this.node.requests,
+      { from: this.mark.number + 1, count, attempts },
+      this.ended,
+    );
   }
 
   /** The next frame, when a later one was found: it was created meanwhile, or it is lost. */
@@ -259,10 +264,10 @@ export class LogLine {
 /** Asks for several numbers at once. */
 export function askFrames(
   requests: LogRequests,
-  { from, count }: { readonly from: number; readonly count: number },
+  { from, count, ...patience }: { readonly from: number; readonly count: number } & Patience,
   signal?: AbortSignal,
 ): Promise<Got[]> {
   const ask = (_: unknown, at: number): Promise<Got> =>
-    requests.get(numberedName(framePrefix, from + at), undefined, { signal });
+    requests.get(numberedName(framePrefix, from + at), undefined, { ...patience, signal });
   return Promise.all(Array.from({ length: count }, ask));
 }

@@ -7,6 +7,9 @@ import { LogStore } from "./log-store.ts";
 import { type OpenLineOptions, openLine } from "./open-line.ts";
 import { OwnerWriter } from "./owner-writer.ts";
 
+/** Longer pauses between attempts would delay a takeover when the store is back. */
+const lookAttemptsMax = 2;
+
 export class LogStandby {
   readonly #node: LogNode;
   readonly #founding: OpenLineOptions["founding"];
@@ -30,7 +33,7 @@ export class LogStandby {
     assert(!this.#isOwning, "the store of the last ownership is closed first");
     const known = this.#line;
     try {
-      if (known?.ended.aborted === false) await known.follow();
+      if (known?.ended.aborted === false) await known.follow(undefined, lookAttemptsMax);
     } catch (error) {
       if (!(error instanceof StoreFailure) || error.kind !== "outdated") throw error;
     }

@@ -1,7 +1,7 @@
 /** What work on a shared log costs, in requests and in virtual time, at 20 ms a request. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { LogOwned } from "../../../src/engine/ports/store.ts";
+import { LogOwned, StoreFailure } from "../../../src/engine/ports/store.ts";
 import { TimedLog } from "./timed-log.ts";
 
 const asked = { owner: "worker", ttlSeconds: 30, blockSeconds: -1 };
@@ -123,4 +123,13 @@ test("an owner that gives the log up is followed at the next look", async () => 
   expect(await log.run(() => standby.take(claim))).toBeInstanceOf(LogOwned);
   await log.run(() => first.close());
   expect(await log.run(() => standby.take(claim))).not.toBeInstanceOf(LogOwned);
+});
+
+test("a standby does not sit out long pauses while the store is away", async () => {
+  const log = new TimedLog();
+  const standby = log.standby();
+  await log.run(() => standby.follow());
+  vi.spyOn(log.blobs, "get").mockRejectedValue(new StoreFailure("unavailable", "away"));
+  const { get } = await log.measure(() => expect(standby.follow()).rejects.toThrow("away"));
+  expect(get).toBe(2);
 });
