@@ -124,8 +124,9 @@ async function measure(title: string, url: string, env: object): Promise<void> {
 class Missing extends Error {}
 
 try {
+  // The server's own work and timers add about 3 ms.
   if (onlyStore !== "minio") {
-    const slow = await startProgram(path.join(import.meta.dirname, "support/slow-s3.ts"), ["20"]);
+    const slow = await startProgram(path.join(import.meta.dirname, "support/slow-s3.ts"), ["17"]);
     await measure("S3 at 20 ms", slow.url, new S3Server().env).finally(() => slow.stop());
   }
   if (onlyStore !== "slow") {

@@ -200,7 +200,9 @@ describe("over HTTP", () => {
     async function* once(): AsyncGenerator<Uint8Array> {
       yield Buffer.from("four");
     }
-    const error = await failureOf(lockd.attachments.attach({ ...lease, name: "f" }, once()));
+    // The first client has learnt which endpoint serves.
+    const { attachments } = carrier([broken.url, good.url]);
+    const error = await failureOf(attachments.attach({ ...lease, name: "f" }, once()));
     expect(error).toMatchObject({ code: "transport", outcomeUnknown: true });
     expect(good.requests).toHaveLength(1);
   });

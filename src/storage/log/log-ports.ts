@@ -16,6 +16,8 @@ export interface LogTimes {
   readonly cleanUpEveryMs: number;
   /** How often all content is listed, to find uploads that were never finished. */
   readonly contentSweepEveryMs: number;
+  /** How many times rarer an owner's checkpoints may be: commands call it and read no frames. */
+  readonly ownedSpacing: number;
 }
 
 const minuteMs = 60_000;
@@ -26,6 +28,7 @@ export const logTimes: LogTimes = {
   keepMs: 60 * minuteMs,
   cleanUpEveryMs: 10 * minuteMs,
   contentSweepEveryMs: 24 * 60 * minuteMs,
+  ownedSpacing: 16,
 };
 
 export interface LogPorts {

@@ -58,10 +58,12 @@ export class LogUpkeep {
   /** To be called after each frame of this node, with the mark before it. */
   appended(before: LogMark): void {
     const { mark, checkpoint, node } = this.#line;
-    const isDue = makesCheckpointDue(before, mark, checkpoint.size);
+    const { times } = node.requests.ports;
+    const least = intervalMin * (mark.owner === undefined ? 1 : times.ownedSpacing);
+    const isDue = makesCheckpointDue(before, mark, checkpoint.size, least);
     if (isDue) this.#checkpoints.due();
     const nowMs = node.requests.clock.monotonicMs();
-    const isTime = nowMs - this.#cleanedMs > node.requests.ports.times.cleanUpEveryMs;
+    const isTime = nowMs - this.#cleanedMs > times.cleanUpEveryMs;
     // Short commands clean up only along with a checkpoint, or many would do it at once.
     if (!isTime && !(isDue && this.#hasLeftovers)) return;
     this.#cleanedMs = nowMs;
@@ -112,11 +114,16 @@ export class LogUpkeep {
  * beginning, so that all nodes agree on whose frame it was. One is also due when the owner or the
  * key note changes, since commands learn both from its head.
  */
-function makesCheckpointDue(before: LogMark, after: LogMark, checkpointSize: number): boolean {
+function makesCheckpointDue(
+  before: LogMark,
+  after: LogMark,
+  checkpointSize: number,
+  least: number,
+): boolean {
   if (before.keyNote !== after.keyNote) return true;
   if (before.owner?.writer !== after.owner?.writer) {
     return after.owner !== undefined || checkpointSize <= leavingBytesMax;
   }
-  const interval = 2 ** Math.round(Math.log2(Math.max(intervalMin, 2 * checkpointSize)));
+  const interval = 2 ** Math.round(Math.log2(Math.max(least, 2 * checkpointSize)));
   return Math.floor(before.weight / interval) < Math.floor(after.weight / interval);
 }

@@ -74,7 +74,7 @@ test("an idle server costs less than ten cents a day, and its log stays short", 
   const { create, list, get } = await log.measure(() => log.scheduler.sleep(hours * 3_600_000));
   const dollars = ((create + list) * 5 + get * 0.4) / 1e6;
   expect((dollars * 24) / hours).toBeLessThan(0.1);
-  expect(log.blobs.objects.size).toBeLessThan((1.3 * create) / hours);
+  expect(log.blobs.objects.size).toBeLessThan((1.7 * create) / hours);
 });
 
 test("commands alone clean up after themselves, and each needs few round trips", async () => {
