@@ -213,7 +213,7 @@ export const errorRegistry = {
   ),
   store_owned: unavailable(
     "a server owns this store and cannot be reached from here",
-    "talk to that server with --server",
+    "name that server with --server, and its client certificate with --bundle",
     { retryable: false },
   ),
   store_full: unavailable(
@@ -246,7 +246,7 @@ export const errorRegistry = {
   store_unusable: local(
     exitCodes.unavailable,
     "the store cannot be opened",
-    "check path, permissions and space with `lockd verify store`",
+    "find the cause with `lockd verify store`",
   ),
   store_version_unknown: local(
     exitCodes.unavailable,

@@ -357,7 +357,8 @@ export class LogOwned extends StoreFailure {
   readonly seen: { readonly freeInMs: number; readonly frame: number } | undefined;
 
   constructor(label: string, owner: LogOwner, seen?: LogOwned["seen"]) {
-    const where = owner.endpoints.length === 0 ? "" : ` at ${owner.endpoints.join(", ")}`;
+    const others = owner.endpoints.filter((endpoint) => endpoint !== owner.node);
+    const where = others.length === 0 ? "" : ` at ${others.join(", ")}`;
     super("owned", `${label} is owned by ${owner.node}${where}`);
     this.owner = owner;
     this.seen = seen;
