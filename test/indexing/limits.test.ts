@@ -161,8 +161,8 @@ describe("when a server publishes", () => {
     expect((await index.status("default")).pending).toBe(1);
     expect(await found()).toEqual([]);
     await indexed.clock.advance(10_000);
-    await until(async () => expect(await found()).toEqual(["one"]));
-    expect((await index.status("default")).pending).toBe(0);
+    await until(async () => expect((await index.status("default")).pending).toBe(0));
+    expect(await found()).toEqual(["one"]);
     await indexed.put("default:two", '{"a":1}');
     for (let commits = 0; commits < 2_000; commits += 1) index.noteCommit("default");
     await indexed.clock.advance(1);
