@@ -1,22 +1,19 @@
-import { createHash, randomBytes, randomFillSync } from "node:crypto";
-import { hostname } from "node:os";
-import { isMainThread } from "node:worker_threads";
+import { randomBytes, randomFillSync } from "node:crypto";
 import { v7 } from "uuid";
 import type { Random } from "../engine/ports/random.ts";
 import { XidSource } from "../ids/xid.ts";
 
-/** The same for all processes of a host, so that ids of one machine sort together. */
-function machineBytes(): Uint8Array {
-  if (!isMainThread) return randomBytes(3);
-  return createHash("sha256").update(hostname()).digest().subarray(0, 3);
-}
-
+/**
+ * Each call gives a source of ids of its own. An xid's fields for machine and process are drawn at
+ * random: host name and process id are the same for two clients in one program, and often for two
+ * containers, and such sources mint the same ids as soon as their counters meet.
+ */
 export function systemRandom(): Random {
+  const drawn = randomBytes(8);
   const source = new XidSource({
     nowMs: Date.now,
-    machine: machineBytes(),
-    process: isMainThread ? process.pid : randomBytes(2).readUInt16BE(),
-    counter: randomBytes(3).readUIntBE(0, 3),
+    origin: drawn.subarray(0, 5),
+    counter: drawn.readUIntBE(5, 3),
   });
   const rng = randomPool();
   return {

@@ -1,6 +1,6 @@
 /**
- * xids: 12 bytes as 20 characters of lower-case base32hex. Seconds (4 bytes, big-endian), machine
- * (3), process (2), counter (3); an id sorts after all earlier ones of its process. Why lockd mints
+ * xids: 12 bytes as 20 characters of lower-case base32hex. Seconds (4 bytes, big-endian), origin
+ * (5), counter (3); an id sorts after all earlier ones of its source. Why lockd mints
  * them itself is explained in docs/decisions/0001-own-xid.md.
  */
 
@@ -9,10 +9,8 @@ const counterMask = 0xff_ffff;
 
 export interface XidSourceOptions {
   readonly nowMs: () => number;
-  /** 3 bytes; random in worker threads, which share host and process id. */
-  readonly machine: Uint8Array;
-  /** 16 bits. */
-  readonly process: number;
+  /** 5 bytes that no other source has. */
+  readonly origin: Uint8Array;
   /** First counter value (24 bits); random in production. */
   readonly counter: number;
 }
@@ -45,9 +43,7 @@ export class XidSource {
 
   constructor(options: XidSourceOptions) {
     this.#nowMs = options.nowMs;
-    this.#bytes.set(options.machine.subarray(0, 3), 4);
-    this.#bytes[7] = (options.process >> 8) & 0xff;
-    this.#bytes[8] = options.process & 0xff;
+    this.#bytes.set(options.origin.subarray(0, 5), 4);
     this.#counter = options.counter & counterMask;
   }
 

@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 // @ts-expect-error the library has no types
 import Xid from "xid-js";
+import { systemRandom } from "../../src/host/random.ts";
 import { encodeXid, XidSource } from "../../src/ids/xid.ts";
 
 const alphabet = "0123456789abcdefghijklmnopqrstuv";
@@ -18,10 +19,10 @@ function bytesOf(text: string): Buffer {
   return Buffer.from(bits.toString(16).padStart(24, "0"), "hex");
 }
 
-const machine = Buffer.from([1, 2, 3]);
+const origin = Buffer.from([1, 2, 3, 0xab, 0xcd]);
 
 function source(nowMs: () => number, counter = 0): XidSource {
-  return new XidSource({ nowMs, machine, process: 0xabcd, counter });
+  return new XidSource({ nowMs, origin, counter });
 }
 
 test("a known test vector is encoded correctly", () => {
@@ -39,6 +40,11 @@ test("any 12 bytes come back, in the right form, and sort as their bytes do", ()
       expect(Math.sign(textA < textB ? -1 : textA > textB ? 1 : 0)).toBe(Buffer.compare(a, b));
     }),
   );
+});
+
+test("sources of one process differ in more than their counters, which may meet", () => {
+  const origins = Array.from({ length: 20 }, () => bytesOf(systemRandom().xid()).readUIntBE(4, 5));
+  expect(new Set(origins).size).toBe(20);
 });
 
 test("100 000 ids have the form, never repeat and always rise", () => {
