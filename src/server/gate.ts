@@ -17,6 +17,9 @@ export interface KnownOwner {
   readonly replaced: AbortSignal;
 }
 
+/** What came of handing a request on: `unsent` if nothing was sent or read. */
+export type Forwarded = "answered" | "unanswered" | "unsent";
+
 /** Decides for each request whether this server may answer it. Its promises never reject. */
 export interface Gate {
   /** Undefined, at once or after a wait, if this server owns the store and is up to date. */

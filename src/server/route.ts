@@ -15,6 +15,8 @@ export interface Endpoint {
   /** The name in logs, metrics and traces; the calls of one path share it. */
   readonly name: string;
   readonly run: Route["run"];
+  /** Whether a request with this method can change something. */
+  readonly changes: (method: string) => boolean;
 }
 
 /** The endpoints of these routes by their paths; several of one path are told apart by method. */
@@ -29,13 +31,14 @@ function endpointOf(routes: readonly Route[]): Endpoint {
   if (routes.some((route) => route.operation.access === undefined)) {
     throw new RangeError(`${operation.path} has no access rule`);
   }
-  if (operation.methods === undefined) return { name, run };
+  if (operation.methods === undefined) return { name, run, changes: () => operation.changes };
   const byMethod = new Map(
     routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),
   );
   const allow = [...byMethod.keys()].join(", ");
   return {
     name,
+    changes: (method) => byMethod.get(method)?.operation.changes === true,
     run: async (exchange) => {
       const route = byMethod.get(exchange.request.method ?? "");
       if (route === undefined) methodNotAllowed(exchange, allow);

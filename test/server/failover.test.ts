@@ -2,8 +2,9 @@
 import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import path from "node:path";
-import { expect, type TestContext, test } from "vitest";
+import { expect, type TestContext, test, vi } from "vitest";
 import { reachableAt } from "../../src/cli/serve/ha-plan.ts";
+import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { createClient } from "../../src/index.ts";
 import { TestCa } from "../support/certificates.ts";
 import { Fleet, leaseMs, type Member, planOf } from "../support/fleet.ts";
@@ -105,6 +106,22 @@ test("servers outlive an outage of the store", async (context) => {
   expect(metrics).not.toContain("lockd_lease_active{");
   only.link.isCut = false;
   await until(async () => (await acquire(only, "k")).json.error === "waiting");
+});
+
+test("a request that is sent to the store again is counted", async (context) => {
+  const fleet = new Fleet(context);
+  await fleet.start();
+  const retry = { "storage-retry-attempts": "3", "storage-retry-base-delay": "1ms" };
+  const standby = await fleet.start({ ...retry, "metrics-listen": "127.0.0.1:0" });
+  const scrape = async () =>
+    (await call(`${standby.said("metrics.listening")[0]?.address}/metrics`)).text;
+  expect(await scrape()).not.toContain("lockd_storage_retries_total{");
+  vi.spyOn(fleet.blobs, "get").mockRejectedValueOnce(new StoreFailure("unavailable", "slow down"));
+  expect(await acquire(standby, "k")).toMatchObject(passive);
+  await until(() => standby.said("storage transient error").length > 0);
+  expect(await scrape()).toContain(
+    'lockd_storage_retries_total{lockd_storage_operation="get"} 1\n',
+  );
 });
 
 test("takeover: 2 s after a stop, lease and 2 s after a kill", async (context) => {

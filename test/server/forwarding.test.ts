@@ -1,7 +1,7 @@
 /** `--ha concurrent`: a passive server hands requests on to the owner. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, type RequestListener } from "node:http";
+import { createServer, type IncomingMessage, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -73,16 +73,31 @@ test("a request is handed on once at most", async (context) => {
   expect(await call(`${standby.url}/v1/acquire`, again)).toMatchObject(passive);
 });
 
-test("an owner that dies gives node_passive only if nothing was sent", async (context) => {
+test("an owner that dies gives node_passive only if nothing was changed", async (context) => {
   const { fleet, impostor, standby } = await behindImpostor(context, ({ socket }) =>
     socket.destroy(),
   );
   const acquire = () => call(`${standby.url}/v1/acquire`, acquiring("k"));
   await expect(acquire()).rejects.toMatchObject({ code: "UND_ERR_SOCKET" });
+  const settings = `${standby.url}/v1/namespace`;
+  await expect(call(settings, { body: "{}" })).rejects.toMatchObject({ code: "UND_ERR_SOCKET" });
+  expect(await call(settings)).toMatchObject(passive);
+  expect(await call(`${standby.url}/v1/query`, { body: "{}" })).toMatchObject(passive);
   impostor.close();
   expect(await acquire()).toMatchObject(passive);
   fleet.skip(leaseMs + 2_000);
   await until(async () => (await acquire()).status === 200);
+});
+
+test("a read that hangs at a replaced owner is refused, not run without its body", async (context) => {
+  const arrived = Promise.withResolvers<IncomingMessage>();
+  const { fleet, standby } = await behindImpostor(context, arrived.resolve);
+  const query = call(`${standby.url}/v1/query`, { body: "{}" });
+  const { socket } = await arrived.promise;
+  fleet.skip(leaseMs + 2_000);
+  await until(standby.isActive);
+  socket.destroy();
+  expect(await query).toMatchObject({ ...passive, headers: { "retry-after": "1" } });
 });
 
 test("the connection to the owner is kept", async (context) => {

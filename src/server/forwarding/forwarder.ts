@@ -8,7 +8,7 @@ import { ownerPath } from "../../api/owner-path.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../../security/bundle.ts";
 import { ClientGone, type Exchange } from "../exchange.ts";
-import type { KnownOwner } from "../gate.ts";
+import type { Forwarded, KnownOwner } from "../gate.ts";
 import { type HttpRequest, isHttp2 } from "../http-messages.ts";
 import { headerBytesMax } from "../limits.ts";
 import type { Peer } from "../tls/client-trust.ts";
@@ -61,15 +61,14 @@ export class Forwarder {
   }
 
   /**
-   * False if the owner cannot be reached; nothing has been sent or read then. A later failure cuts
-   * the client's connection, as if it had called the owner itself: the call may have taken effect.
+   * An answer that breaks off cuts the client's connection, as if it had called the owner itself.
    * @throws ClientGone, node_passive
    */
-  async forward(exchange: Exchange, owner: KnownOwner): Promise<boolean> {
+  async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
     // Without TLS the owner would not check the caller's rights.
     const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
-    if (endpoint === undefined) return false;
+    if (endpoint === undefined) return "unsent";
     const sent = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
     const cut = (): void => void sent.destroy();
@@ -81,10 +80,12 @@ export class Forwarder {
     owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });
     exchange.response.once("close", cut);
     try {
-      if (!(await this.#connected(sent))) return false;
+      if (!(await this.#connected(sent))) return "unsent";
       sendBody(exchange.request, sent, over.signal);
-      await relay(await answer, exchange, owner);
-      return true;
+      const begun = await answer;
+      if (begun === undefined) return "unanswered";
+      await relay(begun, exchange, owner);
+      return "answered";
     } finally {
       exchange.response.off("close", cut);
       over.abort();
@@ -164,12 +165,12 @@ function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSig
 }
 
 async function relay(
-  answer: http.IncomingMessage | undefined,
+  answer: http.IncomingMessage,
   exchange: Exchange,
   { writer }: KnownOwner,
 ): Promise<void> {
   const { request, response } = exchange;
-  if (answer === undefined || response.destroyed) clientGone();
+  if (response.destroyed) clientGone();
   let left = Number(answer.headers["content-length"]);
   const isShortRefusal = answer.statusCode === 404 && left <= refusalBytesMax;
   const whole = isShortRefusal ? await buffer(answer).catch(clientGone) : undefined;
