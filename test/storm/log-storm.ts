@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openLockd } from "../../src/index.ts";
-import { checkpointPrefix, framePrefix, numberOfName } from "../../src/storage/log/log-frame.ts";
+import { checkpointPrefix, framePrefix, numberOfName } from "../../src/storage/log/log-objects.ts";
 import { logTimes } from "../../src/storage/log/log-ports.ts";
 import { Rng } from "../sim/rng.ts";
 import { type S3Call, type S3Fault, S3Server } from "../support/s3-server.ts";

@@ -9,7 +9,8 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { ExactReads } from "../../bytes/exact-reads.ts";
 import { type ObjectPage, StoreFailure } from "../../engine/ports/store.ts";
 import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
-import { decodeHeaded, encodeHeaded, type LogMark } from "./log-frame.ts";
+import type { LogMark } from "./log-frame.ts";
+import { decodeHeaded, encodeHeaded } from "./log-objects.ts";
 
 const magic = "LKCHECK";
 const blockBytes = 64 * 1024;

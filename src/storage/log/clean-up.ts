@@ -2,7 +2,7 @@
  * Deletes the frames and checkpoints that nobody can need any more. What may be deleted once may be
  * deleted for ever, so any number of nodes may do this at once, and as late as they like.
  */
-import { checkpointPrefix, framePrefix, numberedName, numberOfName } from "./log-frame.ts";
+import { checkpointPrefix, framePrefix, numberedName, numberOfName } from "./log-objects.ts";
 import type { LogRequests, Patience } from "./log-requests.ts";
 
 export interface ListedCheckpoints {

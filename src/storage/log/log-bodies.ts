@@ -22,8 +22,9 @@ import {
   readParts,
   writeParts,
 } from "./body-parts.ts";
-import { type LogFrame, numberedName } from "./log-frame.ts";
+import type { LogFrame } from "./log-frame.ts";
 import type { LogLine } from "./log-line.ts";
+import { numberedName } from "./log-objects.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { bufferBytesMaxDefault, type UploadMemory } from "./part-buffer.ts";
 import type { StillRecords } from "./replica.ts";

@@ -1,19 +1,8 @@
-/**
- * A frame of the shared log, and what it does to the log's state. Its object is `LKFRAME`, a format
- * byte, and one frame of entries. The first entry has no name and holds the head, as JSON.
- */
+/** A frame of the shared log, and what it does to the log's state. */
 import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
+import type { JournalEntry } from "../frames/entry-frame.ts";
+import { decodeHeaded, encodeHeaded, fromNewerLockd } from "./log-objects.ts";
 
-export const framePrefix = "log/";
-export const checkpointPrefix = "checkpoint/";
-
-/** Names are padded, so that a listing shows them in order. */
-const numberDigits = 15;
-
-const format = 1;
-export const magicBytes = 8;
 const frameMagic = "LKFRAME";
 const kinds = ["found", "plans", "claim", "release"] as const;
 
@@ -64,16 +53,6 @@ export const beforeFirstFrame: LogMark = {
   storeId: "",
 };
 
-export function numberedName(prefix: string, number: number): string {
-  return prefix + String(number).padStart(numberDigits, "0");
-}
-
-/** Undefined for a name that lockd did not make. */
-export function numberOfName(prefix: string, name: string): number | undefined {
-  const number = Number(name.slice(prefix.length));
-  return number > 0 && numberedName(prefix, number) === name ? number : undefined;
-}
-
 export function encodeLogFrame({ entries, ...head }: LogFrame): Buffer {
   return encodeHeaded(frameMagic, head, entries);
 }
@@ -83,33 +62,6 @@ export function decodeLogFrame(bytes: Buffer, place: string): LogFrame {
   const { head, entries } = decodeHeaded<Omit<LogFrame, "entries">>(frameMagic, bytes, place);
   if (!kinds.includes(head.kind)) throw fromNewerLockd(place, `the kind ${head.kind}`);
   return { ...head, entries };
-}
-
-/** The beginning that frames and checkpoints share. */
-export function encodeHeaded(magic: string, head: object, more: readonly JournalEntry[]): Buffer {
-  const first = { name: "", seq: 0, bytes: Buffer.from(JSON.stringify(head)) };
-  const frame = encodeFrame([first, ...more], format);
-  return Buffer.concat([Buffer.from(magic), Buffer.of(format), frame]);
-}
-
-/** @throws StoreFailure "corrupt" */
-export function decodeHeaded<Head>(magic: string, bytes: Buffer, place: string) {
-  if (bytes.length < magicBytes || bytes.toString("latin1", 0, magic.length) !== magic) {
-    throw new StoreFailure("corrupt", `${place} was not written by lockd`);
-  }
-  const found = bytes[magic.length];
-  if (found !== format) throw fromNewerLockd(place, `format ${found}`);
-  const frame = decodeFrame(bytes, magicBytes, format);
-  const first = frame?.entries[0]?.bytes;
-  if (frame === undefined || first === undefined) {
-    throw new StoreFailure("corrupt", `${place} is damaged: its checksum does not fit`);
-  }
-  const head = JSON.parse(Buffer.from(first).toString()) as Head;
-  return { head, entries: frame.entries.slice(1), end: frame.end };
-}
-
-function fromNewerLockd(place: string, what: string): StoreFailure {
-  return new StoreFailure("corrupt", `${place} has ${what}, which only a newer lockd knows`);
 }
 
 /** False for a frame of another log, as in a bucket that was mixed up or half replicated. */

@@ -14,12 +14,11 @@ import {
   type Draft,
   decodeLogFrame,
   encodeLogFrame,
-  framePrefix,
   type LogFrame,
   type LogMark,
   markAfter,
-  numberedName,
 } from "./log-frame.ts";
+import { framePrefix, numberedName } from "./log-objects.ts";
 import type { LogRequests, Patience } from "./log-requests.ts";
 import type { Replica } from "./replica.ts";
 

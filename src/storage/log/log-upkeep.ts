@@ -2,8 +2,9 @@
 import { sizeOfBody } from "../blobs/blobs.ts";
 import { cleanUp } from "./clean-up.ts";
 import type { LogBodies } from "./log-bodies.ts";
-import { checkpointPrefix, type LogMark, numberedName } from "./log-frame.ts";
+import type { LogMark } from "./log-frame.ts";
 import type { LogLine } from "./log-line.ts";
+import { checkpointPrefix, numberedName } from "./log-objects.ts";
 
 /** The least weight of frames between two checkpoints: 16 small frames. */
 const intervalMin = 512 * 1024;

@@ -6,15 +6,13 @@ import { checkpointBlocks, checkpointHead } from "./checkpoint.ts";
 import { listCheckpoints } from "./clean-up.ts";
 import {
   beforeFirstFrame,
-  checkpointPrefix,
   continues,
   decodeLogFrame,
-  framePrefix,
   type LogMark,
   markAfter,
-  numberedName,
 } from "./log-frame.ts";
 import { askFrames, LogLine, type LogNode, windowMax } from "./log-line.ts";
+import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
 
 /** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
 const headBytes = 256 * 1024;

@@ -2,8 +2,8 @@
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { messageOf, StoreUnfit, type Warning } from "../run-checks.ts";
-import { framePrefix, numberedName, numberOfName } from "./log-frame.ts";
 import type { LogLine, LogNode } from "./log-line.ts";
+import { framePrefix, numberedName, numberOfName } from "./log-objects.ts";
 import { LogStore } from "./log-store.ts";
 import { LogWriter } from "./log-writer.ts";
 import { openLine } from "./open-line.ts";

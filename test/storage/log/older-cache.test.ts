@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import { framePrefix, numberedName } from "../../../src/storage/log/log-frame.ts";
+import { framePrefix, numberedName } from "../../../src/storage/log/log-objects.ts";
 import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
 import { TimedLog } from "./timed-log.ts";
 
