@@ -21,6 +21,10 @@ export function serialOf({ serialNumber }: X509Certificate): string {
   return normalSerial(serialNumber.replace(/^-/, "")) ?? serialNumber;
 }
 
+export function fingerprintOf({ fingerprint256 }: X509Certificate): string {
+  return fingerprint256.replaceAll(":", "").slice(0, 16).toLowerCase();
+}
+
 /** The subject on one line, most specific part first; OpenSSL has escaped control characters. */
 export function subjectOf({ subject }: X509Certificate): string {
   // Node gives undefined for an empty subject, whatever its types say.

@@ -38,6 +38,8 @@ export interface OpenLastingOptions {
    * time, and tells in `oldestFrame` how far it got.
    */
   readonly erasesOldData?: boolean;
+  /** Exclusive gear on a local disk: what its claim tells a standby, as `LogClaim.cas` does. */
+  readonly cas?: readonly string[] | undefined;
 }
 
 /**

@@ -10,7 +10,8 @@ import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { Gear } from "./lasting-store.ts";
 
-export interface OpenStoreOptions extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice"> {
+export interface OpenStoreOptions
+  extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice" | "cas"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
 

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { failure, LockdApiError } from "../api/errors.ts";
 import type { LogClaim, LogOwner, LogStatus } from "../engine/ports/shared-log.ts";
 import { LogOwned, type Store } from "../engine/ports/store.ts";
+import type { OwnerClaim } from "./disk/ownership.ts";
 import {
   foundingNoteOf,
   type OpenStoreOptions,
@@ -20,6 +21,8 @@ type StandbyOptions = Omit<OpenStoreOptions, "gear">;
 export interface Occupied {
   /** Says who. */
   readonly detail: string;
+  /** The owner's CAs when it took the store, if it has said. */
+  readonly cas?: LogClaim["cas"];
   /** Only a shared log has these. */
   readonly owner?: LogOwner;
   readonly freeInMs?: number | undefined;
@@ -33,7 +36,7 @@ export interface Standby {
   check(leaseMs: number): Promise<void>;
   /**
    * Looks once, and takes the store if it is free; closing the store gives it up again. One call
-   * at a time. Only a shared log records the claim.
+   * at a time. A local store records only the CAs of the claim.
    * @throws as `openStore`
    */
   take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
@@ -74,16 +77,16 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
   return {
     place,
     check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
-    async take() {
+    async take({ cas }) {
       if ((await placeOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }
       try {
-        return { store: await openStore(url, { ...options, gear: "exclusive" }) };
+        return { store: await openStore(url, { ...options, gear: "exclusive", cas }) };
       } catch (error) {
         if (!isOwned(error)) throw error;
-        return { detail: error.detail };
+        return { detail: error.detail, cas: (error.cause as OwnerClaim | undefined)?.cas };
       }
     },
     status: () => undefined,
@@ -122,7 +125,8 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
     if (node.replica.mark.keyNote !== unlockedNote) await readAndUnlock();
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
-    return { detail: taken.message, owner: taken.owner, freeInMs: taken.seen?.freeInMs };
+    const { message: detail, owner, seen } = taken;
+    return { detail, owner, cas: owner.cas, freeInMs: seen?.freeInMs };
   }
 
   return {

@@ -1,4 +1,5 @@
 /** Several servers on one store: who answers, and how the store changes hands. */
+import { randomUUID } from "node:crypto";
 import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import path from "node:path";
@@ -217,6 +218,28 @@ test.for(["log", "disk"])(
     expect((await fleet.start(right)).isActive()).toBe(false);
   },
 );
+
+test.for(["log", "disk"])("a standby of another CA warns, once (%s)", async (kind, context) => {
+  const directory = directoryOf(context);
+  const fleet = new Fleet(context);
+  const start = (pem?: string) => {
+    const bundle = path.join(directory, `${randomUUID()}.pem`);
+    writeFileSync(bundle, pem ?? "", { mode: 0o600 });
+    const store = kind === "disk" && { store: `disk://${directory}/store` };
+    return fleet.start({ ...store, ...(pem && { bundle }), "disable-storage-encryption": "true" });
+  };
+  const warningsOf = async (pem?: string) => (await start(pem)).said("ha.ca.mismatch");
+  const [ca, next] = [await TestCa.make(), await TestCa.make()];
+  const [ours, theirs] = [(await ca.server()).pem, (await next.server()).pem];
+  await start(ours);
+  const advice = expect.stringContaining("lockd auth new server");
+  expect(await warningsOf(theirs)).toMatchObject([{ level: "warn", advice }]);
+  expect(await warningsOf(ours)).toEqual([]);
+  expect(await warningsOf(`${theirs}${ca.issued.certificate}`)).toEqual([]);
+  const plain = await start();
+  expect(await acquire(plain, "k")).toMatchObject(passive);
+  expect(plain.said("ha.ca.mismatch")).toMatchObject([{ ca: "no TLS", advice }]);
+});
 
 test("on a disk the standby waits for the lock, then takes the socket", async (context) => {
   const directory = directoryOf(context);

@@ -4,7 +4,7 @@ import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { certificatesIn } from "../../security/bundle.ts";
-import { subjectOf } from "../../security/certificate.ts";
+import { fingerprintOf, subjectOf } from "../../security/certificate.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { Flags, outputIn } from "../flags.ts";
@@ -24,10 +24,6 @@ export const trustFlags = {
 export const reloadNote = "note: a running server reads the trust directory again on SIGHUP";
 
 const publicFile = { mode: 0o644, durable: true } as const;
-
-function fingerprintOf({ raw }: X509Certificate): string {
-  return hash("sha256", raw).slice(0, 16);
-}
 
 export function entryOf(certificate: X509Certificate) {
   const subject = subjectOf(certificate);

@@ -47,3 +47,22 @@ function selfOf(text: string): string | undefined {
 export function reachableAt(endpoint: string): string {
   return endpoint.replace(/^(https?:\/\/)(0\.0\.0\.0|\[::\])(?=:)/, `$1${hostname()}`);
 }
+
+/**
+ * The fields of a warning if the owner's clients could not use this standby. It is no refusal: a
+ * leaked CA is replaced this way, and the owner may have reloaded its bundle since its claim.
+ */
+export function caMismatch(own: readonly string[], owners: readonly string[] | undefined) {
+  if (owners === undefined || own.length + owners.length === 0) return undefined;
+  if (own.some((ca) => owners.includes(ca))) return undefined;
+  const fix =
+    owners.length === 0
+      ? "start this server with --disable-mtls"
+      : "give this server a --bundle from the owner's CA (lockd auth new server)";
+  return {
+    ca: own.join() || "no TLS",
+    owner_ca: owners.join() || "no TLS",
+    effect: "the owner's clients will fail once this server takes over",
+    advice: `unless you are changing the CA, ${fix}`,
+  };
+}

@@ -12,7 +12,7 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import type { Elsewhere, Gate, KnownOwner } from "../../server/gate.ts";
 import type { Occupied, Standby } from "../../storage/standby.ts";
 import { reasonOf } from "../usage-error.ts";
-import type { HaPlan } from "./ha-plan.ts";
+import { caMismatch, type HaPlan } from "./ha-plan.ts";
 import type { ServedEngine } from "./served-engine.ts";
 
 const lookEveryMs = 1_000;
@@ -33,6 +33,8 @@ export interface OwnershipParts {
   readonly plan: HaPlan;
   /** The name in this server's claims. */
   readonly node: string;
+  /** Fingerprints of this server's CAs; none without TLS. */
+  readonly cas: () => readonly string[];
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly openEngine: (store: Store) => Promise<ServedEngine>;
@@ -225,8 +227,9 @@ export class Ownership implements Gate {
   }
 
   async #take(): Promise<void> {
-    const { standby, plan, node, openEngine } = this.#parts;
-    const taken = await standby.take({ node, endpoints: this.#endpoints, leaseMs: plan.leaseMs });
+    const { standby, plan, node, cas, openEngine } = this.#parts;
+    const claim = { node, endpoints: this.#endpoints, leaseMs: plan.leaseMs, cas: cas() };
+    const taken = await standby.take(claim);
     this.#lastFailure = undefined;
     if (!("store" in taken)) return this.#saw(taken);
     this.#hasStore = true;
@@ -246,11 +249,13 @@ export class Ownership implements Gate {
   #saw(seen: Occupied): void {
     if (this.#stopped !== undefined) return;
     const isNew = seen.detail !== this.#seen.detail;
-    const { node, telemetry } = this.#parts;
+    const { node, cas, telemetry } = this.#parts;
     if (seen.owner?.node === node && seen.owner.writer !== this.#owner?.writer) {
       const advice = "another server runs with the same --self; give each server its own";
       telemetry.error(sys, "ha.self.duplicate", { self: node, advice });
     }
+    const mismatch = isNew ? caMismatch(cas(), seen.cas) : undefined;
+    if (mismatch !== undefined) telemetry.warn(sys, "ha.ca.mismatch", mismatch);
     this.#seen = seen;
     this.#knowOwner(seen.owner);
     if (isNew) this.#logState();

@@ -5,7 +5,12 @@ import { type Clock, pause } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { parseServerBundle, type ServerBundle, tlsOptionsOf } from "../../security/bundle.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
-import { expiryWarningMs, identityOf, mayBeUsedFor } from "../../security/certificate.ts";
+import {
+  expiryWarningMs,
+  fingerprintOf,
+  identityOf,
+  mayBeUsedFor,
+} from "../../security/certificate.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { invalidBundle } from "../../security/pem.ts";
 import { readTrustDirectory, type TrustFile } from "../../security/trust-directory.ts";
@@ -55,6 +60,10 @@ export class ServerCertificates {
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
       denied: new Set([...this.#bundle.denylist, ...this.#listed]),
     };
+  }
+
+  caFingerprints(): readonly string[] {
+    return this.#bundle.cas.map(fingerprintOf);
   }
 
   /** For the gauges. */

@@ -91,6 +91,7 @@ class Node {
       plan: haOn(place, plan, telemetry),
       // Process ids repeat in containers, and only `--self` may name a predecessor.
       node: plan.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
+      cas: () => certificates?.caFingerprints() ?? [],
       openEngine: (store) => openServedEngine(parts, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });

@@ -9,6 +9,8 @@ export interface LogClaim {
   readonly endpoints: readonly string[];
   /** How long it may be silent before others go on without it. */
   readonly leaseMs: number;
+  /** Fingerprints of its CAs; none without TLS. Commands and older servers do not say. */
+  readonly cas?: readonly string[] | undefined;
 }
 
 export interface LogOwner extends LogClaim {

@@ -123,9 +123,13 @@ async function recover(directory: string, rows: SqliteRows): Promise<void> {
   await recoverJournal({ directory, rows });
 }
 
-async function recoverAndClaim(directory: string, rows: SqliteRows): Promise<void> {
+async function recoverAndClaim(
+  directory: string,
+  rows: SqliteRows,
+  cas?: readonly string[],
+): Promise<void> {
   await whenFree(() => recover(directory, rows));
-  const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000) };
+  const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas };
   await whenFree(() => writeClaim(rows, claim));
 }
 
@@ -162,7 +166,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<La
   try {
     const reason = whyNoDatabase(directory, await fileSystemOf(directory));
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
-    await recoverAndClaim(directory, rows);
+    await recoverAndClaim(directory, rows, options.cas);
     rows.checkpoint();
     if (options.erasesOldData === true) {
       await (await import("./erase-old-data.ts")).eraseOldData(directory, rows);

@@ -19,6 +19,7 @@ const placeKey = "place";
 export interface OwnerClaim {
   readonly pid: number;
   readonly startedAtUnix: number;
+  readonly cas?: readonly string[] | undefined;
 }
 
 /** The lock that says a process is alive; held until `release` or the end of the process. */
@@ -69,10 +70,10 @@ export function refuseWhenOwned(rows: SqliteRows): void {
   throw new StoreFailure("owned", `${path.dirname(rows.path)} is owned by process ${claim.pid}`);
 }
 
-/** @throws store_owned */
+/** A store_owned, with the claim as its cause. */
 export function ownedElsewhere(directory: string, claim: OwnerClaim | undefined): Error {
   const who = claim === undefined ? "another process" : `the server with process id ${claim.pid}`;
-  return failure("store_owned", `${directory} is owned by ${who}`);
+  return failure("store_owned", `${directory} is owned by ${who}`, { cause: claim });
 }
 
 /**
