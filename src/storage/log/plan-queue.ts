@@ -49,7 +49,7 @@ export class PlanQueue {
   /** Callers that the last frame answered or kept waiting, and how long it took. */
   #expected = 0;
   #tripMs = 0;
-  #gathered: AbortController | undefined;
+  #gathered: (() => void) | undefined;
 
   constructor(line: LogLine) {
     this.#line = line;
@@ -72,7 +72,7 @@ export class PlanQueue {
     this.#queuedBytes += bytes;
     return new Promise((resolve, reject) => {
       this.#queued.push({ ...wish, plan, bytes, resolve, reject });
-      if (this.#queued.length >= this.#expected) this.#gathered?.abort();
+      if (this.#queued.length >= this.#expected) this.#gathered?.();
     });
   }
 
@@ -86,8 +86,11 @@ export class PlanQueue {
     for (let count = 0; count < this.#queued.length; ) {
       count = this.#queued.length;
       if (count >= this.#expected || clock.monotonicMs() >= untilMs) return;
-      this.#gathered = new AbortController();
-      await ports.pause(gatherQuietMs, this.#gathered.signal).catch(() => {});
+      // The pause is left to run out: aborting it would build two errors for each frame.
+      await new Promise<void>((resolve) => {
+        this.#gathered = resolve;
+        void ports.pause(gatherQuietMs).then(resolve);
+      });
       this.#gathered = undefined;
     }
   }
