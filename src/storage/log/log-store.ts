@@ -3,19 +3,17 @@ import { within } from "../../engine/ports/clock.ts";
 import type { SharedLog } from "../../engine/ports/shared-log.ts";
 import {
   type ApplyResult,
-  type ChangePage,
-  type NamePage,
   type ObjectPage,
   type ObjectStream,
   type PageOptions,
   type Plan,
   type Snapshot,
   type StoreCapabilities,
-  type StoredObject,
   StoreFailure,
   type StreamPage,
 } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
+import { RecordStore, type Records } from "../record-store.ts";
 import { LogBodies, ownPrefix } from "./log-bodies.ts";
 import type { LogFrame, LogMark } from "./log-frame.ts";
 import { LogUpkeep } from "./log-upkeep.ts";
@@ -25,18 +23,17 @@ import type { Replica, StillRecords } from "./replica.ts";
 /** How long closing waits for a checkpoint or clean-up, each time. */
 const upkeepWaitMs = 10_000;
 
-export class LogStore implements LastingStore {
-  readonly label: string;
+export class LogStore extends RecordStore implements LastingStore {
   readonly capabilities: StoreCapabilities;
   readonly log: SharedLog;
   oldestFrame: number | undefined;
   readonly #writer: LogWriter;
   readonly #replica: Replica;
+  readonly #records: Records;
   readonly #bodies: LogBodies;
   readonly #upkeep: LogUpkeep;
   readonly #onClosed: () => Promise<void>;
   #keyNote: string | undefined;
-  #closed: Promise<void> | undefined;
 
   /** @param parts `beforeClaim` is the mark before an owner's claim */
   constructor(
@@ -44,7 +41,7 @@ export class LogStore implements LastingStore {
     parts: { readonly beforeClaim?: LogMark; readonly onClosed: () => Promise<void> },
   ) {
     const { line } = writer;
-    this.label = line.label;
+    super(line.label);
     this.capabilities = { exclusive: writer.isOwner, watch: false };
     this.log = {
       cache: line.node.replica.cache,
@@ -55,6 +52,7 @@ export class LogStore implements LastingStore {
     };
     this.#writer = writer;
     this.#replica = line.node.replica;
+    this.#records = withoutOwn(this.#replica);
     this.#bodies = new LogBodies(writer);
     this.#upkeep = new LogUpkeep(line, this.#bodies);
     this.#onClosed = parts.onClosed;
@@ -69,7 +67,7 @@ export class LogStore implements LastingStore {
   }
 
   async replaceKeyNote(keyNote: string): Promise<void> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     await this.#writer.flush({ keyNote });
     this.#keyNote = keyNote;
   }
@@ -80,41 +78,13 @@ export class LogStore implements LastingStore {
     this.oldestFrame = await this.#upkeep.cleanUp();
   }
 
-  get(name: string, signal?: AbortSignal): Promise<StoredObject | undefined> {
-    return this.#read(() => this.#replica.get(name), signal);
-  }
-
-  getMany(
-    names: readonly string[],
-    signal?: AbortSignal,
-  ): Promise<readonly (StoredObject | undefined)[]> {
-    return this.#read(() => this.#replica.getMany(names), signal);
-  }
-
-  list(prefix: string, options: PageOptions): Promise<NamePage> {
-    return this.#read(() => {
-      const page = this.#replica.list(prefix, options);
-      if (prefix !== "") return page;
-      const names = page.names.filter((name) => !name.startsWith(ownPrefix));
-      return { names, more: page.more && hasMore(this.#replica, page.names.at(-1)) };
-    });
-  }
-
-  scan(prefix: string, options: PageOptions): Promise<ObjectPage> {
-    return this.#read(() => scanned(this.#replica, prefix, options));
-  }
-
-  changesSince(cursor: string | undefined, limit: number): Promise<ChangePage> {
-    return this.#read(() => this.#replica.changesSince(cursor, limit));
-  }
-
   async apply(plan: Plan): Promise<ApplyResult> {
-    this.#refuseWhenClosed();
+    this.refuseWhenClosed();
     return this.#writer.apply(plan);
   }
 
   getStream(name: string, signal?: AbortSignal): Promise<ObjectStream | undefined> {
-    return this.#read(() => this.#bodies.read(name), signal);
+    return this.#withBodies(() => this.#bodies.read(name), signal);
   }
 
   /** The body is durable at once; other nodes find it from this node's next frame on. */
@@ -123,19 +93,19 @@ export class LogStore implements LastingStore {
     source: AsyncIterable<Uint8Array>,
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
-    return this.#read(() => this.#bodies.write(name, source, signal), signal);
+    return this.#withBodies(() => this.#bodies.write(name, source, signal), signal);
   }
 
   deleteStream(name: string): Promise<void> {
-    return this.#read(() => this.#bodies.delete(name));
+    return this.#withBodies(() => this.#bodies.delete(name));
   }
 
   listStreams(prefix: string, options: PageOptions): Promise<StreamPage> {
-    return this.#read(() => this.#bodies.list(prefix, options));
+    return this.#withBodies(() => this.#bodies.list(prefix, options));
   }
 
   async snapshot(): Promise<Snapshot> {
-    await this.#read(() => this.#bodies.settle());
+    await this.#withBodies(() => this.#bodies.settle());
     const letGo = this.#bodies.hold();
     let still: StillRecords | undefined = await this.#replica.still().catch((error: unknown) => {
       letGo();
@@ -156,12 +126,7 @@ export class LogStore implements LastingStore {
     };
   }
 
-  close(): Promise<void> {
-    this.#closed ??= this.#close();
-    return this.#closed;
-  }
-
-  async #close(): Promise<void> {
+  protected async finish(): Promise<void> {
     const { line } = this.#writer;
     const { clock, ports } = line.node.requests;
     const upkeep = (): Promise<void> => within(clock, upkeepWaitMs, this.#upkeep.done());
@@ -181,16 +146,20 @@ export class LogStore implements LastingStore {
     await this.#onClosed();
   }
 
-  /** Once the line has ended, the replica may belong to another. */
-  async #read<T>(look: () => T | Promise<T>, signal?: AbortSignal): Promise<T> {
-    signal?.throwIfAborted();
-    this.#refuseWhenClosed();
+  protected read<T>(look: (records: Records) => T): T | Promise<T> {
     const behind = this.#writer.current();
-    if (behind !== undefined) {
-      await behind;
+    if (behind === undefined) return look(this.#records);
+    return behind.then(() => {
+      // Once the line has ended, the replica may belong to another.
       this.#writer.line.ended.throwIfAborted();
-    }
-    return look();
+      return look(this.#records);
+    });
+  }
+
+  /** The log's own records say where bodies are, so using those is a read too. */
+  async #withBodies<T>(use: () => T | Promise<T>, signal?: AbortSignal): Promise<T> {
+    this.refuseWhenClosed(signal);
+    return this.read(use);
   }
 
   #heard(frame: LogFrame): void {
@@ -201,10 +170,22 @@ export class LogStore implements LastingStore {
     }
     this.#bodies.heard(frame);
   }
+}
 
-  #refuseWhenClosed(): void {
-    if (this.#closed !== undefined) throw new StoreFailure("closed", `${this.label} was closed`);
-  }
+/** The records of the store's users. */
+function withoutOwn(replica: Replica): Records {
+  return {
+    get: (name) => replica.get(name),
+    getMany: (names) => replica.getMany(names),
+    changesSince: (cursor, limit) => replica.changesSince(cursor, limit),
+    scan: (prefix, options) => scanned(replica, prefix, options),
+    list(prefix, options) {
+      const page = replica.list(prefix, options);
+      if (prefix !== "") return page;
+      const names = page.names.filter((name) => !name.startsWith(ownPrefix));
+      return { names, more: page.more && hasMore(replica, page.names.at(-1)) };
+    },
+  };
 }
 
 /** A page without the log's own records, which come last. */
