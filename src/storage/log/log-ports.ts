@@ -16,8 +16,6 @@ export interface LogTimes {
   readonly cleanUpEveryMs: number;
   /** How often all content is listed, to find uploads that were never finished. */
   readonly contentSweepEveryMs: number;
-  /** How many times rarer an owner's checkpoints may be: commands call it and read no frames. */
-  readonly ownedSpacing: number;
 }
 
 const minuteMs = 60_000;
@@ -28,7 +26,6 @@ export const logTimes: LogTimes = {
   keepMs: 60 * minuteMs,
   cleanUpEveryMs: 10 * minuteMs,
   contentSweepEveryMs: 24 * 60 * minuteMs,
-  ownedSpacing: 16,
 };
 
 export interface LogPorts {
@@ -42,6 +39,8 @@ export interface LogPorts {
   readonly retry: RetryPolicy;
   /** Memory for the parts of all uploads; beyond it they go through temporary files. */
   readonly bufferBytesMax?: number | undefined;
+  /** How many times rarer an owner's checkpoints are than those of commands; for tests. */
+  readonly ownedSpacing?: number | undefined;
   /** Called for each repeated request, with its verb. */
   readonly onRetry?: ((verb: string) => void) | undefined;
 }

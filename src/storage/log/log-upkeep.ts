@@ -9,6 +9,9 @@ import { checkpointPrefix, numberedName } from "./log-objects.ts";
 /** The least weight of frames between two checkpoints: 16 small frames. */
 const intervalMin = 512 * 1024;
 
+/** An owner's checkpoints are so many times rarer: commands call it and read no frames. */
+const ownedSpacingDefault = 16;
+
 /** A stopping owner does not wait for a larger checkpoint; its successor's claim makes one due. */
 const leavingBytesMax = 8 * 1024 * 1024;
 
@@ -59,8 +62,8 @@ export class LogUpkeep {
   /** To be called after each frame of this node, with the mark before it. */
   appended(before: LogMark): void {
     const { mark, checkpoint, node } = this.#line;
-    const { times } = node.requests.ports;
-    const least = intervalMin * (mark.owner === undefined ? 1 : times.ownedSpacing);
+    const { times, ownedSpacing = ownedSpacingDefault } = node.requests.ports;
+    const least = intervalMin * (mark.owner === undefined ? 1 : ownedSpacing);
     const isDue = makesCheckpointDue(before, mark, checkpoint.size, least);
     if (isDue) this.#checkpoints.due();
     const nowMs = node.requests.clock.monotonicMs();

@@ -1,7 +1,7 @@
 import { type MachineClock, pause } from "../../../src/engine/ports/clock.ts";
 import type { Random } from "../../../src/engine/ports/random.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
-import type { LogPorts, LogTimes } from "../../../src/storage/log/log-ports.ts";
+import { type LogPorts, type LogTimes, logTimes } from "../../../src/storage/log/log-ports.ts";
 import { SimBlobs, type SimBlobsParts } from "./sim-blobs.ts";
 
 /** The ports of one life of a process that uses a simulated log. */
@@ -11,6 +11,8 @@ export function simPorts(
 ): LogPorts {
   return {
     ...own,
+    // Short times are there to let clean-up pass a node, and that takes checkpoints.
+    ownedSpacing: own.times === logTimes ? undefined : 1,
     blobs: new SimBlobs(parts),
     telemetry: silentTelemetry,
     async pause(delayMs, signal) {

@@ -55,5 +55,4 @@ export const shortTimes: LogTimes = {
   keepMs: 30_000 + 2 * lagMsMax + 3_000,
   cleanUpEveryMs: 5_000,
   contentSweepEveryMs: 15_000,
-  ownedSpacing: 1,
 };
