@@ -88,8 +88,6 @@ const common: BuildOptions = {
   platform: "node",
   target: "node22",
   external,
-  // Of the signer's ES modules 25 KB are used, which load in 2 ms; its CommonJS build takes 20 ms.
-  alias: { "@smithy/signature-v4": "@smithy/signature-v4/dist-es/index.js" },
   banner: { js: requireBanner },
   // Identifiers are kept so that stack traces stay readable; minifying the rest speeds up start-up.
   minifyWhitespace: true,

@@ -117,6 +117,17 @@ describe("connections", () => {
     expect(s3.counts.create).toBe(2);
   });
 
+  it("does not send again what closing has cut", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    await blobs.get("log/1");
+    s3.before = inTurn("hang");
+    const created = blobs.create("log/1", frame);
+    await until(() => s3.counts.create === 1);
+    await blobs.close();
+    expect(await created).toMatchObject({ made: false });
+    expect(s3.counts.create).toBe(1);
+  });
+
   it("names a port without TLS, and a certificate that is not trusted", async (context) => {
     const s3 = await ownS3(context);
     const plain = await blobsAt(`s3://${s3.host}/bucket`, { env: s3.env });
@@ -192,6 +203,25 @@ describe("what services do differently", () => {
     expect(await namesBelow(blobs, "log/")).toEqual(["log/3"]);
   });
 
+  it("still deletes many at once after a 400 that may pass", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const names = ["log/1", "log/2", "log/3"];
+    s3.before = inTurn({ status: 400, code: "RequestTimeout" });
+    await expect(blobs.delete(names)).rejects.toMatchObject({ kind: "unavailable" });
+    await blobs.delete(names);
+    expect(s3.counts.delete).toBe(2);
+  });
+
+  it("never says that nothing was written after an unusual success", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.after = inTurn({ status: 201 });
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+  });
+
+  it("refuses a KMS key id that cannot be sent", async (context) => {
+    await expect(bucket(context, { s3KmsKeyId: "key\n" })).rejects.toThrow("line break");
+  });
+
   it("asks for encryption with each new object, and only then", async (context) => {
     const { s3, blobs } = await bucket(context, { s3Sse: "AES256" });
     const calls: S3Call[] = [];
@@ -204,7 +234,7 @@ describe("what services do differently", () => {
 
   it("finds the lifecycle rules that would delete the store", async (context) => {
     const { s3, blobs } = await bucket(context);
-    expect(await blobs.expiringRules()).toEqual([]);
+    expect(await blobs.expiringRules(["log/"])).toEqual([]);
     const byAge = "<Expiration><Days>9</Days></Expiration>";
     const rule = (id: string, filter: string, action = byAge, status = "Enabled"): string =>
       `<Rule><ID>${id}</ID><Filter>${filter}</Filter><Status>${status}</Status>${action}</Rule>`;
@@ -212,11 +242,12 @@ describe("what services do differently", () => {
       rule("all", ""),
       rule("frames", "<Prefix>store/log/0</Prefix>"),
       rule("elsewhere", "<Prefix>store2/</Prefix>"),
+      rule("beside", "<Prefix>store/probe/</Prefix>"),
       rule("off", "", byAge, "Disabled"),
       rule("tagged", "<Tag><Key>a</Key><Value>b</Value></Tag>"),
       rule("moves", "", "<Transition><Days>9</Days></Transition>"),
     ].join("");
-    expect(await blobs.expiringRules()).toEqual(["all", "frames"]);
+    expect(await blobs.expiringRules(["log/"])).toEqual(["all", "frames"]);
   });
 });
 

@@ -1,7 +1,9 @@
 /** The checks of `verify store` for a bucket of S3 or a container of Azure. */
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { contentPrefix } from "../log/body-parts.ts";
 import { leftoverMs, probePrefix, StoreProbe } from "../log/create-once.ts";
 import type { Checked, CheckRun } from "../log/log-checks.ts";
+import { checkpointPrefix, framePrefix } from "../log/log-objects.ts";
 import { reach } from "../log/open-line.ts";
 import {
   messageOf,
@@ -14,6 +16,8 @@ import {
 import type { AzureUrl, S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { S3Blobs } from "./s3-blobs.ts";
+
+const logFolders = [framePrefix, checkpointPrefix, contentPrefix];
 
 const minioHint =
   "MinIO on a single drive may lose acknowledged writes in a power cut, and fencing tokens " +
@@ -116,7 +120,7 @@ async function objectChecks(
 async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warning | undefined> {
   let rules: string[];
   try {
-    rules = await s3.expiringRules(signal);
+    rules = await s3.expiringRules(logFolders, signal);
   } catch (error) {
     const fix = "make sure yourself that no rule deletes or archives objects of the store";
     return { warning: `they cannot be read: ${messageOf(error)}`, fix };
@@ -128,7 +132,7 @@ async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warnin
     );
   }
   // Many services know no versions.
-  if (!(await s3.keepsOldVersions(signal).catch(() => false))) return undefined;
+  if (!(await s3.keepsOldVersions(logFolders, signal).catch(() => false))) return undefined;
   return {
     warning: "the bucket has versioning, and keeps for ever all that lockd deletes",
     fix: "add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker",

@@ -65,6 +65,7 @@ export class HttpLink {
   readonly #transport: Transport;
   readonly #agent: Agent;
   #hasAnswered = false;
+  #isClosed = false;
 
   constructor({ host, isSecure }: LinkPlace) {
     const { hostname, port } = new URL(`${isSecure ? "https" : "http"}://${host}`);
@@ -87,12 +88,14 @@ export class HttpLink {
       for (const kept of Object.values(this.#agent.freeSockets)) {
         for (const socket of [...(kept ?? [])]) socket.destroy();
       }
-      if (!(error instanceof StaleConnection)) throw error;
+      // Closing cuts the requests that are under way, which must not go out again.
+      if (!(error instanceof StaleConnection) || this.#isClosed) throw error;
       return this.#attempt(request, true);
     }
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#agent.destroy();
   }
 
@@ -126,6 +129,7 @@ export class HttpLink {
       sent.on("response", (answer: IncomingMessage) => {
         isAnswered = true;
         this.#hasAnswered = true;
+        watch.moved();
         const { statusCode: status = 0, socket } = answer;
         const chunks: Buffer[] = [];
         answer.on("data", (chunk: Buffer) => {

@@ -1,17 +1,17 @@
 /**
- * Blobs in a bucket of S3 or a compatible service. Requests are signed by the AWS SDK's signer and
- * sent without the rest of the SDK, which would cost every command a third of a second to load.
+ * Blobs in a bucket of S3 or a compatible service. Requests go around the AWS SDK, which would cost
+ * every command a third of a second to load.
  */
-import { createHash, createHmac, type Hash, type Hmac } from "node:crypto";
-import { SignatureV4 } from "@smithy/signature-v4";
+import { createHash } from "node:crypto";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs.ts";
 import { HttpLink, type LinkAnswer, NoAnswer } from "./http-link.ts";
 import { type S3Keys, s3Keys } from "./s3-keys.ts";
-import { escaped, type S3Place, s3Place } from "./s3-place.ts";
-import { type Asked, codeOf, refusalOf, rightRegionOf } from "./s3-refusal.ts";
+import { type S3Place, s3Place, s3Target } from "./s3-place.ts";
+import { type Asked, codeOf, type Refusal, refusalOf, rightRegionOf } from "./s3-refusal.ts";
+import { S3Signer } from "./s3-signer.ts";
 import { asXml, elementsOf, textOf } from "./xml-text.ts";
 
 /** A store works through up to a thousand names before it answers. */
@@ -46,6 +46,7 @@ export class S3Blobs implements Blobs {
   readonly place: S3Place;
   readonly keys: S3Keys;
   readonly #link: HttpLink;
+  readonly #signer = new S3Signer();
   #region: string;
   #serverName: string | undefined;
   #deletesMany = true;
@@ -79,7 +80,9 @@ export class S3Blobs implements Blobs {
       if (Number.isNaN(at)) return { made: false, why: "the answer has no Date header" };
       return { made: true, at };
     }
-    const { kind, why } = refusalOf(answer, { place: this.place, keys: this.keys, verb: "create" });
+    // Another kind of success promises too little, but the object may be there.
+    if (answer.status < 300) return { made: false, why: `the status ${answer.status}` };
+    const { kind, why } = this.#refusal(answer, "create");
     if (kind === "unavailable" || answer.wasRepeated) return { made: false, why };
     throw new StoreFailure(kind, `${this.label}: ${why}`);
   }
@@ -136,23 +139,23 @@ export class S3Blobs implements Blobs {
   }
 
   /**
-   * The ids of the bucket's lifecycle rules that would delete objects of this store by their age,
+   * The ids of the bucket's lifecycle rules that would delete objects in these folders by their age,
    * or move them where they cannot be read. @throws StoreFailure
    */
-  async expiringRules(signal?: AbortSignal): Promise<string[]> {
+  async expiringRules(folders: readonly string[], signal?: AbortSignal): Promise<string[]> {
     const expires = (rule: string): boolean =>
       /<(Days|Date)>/.test(elementsOf(rule, "Expiration").join()) ||
       />(GLACIER|DEEP_ARCHIVE)</.test(elementsOf(rule, "Transition").join());
-    const rules = (await this.#rules(signal)).filter(expires);
+    const rules = (await this.#rules(folders, signal)).filter(expires);
     return rules.map((rule) => textOf(rule, "ID") || "(no id)");
   }
 
   /** True if what is deleted stays as an old version that no rule expires. @throws StoreFailure */
-  async keepsOldVersions(signal?: AbortSignal): Promise<boolean> {
+  async keepsOldVersions(folders: readonly string[], signal?: AbortSignal): Promise<boolean> {
     const query = { versioning: "" };
     const answer = await this.#ask({ verb: "lifecycle", method: "GET", query, signal });
     if (textOf(answer.body.toString(), "Status") !== "Enabled") return false;
-    const rules = await this.#rules(signal);
+    const rules = await this.#rules(folders, signal);
     return !rules.some((rule) => rule.includes("<NoncurrentVersionExpiration>"));
   }
 
@@ -160,18 +163,18 @@ export class S3Blobs implements Blobs {
     this.#link.close();
   }
 
-  /** The enabled lifecycle rules that apply to objects of this store, as XML. */
-  async #rules(signal: AbortSignal | undefined): Promise<string[]> {
+  /** The enabled lifecycle rules that apply to objects in these folders, as XML. */
+  async #rules(folders: readonly string[], signal: AbortSignal | undefined): Promise<string[]> {
     const request = { verb: "lifecycle", method: "GET", query: { lifecycle: "" }, signal } as const;
     const answer = await this.#ask(request, (code) => code === "NoSuchLifecycleConfiguration");
-    const folders = ["log/", "checkpoint/", "content/"].map((name) => this.place.prefix + name);
+    const paths = folders.map((folder) => this.place.prefix + folder);
     return elementsOf(answer.body.toString(), "Rule").filter((rule) => {
       const below = textOf(rule, "Prefix") ?? "";
       return (
         textOf(rule, "Status") === "Enabled" &&
         // No object of a store has tags.
         elementsOf(rule, "Tag").length === 0 &&
-        folders.some((folder) => folder.startsWith(below) || below.startsWith(folder))
+        paths.some((path) => path.startsWith(below) || below.startsWith(path))
       );
     });
   }
@@ -187,7 +190,10 @@ export class S3Blobs implements Blobs {
     const stallMs = manyNamesStallMs.delete;
     const answer = await this.#ask(
       { verb: "delete", method: "POST", query: { delete: "" }, headers, body, stallMs, signal },
-      (_code, status) => [400, 405, 501].includes(status),
+      // A timeout or an expired token is a 400 too, and says nothing about the service.
+      (_code, refused) =>
+        [400, 405, 501].includes(refused.status) &&
+        this.#refusal(refused, "delete").kind !== "unavailable",
     );
     if (answer.status >= 300) this.#deletesMany = false;
     return answer.status < 300 && codeOf(answer) === undefined;
@@ -196,15 +202,18 @@ export class S3Blobs implements Blobs {
   /** A success, or an error that the caller expects. @throws StoreFailure */
   async #ask(
     request: S3Request,
-    isExpected?: (code: string | undefined, status: number) => boolean,
+    isExpected?: (code: string | undefined, answer: LinkAnswer) => boolean,
   ): Promise<LinkAnswer> {
     const answer = await this.#send(request).catch((error: unknown) => {
       throw error instanceof NoAnswer ? this.#unreached(error) : error;
     });
-    if (answer.status < 300 || isExpected?.(codeOf(answer), answer.status)) return answer;
-    const { place, keys } = this;
-    const { kind, why } = refusalOf(answer, { place, keys, verb: request.verb });
+    if (answer.status < 300 || isExpected?.(codeOf(answer), answer)) return answer;
+    const { kind, why } = this.#refusal(answer, request.verb);
     throw new StoreFailure(kind, `${this.label}: ${why}`);
+  }
+
+  #refusal(answer: LinkAnswer, verb: Asked["verb"]): Refusal {
+    return refusalOf(answer, { place: this.place, keys: this.keys, verb });
   }
 
   /** Where nobody has named a region, the service's word for it is taken. */
@@ -219,21 +228,14 @@ export class S3Blobs implements Blobs {
   }
 
   async #sendFor(region: string, request: S3Request): Promise<LinkAnswer> {
-    const { method, name, query = {}, body, stallMs, signal } = request;
-    const { host, bucketPath, prefix } = this.place;
-    const key = name === undefined ? "" : `/${(prefix + name).split("/").map(escaped).join("/")}`;
-    const path = bucketPath + key || "/";
-    let headers: Record<string, string> = { host, ...request.headers };
-    const credentials = await this.keys.current(signal);
-    if (credentials !== undefined) {
-      // The path is escaped already, and a body that is not in memory goes unsigned.
-      const options = { service: "s3", region, credentials, sha256: Sha256, uriEscapePath: false };
-      const unsigned = { method, protocol: "", hostname: host, path, query, headers, body };
-      ({ headers } = await new SignatureV4(options).sign(unsigned));
-    }
-    const pairs = Object.entries(query).map(([option, value]) => `${option}=${escaped(value)}`);
-    const target = pairs.length === 0 ? path : `${path}?${pairs.join("&")}`;
-    return this.#link.send({ method, path: target, headers, body, stallMs, signal });
+    const { method, name, query, body, stallMs, signal } = request;
+    const path = s3Target(this.place, name, query);
+    const headers = { host: this.place.host, ...request.headers };
+    const sent = { method, path, headers, body, stallMs, signal };
+    const key = await this.keys.current(signal);
+    if (key === undefined) return this.#link.send(sent);
+    const signed = this.#signer.sign(sent, { key, region, now: new Date() });
+    return this.#link.send({ ...sent, headers: signed });
   }
 
   #unreached({ message, isLasting }: NoAnswer): StoreFailure {
@@ -251,22 +253,5 @@ export class S3Blobs implements Blobs {
   #malformed(lacking: string): StoreFailure {
     const why = `${this.place.endpoint} answered without ${lacking}; check that it serves S3`;
     return new StoreFailure("failed", `${this.label}: ${why}`);
-  }
-}
-
-/** The hash in the shape that the signer wants; with a secret it is an HMAC. */
-class Sha256 {
-  readonly #hash: Hash | Hmac;
-
-  constructor(secret?: string | ArrayBuffer | ArrayBufferView) {
-    this.#hash = secret ? createHmac("sha256", secret as Uint8Array) : createHash("sha256");
-  }
-
-  update(data: string | ArrayBuffer | ArrayBufferView): void {
-    this.#hash.update(data as Uint8Array);
-  }
-
-  async digest(): Promise<Uint8Array> {
-    return this.#hash.digest();
   }
 }

@@ -46,6 +46,10 @@ export function s3Place(url: S3Url, settings: BlobSettings): S3Place {
   const inPath = url.pathStyle ?? !(fitsHost && wantsHost);
   const host = inPath ? endpoint : `${bucket}.${endpoint}`;
   if (!URL.canParse(`http://${host}`)) throw refuse(`${host} is no host; leave out path-style`);
+  const createHeaders = { ...conditionOf(hostname), ...encryptionOf(url, settings) };
+  if (/[^ -~]/.test(Object.values(createHeaders).join())) {
+    throw refuse("the KMS key id holds a line break or the like");
+  }
   return {
     kind,
     label,
@@ -56,12 +60,25 @@ export function s3Place(url: S3Url, settings: BlobSettings): S3Place {
     bucketPath: inPath ? `/${escaped(bucket)}` : "",
     prefix,
     region,
-    createHeaders: { ...conditionOf(hostname), ...encryptionOf(url, settings) },
+    createHeaders,
   };
 }
 
+/** Path and sorted query of a request for an object or, without a name, for the bucket. */
+export function s3Target(
+  { bucketPath, prefix }: Pick<S3Place, "bucketPath" | "prefix">,
+  name: string | undefined,
+  query: Readonly<Record<string, string>> = {},
+): string {
+  const key = name === undefined ? "" : `/${escaped(prefix + name).replaceAll("%2F", "/")}`;
+  const path = bucketPath + key || "/";
+  const options = Object.keys(query).sort();
+  const pairs = options.map((option) => `${option}=${escaped(query[option] ?? "")}`);
+  return pairs.length === 0 ? path : `${path}?${pairs.join("&")}`;
+}
+
 /** As signatures want it: everything but letters, digits and `-._~`. */
-export function escaped(text: string): string {
+function escaped(text: string): string {
   const percent = (sign: string): string => `%${sign.charCodeAt(0).toString(16).toUpperCase()}`;
   return encodeURIComponent(text).replace(/[!'()*]/g, percent);
 }
