@@ -33,7 +33,9 @@ export class Place {
     if (!existsSync(path.join(program, "../../dist/launch.cjs"))) {
       throw new Error("run `npm run build` first: these tests use the built program");
     }
-    const own = Object.entries(process.env).filter(([name]) => !name.startsWith("LOCKD_"));
+    // The built program chooses its compile cache itself, as it does for a user.
+    const dropped = /^(LOCKD_|NODE_COMPILE_CACHE$)/;
+    const own = Object.entries(process.env).filter(([name]) => !dropped.test(name));
     this.env = {
       ...Object.fromEntries(own),
       LOCKD_CONFIG_DIR: path.join(this.directory, "config"),

@@ -28,7 +28,7 @@ function userPlace() {
   mkdirSync(path.join(directory, "tmp"));
   chmodSync(path.join(directory, "tmp"), 0o777);
   const asUser = [setpriv, "--reuid=65534", "--regid=65534", "--clear-groups"];
-  const env = { TMPDIR: path.join(directory, "tmp"), HOME: directory };
+  const env = { TMPDIR: path.join(directory, "tmp"), HOME: directory, XDG_CACHE_HOME: "" };
   const start = (words: readonly string[]): Started => place.startAs(asUser, words, { env });
   const run = (words: readonly string[]): Promise<Ended> => start(words).ended;
   /** Writes its process id, then the time once a second, for so long. */

@@ -3,6 +3,7 @@
  * with 1 when anything is left over, or memory grows; a short run only bounds how much it may.
  */
 import { parseArgs } from "node:util";
+import { setup as useOwnCaches } from "../support/caches.ts";
 import { growth, median, type Sample, slopePerHour } from "./slope.ts";
 import { type SoakReport, soak } from "./soak.ts";
 
@@ -54,6 +55,7 @@ function problemsOf({ left, memory, counts }: SoakReport): readonly string[] {
   return problems;
 }
 
+useOwnCaches();
 const report = await soak({ seconds: Number(values.seconds), say });
 const { counts, memory, refusals } = report;
 

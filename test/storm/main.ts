@@ -1,5 +1,6 @@
 /** Storms over real processes: `npm run storm -- --cycles 100`. Needs `npm run build` before. */
 import { parseArgs } from "node:util";
+import { setup as useOwnCaches } from "../support/caches.ts";
 import { counterStorm } from "./counter-storm.ts";
 import { killStorm } from "./kill-storm.ts";
 import { logStorm } from "./log-storm.ts";
@@ -15,6 +16,7 @@ const { values } = parseArgs({
     only: { type: "string" },
   },
 });
+useOwnCaches();
 const say = (text: string): void => console.log(`storm: ${text}`);
 const cycles = Number(values.cycles);
 const all = {
