@@ -8,11 +8,10 @@ test.for([
 ] as const)("on $kind the standby takes over after $signal", async ({ query, signal }, context) => {
   const place = new Place();
   context.onTestFinished(() => place.remove());
-  const env = { XDG_CACHE_HOME: place.directory };
   const store = place.storeUrl + query;
   const serve = async (state: string) => {
     const words = ["--store", store, "--listen", "127.0.0.1:0", "--ha-lease-ttl", "10m"];
-    const started = place.start(["serve", ...words], { env });
+    const started = place.start(["serve", ...words]);
     context.onTestFinished(async () => {
       started.child.kill("SIGKILL");
       await started.ended;
@@ -27,7 +26,8 @@ test.for([
   const { stdout } = await place.run(["status", "--ha", ...both]);
   expect(stdout).toMatch(new RegExp(`${first.url} +active.*\n${second.url} +passive`));
   first.child.kill(signal);
-  await second.says('"active":true');
+  // A stopped owner hands over first, and answers until it has ended.
+  await Promise.all([second.says('"active":true'), first.ended]);
   expect((await place.run(["status", "k", ...both])).stdout).toContain("HELD by w");
   const after = await place.run(["status", "--ha", "--json", ...both]);
   expect(JSON.parse(after.stdout)).toMatchObject([
