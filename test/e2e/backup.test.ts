@@ -1,5 +1,5 @@
 /** `lockd backup` and `lockd restore`, end to end. */
-import { createReadStream, readdirSync, readFileSync, statSync } from "node:fs";
+import { createReadStream, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
@@ -18,6 +18,8 @@ beforeEach(() => {
   place = new Place();
 });
 afterEach(() => place.remove());
+
+const serveMemory = "serve --store mem:// --listen 127.0.0.1:0 --drain-grace 0s".split(" ");
 
 const fileIn = (name: string): string => path.join(place.directory, name);
 
@@ -90,7 +92,7 @@ test("a disk store's backup can be piped into an in-memory server", async () => 
   const made = await place.runScript("lockd backup - > copy.backup");
   expect(made).toMatchObject({ code: 0, stdout: "", stderr: "-: 1 key, 1 message\n" });
   expect(statSync(fileIn("copy.backup")).size).toBeGreaterThan(500);
-  const server = place.start(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
+  const server = place.start(serveMemory);
   await server.says('"listening"');
   const url = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
   const restored = await place.runScript(`cat copy.backup | lockd restore - -s ${url}`);
@@ -148,15 +150,15 @@ test("a connection that breaks leaves no file, and the command says so", async (
 test("of two restores at once one fills the store, and the other is refused", async () => {
   await setOrders();
   expect((await place.run(["backup", "copy"])).code).toBe(0);
-  const server = place.start(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
+  const server = place.start(serveMemory);
   await server.says('"listening"');
   const url = /"address":"(http:[^"]+)"/.exec(server.stderr())?.[1] ?? "";
-  const slow = place.runScript(
-    `{ head -c 200 copy; sleep 5; tail -c +201 copy; } | lockd restore - -s ${url}`,
-  );
+  const paused = "head -c 200 copy; until [ -e go ]; do sleep 0.1; done; tail -c +201 copy";
+  const slow = place.runScript(`{ ${paused}; } | lockd restore - -s ${url}`);
   const look = () => place.run(["get", "orders", "--public", "-s", url]);
-  for (let seen = ""; !seen.includes("restore_unfinished"); ) seen = (await look()).stderr;
+  await until(async () => (await look()).stderr.includes("restore_unfinished"));
   const second = await place.run(["restore", "copy", "-s", url]);
+  writeFileSync(fileIn("go"), "");
   expect([second.code, second.stderr]).toEqual([8, expect.stringContaining("being restored")]);
   expect((await slow).code).toBe(0);
   expect(JSON.parse((await look()).stdout)).toEqual({ n: 1 });

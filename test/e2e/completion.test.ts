@@ -147,7 +147,7 @@ test("fish: words, names and files", async (context) => {
 describe("through a server", () => {
   let server: Started & { readonly url: string };
   beforeAll(async () => {
-    server = await place.serve();
+    server = await place.serve(["--drain-grace", "0s"]);
   });
   afterAll(async () => {
     server.child.kill("SIGTERM");

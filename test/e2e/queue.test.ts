@@ -12,7 +12,7 @@ let server: Started & { readonly url: string };
 beforeAll(async () => {
   inline = new Place();
   served = new Place();
-  server = await served.serve();
+  server = await served.serve(["--drain-grace", "0s"]);
 });
 
 afterAll(async () => {

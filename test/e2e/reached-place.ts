@@ -8,7 +8,7 @@ export class ReachedPlace extends Place {
 
   static async open(carrier: (typeof carriers)[number]): Promise<ReachedPlace> {
     const place = new ReachedPlace();
-    if (carrier === "over HTTP") place.#server = await place.serve();
+    if (carrier === "over HTTP") place.#server = await place.serve(["--drain-grace", "0s"]);
     return place;
   }
 

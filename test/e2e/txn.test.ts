@@ -212,7 +212,7 @@ test("kill -9 of the server under run --also: committed by the next server, whol
     await until(() => expect(readFileSync(mark, "utf8")).toBe("yes\n"));
     server.child.kill("SIGKILL");
     await server.ended;
-    const next = await own.serve();
+    const next = await own.serve(["--drain-grace", "0s"]);
     writeFileSync(go, "");
     const { code, stderr } = await running.ended;
     expect([code, stderr]).toEqual([0, expect.any(String)]);

@@ -8,7 +8,7 @@ let url = "";
 let stop: () => Promise<unknown>;
 beforeAll(async () => {
   place = new Place();
-  const server = await place.serve();
+  const server = await place.serve(["--drain-grace", "0s"]);
   url = server.url;
   stop = () => {
     server.child.kill("SIGTERM");

@@ -45,6 +45,43 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     return text === "" || text === "null" ? 0 : (JSON.parse(text) as { n: number }).n;
   }
 
+  // First, because it waits for four leases in turn while the others run.
+  test("two queues in a chain: each message once, over several kills", async () => {
+    const names = ["one", "two", "three", "four"];
+    for (const name of names) await lockd("enqueue", "chain-a", "-d", name);
+    const stage = (from: string, to: string) => `
+      echo start >>${path.join(place.directory, from)}
+      count ${from}-count
+      lockd enqueue ${to} -d "$(cat)" >/dev/null
+      echo sent >>${path.join(place.directory, from)}
+      sleep 0.2`;
+    const flags = ["--visibility", "12s"];
+    for (const [from, to] of [
+      ["chain-a", "chain-b"],
+      ["chain-b", "chain-c"],
+    ] as const) {
+      // Once in the middle, once when all is done but the commit, or just afterwards.
+      for (const word of ["start", "sent"]) {
+        const file = path.join(place.directory, from);
+        const before = linesOf(file).filter((line) => line === word).length;
+        const worker = work(from, stage(from, to), flags);
+        await until(() => {
+          const now = linesOf(file).filter((line) => line === word).length;
+          expect(now).toBeGreaterThan(before);
+        });
+        await sleep(150);
+        worker.child.kill("SIGKILL");
+        await worker.ended;
+      }
+      const rest = work(from, stage(from, to), flags);
+      await until(async () => expect(await numberOf(`${from}-count`)).toBe(names.length));
+      rest.child.kill("SIGTERM");
+      expect((await rest.ended).code).toBe(0);
+    }
+    expect(await drained("chain-c")).toEqual([...names].sort());
+    expect([await drained("chain-a"), await drained("chain-b")]).toEqual([[], []]);
+  });
+
   test("the message is gone, what it sent is there once, keys are committed", async () => {
     await lockd("enqueue", "done", "-d", "tea");
     const script = `
@@ -172,41 +209,5 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     expect((await work("killed", script, flags).ended).code).toBe(0);
     expect([await drained("killed-next"), await numberOf("killed-count")]).toEqual([["tea"], 1]);
     expect(await drained("killed")).toEqual([]);
-  });
-
-  test("two queues in a chain: each message once, over several kills", async () => {
-    const names = ["one", "two", "three", "four"];
-    for (const name of names) await lockd("enqueue", "chain-a", "-d", name);
-    const stage = (from: string, to: string) => `
-      echo start >>${path.join(place.directory, from)}
-      count ${from}-count
-      lockd enqueue ${to} -d "$(cat)" >/dev/null
-      echo sent >>${path.join(place.directory, from)}
-      sleep 0.2`;
-    const flags = ["--visibility", "12s"];
-    for (const [from, to] of [
-      ["chain-a", "chain-b"],
-      ["chain-b", "chain-c"],
-    ] as const) {
-      // Once in the middle, once when all is done but the commit, or just afterwards.
-      for (const word of ["start", "sent"]) {
-        const file = path.join(place.directory, from);
-        const before = linesOf(file).filter((line) => line === word).length;
-        const worker = work(from, stage(from, to), flags);
-        await until(() => {
-          const now = linesOf(file).filter((line) => line === word).length;
-          expect(now).toBeGreaterThan(before);
-        });
-        await sleep(150);
-        worker.child.kill("SIGKILL");
-        await worker.ended;
-      }
-      const rest = work(from, stage(from, to), flags);
-      await until(async () => expect(await numberOf(`${from}-count`)).toBe(names.length));
-      rest.child.kill("SIGTERM");
-      expect((await rest.ended).code).toBe(0);
-    }
-    expect(await drained("chain-c")).toEqual([...names].sort());
-    expect([await drained("chain-a"), await drained("chain-b")]).toEqual([[], []]);
   });
 });

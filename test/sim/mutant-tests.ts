@@ -17,14 +17,17 @@ export interface MutantHunt {
   /** The range of seeds searched for a mutant: smaller than that of `npm run sim`. */
   readonly first: number;
   readonly budget: number;
+  /** By mutant, a seed of the range that found it once: the search starts there, and wraps round. */
+  readonly hints?: Readonly<Record<string, number>>;
 }
 
-export function mutantTests({ mutants, run, first, budget }: MutantHunt): void {
+export function mutantTests({ mutants, run, first, budget, hints = {} }: MutantHunt): void {
   test.each(mutants.map((mutant) => [mutant.name, mutant] as const))(
     "found within the budget: %s",
     async (_name, mutant) => {
       let found: number | undefined;
-      for (const seed of seedsFrom(first, budget)) {
+      for (const step of seedsFrom((hints[mutant.name] ?? first) - first, budget)) {
+        const seed = first + (step % budget);
         const { violations } = await run(seed, { mutant });
         if (violations.length === 0) continue;
         found = seed;

@@ -1,71 +1,25 @@
 /** A worker thread extends the leases of messages whose handlers block the event loop. */
-import { fork } from "node:child_process";
-import { once } from "node:events";
+import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { describe, expect, test } from "vitest";
-import { createClient, openLockd } from "../../../src/index.ts";
-import { startConsumers } from "../../../src/sdk/queue/consumer-group.ts";
-import type { LockdClient } from "../../../src/sdk/types.ts";
-import { until } from "../../support/until.ts";
-import { all } from "./queue-fixture.ts";
+import { promisify } from "node:util";
+import { test } from "vitest";
+import { startRealServer } from "../../support/real-server.ts";
 
-/** Milliseconds of the lease, and for how long the handler lets nothing else run. */
-const visibilityMs = 20_000;
-const blockedMs = 23_000;
+const consumer = path.join(import.meta.dirname, "blocking-consumer.ts");
 
-function block(ms: number): void {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
-}
-
-async function staysWith(client: LockdClient): Promise<void> {
-  await client.enqueue("q", "x");
-  const seen: number[] = [];
-  const errors: unknown[] = [];
-  const group = startConsumers(client, [
-    {
-      queue: "q",
-      subscribe: { visibilityMs },
-      handler: ({ message }) => {
-        seen.push(message.attempts);
-        block(blockedMs);
-      },
-      onError: ({ error }) => void errors.push(error),
-    },
-  ]);
-  await until(async () => {
-    const left = await all(client.queues.list());
-    return seen.length > 0 && (left.length === 0 || errors.length > 0);
-  });
-  await group.stop();
-  expect({ seen, errors }).toEqual({ seen: [1], errors: [] });
-}
-
-describe("a handler that blocks the event loop keeps its message", () => {
-  test("over HTTP", async () => {
+test.concurrent.for(["over HTTP", "inline on disk"])(
+  "a handler that blocks the event loop keeps its message, %s",
+  async (carrier, { expect, onTestFinished }) => {
     const directory = await mkdtemp(path.join(tmpdir(), "lockd-blocked-"));
-    const server = fork(path.join(import.meta.dirname, "../../support/own-directory.ts"), [
-      directory,
-    ]);
-    try {
-      await once(server, "message");
-      await using client = createClient({ endpoints: `unix://${directory}/lockd.sock` });
-      await staysWith(client);
-    } finally {
-      const exit = once(server, "exit");
-      server.kill("SIGKILL");
-      await exit;
+    const server = carrier === "over HTTP" ? await startRealServer({ directory }) : undefined;
+    onTestFinished(async () => {
+      await server?.stop();
       await rm(directory, { recursive: true, force: true });
-    }
-  });
-
-  test("inline on disk", async () => {
-    const directory = await mkdtemp(path.join(tmpdir(), "lockd-blocked-"));
-    {
-      await using client = await openLockd({ store: `disk://${directory}` });
-      await staysWith(client);
-    }
-    await rm(directory, { recursive: true, force: true });
-  });
-});
+    });
+    const url = server ? `unix://${directory}/lockd.sock` : `disk://${directory}`;
+    const { stdout } = await promisify(execFile)(process.execPath, [consumer, url]);
+    expect(JSON.parse(stdout)).toEqual({ seen: [1], errors: [] });
+  },
+);

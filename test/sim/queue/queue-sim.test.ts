@@ -22,5 +22,6 @@ mutantTests({
   mutants: [...queueMutants, ...recordMutants],
   first,
   budget,
+  hints: { "priority is forgotten": 40_070, "lives too long": 40_016 },
   run: (seed, options) => runQueueScenario(queueScenarioOf(seed), options),
 });
