@@ -76,8 +76,11 @@ test("an owner that stood still is passive, and can own again", async (context) 
   const stream = new RawConnection(first.url);
   stream.say("GET /v1/x/events HTTP/1.1\r\n\r\n");
   await Promise.all([stream.until(/event: ready/), waiters(first, "k", 1)]);
+  // Its timers run on here, and one that reached the log first would keep the store.
+  first.link.isCut = true;
   fleet.skip(leaseMs + 2_000);
   await until(async () => (await acquire(second, "other")).status === 200);
+  first.link.isCut = false;
   expect(await call(`${first.url}/v1/describe?key=k`)).toMatchObject(passive);
   expect(await waiting).toMatchObject(passive);
   await stream.until(/\r\n0\r\n\r\n$/);
