@@ -18,6 +18,9 @@ const writableByOthers = 0o022;
 /** The usual spellings of the flags that name a server. */
 const serverFlag = /^(-s|--server|--island)(=|$)/;
 
+/** The URL of a bucket, alone or as the value of a flag. */
+const bucketUrl = /(^|=)(s3|aws|azure):\/\//;
+
 /** What Node puts around a CommonJS module. */
 const [head, tail] = ["(function (exports, require, module, __filename, __dirname) { ", "\n});"];
 
@@ -125,17 +128,19 @@ function readWrapped(filename) {
 
 /**
  * Guesses from the arguments which code a run will use: help differs from the command itself, and a
- * command with a server differs from one without. A wrong guess only costs a little time.
+ * command runs other code with a server, on a bucket and on a disk. A wrong guess only costs time.
  */
 function usageOf(words) {
   const end = words.indexOf("--");
   const own = end === -1 ? words : words.slice(0, end);
   if (own.includes("--help") || own.includes("-h")) return "help";
-  const { LOCKD_CLIENT_SERVER, LOCKD_CLIENT_ISLAND } = process.env;
+  const { LOCKD_CLIENT_SERVER, LOCKD_CLIENT_ISLAND, LOCKD_CLIENT_STORE, LOCKD_STORE } = process.env;
   const hasServer =
     LOCKD_CLIENT_SERVER || LOCKD_CLIENT_ISLAND || own.some((word) => serverFlag.test(word));
   const command = /^[a-z]{2,12}$/.test(own[0] ?? "") ? own[0] : "other";
-  return hasServer ? `${command}-server` : command;
+  if (hasServer) return `${command}-server`;
+  const hasBucket = [...own, LOCKD_CLIENT_STORE, LOCKD_STORE].some((word) => bucketUrl.test(word));
+  return hasBucket ? `${command}-bucket` : command;
 }
 
 /** The cache file for this build, Node version and usage, each of which has different bytecode. */
