@@ -97,6 +97,8 @@ export class Watchdog {
   close(): void {
     this.#closed = true;
     this.#process.stdin?.end();
+    // After a short command it is still starting, which costs a third of a run's CPU time.
+    if (this.#guarded.size === 0) this.#process.kill("SIGKILL");
   }
 
   #write(news: Omit<GuardNews, "sleptMs">): void {
