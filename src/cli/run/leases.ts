@@ -28,7 +28,7 @@ const termGraceShare = 0.25;
 /** Renew after this fraction of the lease, which leaves room for several failures. */
 export const renewShare = 1 / 3;
 
-/** A hold older than this fraction of the lease time is renewed before the command starts. */
+/** A hold older than this fraction of the lease time says too little about what was granted. */
 const staleShare = 0.1;
 
 /** Seconds. Below this there is no room left for a renewal that fails once. */
@@ -130,8 +130,11 @@ class JudgedLease {
   /** The lease time that was really granted; time spent on requests does not reduce it. */
   async grantedSeconds(asked: number, signal: AbortSignal): Promise<number> {
     const { clock } = this.#parts;
-    if (isStale(this.#sentAt, asked, clock)) await this.renew(asked, signal);
-    const leftMs = await this.#measure();
+    if (isStale(this.#sentAt, asked, clock)) {
+      if (await this.#needsNoRenewal(asked)) return asked;
+      await this.renew(asked, signal);
+    }
+    const { leftMs } = await this.#measure();
     const longestMs = clock.nowMs() + leftMs - this.#sentAt;
     // On a slow connection, the status request itself has used up part of the lease.
     if (isStale(this.#sentAt, asked, clock)) await this.renew(asked, signal);
@@ -155,22 +158,35 @@ class JudgedLease {
     return heldSince(this.#sentAt, ttlSeconds * 1000, this.#serverZeroAt + this.#endsMs);
   }
 
-  /** Milliseconds left of the lease according to the server, or else to our wall clock. */
-  async #measure(): Promise<number> {
+  /**
+   * True if the lease was granted in full and no renewal is due yet. On a crowded bucket, renewing
+   * every lease that took a while would make all others take longer still.
+   */
+  async #needsNoRenewal(asked: number): Promise<boolean> {
+    const isDue = () => this.#parts.clock.nowMs() - this.#sentAt >= asked * 1000 * renewShare;
+    if (isDue()) return false;
+    const { acquiredAtUnix = Infinity } = await this.#measure();
+    return this.lease.expiresAtUnix - acquiredAtUnix >= asked && !isDue();
+  }
+
+  /** What is left of the lease according to the server, or else to our wall clock. */
+  async #measure(): Promise<{ leftMs: number; acquiredAtUnix: number | undefined }> {
     const { lockd, clock } = this.#parts;
     const { namespace, key, leaseId } = this.lease;
     const askedAt = clock.nowMs();
     let leftMs = this.#endsMs - clock.wallMs();
+    let acquiredAtUnix: number | undefined;
     try {
       const signal = AbortSignal.timeout(askMsMax);
       const status = await lockd.status({ namespace, key }, { signal });
       leftMs = status.leaseId === leaseId ? (status.remainingMs ?? 0) : 0;
+      if (leftMs > 0) acquiredAtUnix = status.acquiredAtUnix;
     } catch (error) {
       const isTimeout = error instanceof DOMException && error.name === "TimeoutError";
       if (!(error instanceof LockdError) && !isTimeout) throw error;
     }
     this.#serverZeroAt = askedAt + leftMs - this.#endsMs;
-    return leftMs;
+    return { leftMs, acquiredAtUnix };
   }
 }
 

@@ -1,5 +1,5 @@
 /** How long a lease is relied on, over a slow connection and when the server caps its time. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { LeaseSet, leaseTiming, RunClock } from "../../../src/cli/run/leases.ts";
 import { ProbedLockd, type Verb } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -72,4 +72,27 @@ test("a server that grants less is noticed, and never relied on for longer", asy
       expect(tooLongMs).toBeLessThanOrEqual(0);
     }
   }
+});
+
+test.for([
+  { waitMs: 5_000, maxTtlSeconds: 30, renewals: 0 },
+  { waitMs: 5_000, maxTtlSeconds: 26, renewals: 1 },
+  { waitMs: 11_000, maxTtlSeconds: 30, renewals: 1 },
+])("a grant of $maxTtlSeconds s after $waitMs ms is renewed $renewals times", async (given) => {
+  const { waitMs, maxTtlSeconds, renewals } = given;
+  const { engine, clock } = testEngine({ maxTtlSeconds });
+  const runClock = new RunClock({ steadyMs: () => clock.monotonicMs(), bootMs: undefined });
+  const sentAt = runClock.nowMs();
+  await clock.advance(waitMs);
+  const lease = await engine.acquire({ key: "k", owner: "w", ttlSeconds: 30, blockSeconds: -1 });
+  const keepAlive = vi.fn(engine.keepAlive.bind(engine));
+  const lockd = { keepAlive, status: engine.status.bind(engine) };
+  const leases = new LeaseSet({ lockd, clock: runClock }, leaseTiming(30, undefined));
+  leases.add({ lease, sentAt });
+  await leases.judge(new AbortController().signal);
+  expect(keepAlive).toHaveBeenCalledTimes(renewals);
+  expect(leases.timing.ttlSeconds).toBe(maxTtlSeconds);
+  const { remainingMs = 0 } = await engine.status({ key: "k" });
+  expect(leases.hold.sureUntil - runClock.nowMs()).toBeLessThanOrEqual(remainingMs);
+  expect(leases.hold.sureUntil - runClock.nowMs()).toBeGreaterThan(20_000);
 });
