@@ -25,6 +25,12 @@ import type { Replica } from "./replica.ts";
 /** Max frames that are read at once. */
 export const windowMax = 32;
 
+/** A reader that is behind asks for at least this many: writers add one with each round trip. */
+const windowMin = 3;
+
+/** It asks for this share of what it has read so far, since requests past the end are wasted. */
+const aheadShare = 1 / 3;
+
 /** What one life of a process keeps from line to line. */
 export interface LogNode {
   readonly requests: LogRequests;
@@ -110,6 +116,7 @@ export class LogLine {
    * @throws StoreFailure
    */
   async follow(first?: readonly Got[], attempts = Infinity): Promise<void> {
+    const from = this.mark.number;
     for (let answers = first ?? (await this.#ask(1, attempts)); ; ) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob }] of answers.entries()) {
@@ -118,7 +125,8 @@ export class LogLine {
         else if (answers.slice(index).every((later) => !later.blob)) return this.#sawEnd(at);
         else this.#learn(await this.#passedOver());
       }
-      answers = await this.#ask(Math.min(2 * answers.length, windowMax), attempts);
+      const wanted = Math.max(windowMin, answers.length, (this.mark.number - from) * aheadShare);
+      answers = await this.#ask(Math.min(Math.ceil(wanted), windowMax), attempts);
     }
   }
 

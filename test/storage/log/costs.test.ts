@@ -99,6 +99,19 @@ test("fifty commands at once are done in five seconds", async () => {
   expect(ms).toBeLessThan(5_000);
 });
 
+test.for([2, 8, 40, 300])("a command %i frames behind asks for few more", async (behind) => {
+  const log = new TimedLog();
+  const [reader, writer] = [await log.run(() => log.command()), await log.run(() => log.command())];
+  const step = { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "any" } } as const;
+  await log.run(async () => {
+    for (let frame = 0; frame < behind; frame += 1) await writer.apply([step]);
+    await writer.close();
+  });
+  const { get, ms } = await log.measure(async () => reader.log.catchUp());
+  expect(get).toBeLessThanOrEqual(behind + Math.max(3, behind / 3));
+  expect(ms / 20).toBeLessThan(3 + 1.5 * Math.sqrt(behind));
+});
+
 test("of ten commands that never rest, none starves", async () => {
   const log = new TimedLog();
   const counts = await log.run(() =>
