@@ -14,7 +14,7 @@ export interface InlineOptions {
   readonly maxTtlSeconds?: number | undefined;
   readonly encryption?: EncryptionOptions | undefined;
   /** For a store that is a shared log. */
-  readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner"> | undefined;
+  readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
   /** Called with what the user should know, as a sentence. */
   readonly onNotice?: ((text: string) => void) | undefined;
 }

@@ -1,9 +1,7 @@
 import {
   finishForDeadOwner,
   type InlineEngine,
-  type InlineOptions,
   isRekeyed,
-  openInlineEngine,
   storeFailureIn,
 } from "./inline-engine.ts";
 
@@ -13,7 +11,7 @@ const logWatchMs = 1_000;
 /** The engine of this process: opened when it is needed, and replaced when its store has ended. */
 export class InlineEngines {
   readonly #store: string;
-  readonly #options: () => InlineOptions;
+  readonly #openEngine: () => Promise<InlineEngine>;
   #opening: Promise<InlineEngine> | undefined;
   #current: InlineEngine | undefined;
   /** Engines that were opened before the store's keys changed; their calls may still be ending. */
@@ -23,9 +21,9 @@ export class InlineEngines {
   #deadOwner = false;
   #finishing: Promise<void> | undefined;
 
-  constructor(store: string, options: () => InlineOptions) {
+  constructor(store: string, openEngine: () => Promise<InlineEngine>) {
     this.#store = store;
-    this.#options = options;
+    this.#openEngine = openEngine;
   }
 
   /** An engine that has seen all that anybody was told before this call. */
@@ -93,7 +91,7 @@ export class InlineEngines {
   async #open(): Promise<InlineEngine> {
     try {
       await Promise.all(this.#closing);
-      this.#current = await openInlineEngine(this.#store, this.#options());
+      this.#current = await this.#openEngine();
       return this.#current;
     } catch (error) {
       // Do not cache the failure: the store may be repaired before the next call.

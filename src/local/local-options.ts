@@ -1,6 +1,6 @@
 /** What a store without a named server is opened with, and the way to its owner that follows. */
 import type { ClientClock } from "../host/client-ports.ts";
-import type { InlineOptions } from "./inline-engine.ts";
+import { type InlineEngine, type InlineOptions, openInlineEngine } from "./inline-engine.ts";
 import type { OwnerAccess } from "./owner-approach.ts";
 import type { OwnerLink, OwnerOptions } from "./owner-link.ts";
 import { OwnerSocket } from "./owner-socket.ts";
@@ -16,6 +16,8 @@ export interface LocalLockdOptions extends InlineOptions {
   readonly owner?: OwnerOptions | undefined;
   /** More of that, for the owner of a shared log. */
   readonly ownerAccess?: OwnerAccess | undefined;
+  /** Queues with the other commands of this machine before a shared log is opened. */
+  readonly takesTurn?: boolean | undefined;
   readonly clock?: ClientClock | undefined;
 }
 
@@ -23,8 +25,7 @@ export interface OpenedLink {
   /** Undefined for a store that no server can own. */
   readonly link: OwnerLink | undefined;
   readonly isLog: boolean;
-  /** What the next engine opens a shared log with. */
-  logOptions(): InlineOptions["log"];
+  openEngine(): Promise<InlineEngine>;
 }
 
 /** Sends no request. @throws invalid_store */
@@ -40,7 +41,7 @@ export async function openLink(
   if (place.kind !== "log") {
     const link =
       place.kind === "sqlite" ? new OwnerSocket(place.directory, owner, onDied) : undefined;
-    return { link, isLog: false, logOptions: () => log };
+    return { link, isLog: false, openEngine: () => openInlineEngine(store, options) };
   }
   const { LogOwnerLink } = await import("./log-owner-link.ts");
   const access: OwnerAccess = async (endpoint) => ({
@@ -48,5 +49,19 @@ export async function openLink(
     ...(await options.ownerAccess?.(endpoint)),
   });
   const link = new LogOwnerLink({ store, log, clock, access, onRoute, onNotice });
-  return { link, isLog: true, logOptions: () => ({ ...log, stopsAtOwner: !link.wasFree }) };
+  let { takesTurn = false } = options;
+  const open = (isCrowded: boolean): Promise<InlineEngine> =>
+    openInlineEngine(store, {
+      ...options,
+      log: { ...log, isCrowded, stopsAtOwner: !link.wasFree },
+    });
+  const openEngine = async (): Promise<InlineEngine> => {
+    if (!takesTurn) return await open(false);
+    // A later opening may be for a renewal, which must not wait.
+    takesTurn = false;
+    const { openInTurn } = await import("./command-turn.ts");
+    const env = log.settings?.env ?? process.env;
+    return await openInTurn({ url: place.url, env, clock, signal: link.closing }, open);
+  };
+  return { link, isLog: true, openEngine };
 }

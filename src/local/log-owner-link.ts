@@ -4,7 +4,14 @@
  * calls, until an owner answers, the log is free, or the owner is seen to live beyond reach.
  */
 import { closedError } from "../api/carrier-call.ts";
-import { failure, type LockdError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
+import {
+  failure,
+  LockdApiError,
+  type LockdError,
+  LockdTimeoutError,
+  LockdTransportError,
+} from "../api/errors.ts";
+import { withDetails } from "../api/with-details.ts";
 import type { LogOwner } from "../engine/ports/shared-log.ts";
 import { LogOwned, type Store, StoreFailure } from "../engine/ports/store.ts";
 import type { ClientClock } from "../host/client-ports.ts";
@@ -32,6 +39,8 @@ const standbyMs = 1_500;
 
 /** The user is told of a wait that may be longer than the usual lease. */
 const quietWaitMsMax = 15_000;
+
+const noServer = "no server runs on the store, through which a command would need no key";
 
 export interface LogLinkOptions {
   readonly store: string;
@@ -64,6 +73,10 @@ export class LogOwnerLink implements OwnerLink {
     this.#options = options;
   }
 
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
   get lockd(): HttpLockd | undefined {
     return this.#approach?.reached?.lockd;
   }
@@ -76,7 +89,8 @@ export class LogOwnerLink implements OwnerLink {
   }
 
   refused(error: LockdError, elapsedMs: number): number | LockdError {
-    if (error.code === "store_encrypted") return this.#withoutKey(error, elapsedMs);
+    const lacksKey = error instanceof LockdApiError && error.code === "store_encrypted";
+    if (lacksKey) return this.#withoutKey(error, elapsedMs);
     const owned = storeFailureIn(error);
     if (!(owned instanceof LogOwned)) return error;
     if (this.lockd === undefined) this.#begin(owned.owner);
@@ -84,7 +98,7 @@ export class LogOwnerLink implements OwnerLink {
   }
 
   /** Only a server can help then, and a free log may be about to be claimed by a standby. */
-  #withoutKey(error: LockdError, elapsedMs: number): number | LockdError {
+  #withoutKey(error: LockdApiError, elapsedMs: number): number | LockdError {
     if (this.lockd !== undefined) return 0;
     const { sinceMs = 0, atMs = -Infinity } = this.#seenFree ?? {};
     const isRecent = this.#options.clock.monotonicMs() - atMs <= elapsedMs;
@@ -92,7 +106,8 @@ export class LogOwnerLink implements OwnerLink {
       this.#begin(undefined);
       return lookSoonMs;
     }
-    if (!this.#hadOwner) return error;
+    // As on a disk, a missing bundle is a mistake of usage: waiting does not mend it.
+    if (!this.#hadOwner) return withDetails(error, { detail: `${error.detail}; ${noServer}` });
     const detail = "the store's server has gone and none has taken over; start one";
     const message = `${detail}, or name a server bundle: ${error.message}`;
     return failure("store_unavailable", message, { cause: error });

@@ -18,6 +18,8 @@ export interface LogOptions {
   readonly cacheDirectory?: string | undefined;
   /** Shared gear: fails at once if the newest checkpoint names an owner, to call it instead. */
   readonly stopsAtOwner?: boolean | undefined;
+  /** True if the command has waited long for others, which shows that the store wants a server. */
+  readonly isCrowded?: boolean | undefined;
   /** Shared gear: the user awaits `log.catchUp` before each call, so reads need no request each. */
   readonly catchesUp?: boolean | undefined;
 }

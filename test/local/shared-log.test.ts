@@ -1,20 +1,21 @@
 /** Programs on a shared log: by themselves, and while owners come and go. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, type TestContext, test } from "vitest";
-import { LogOwned } from "../../src/engine/ports/store.ts";
+import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
+import { LogOwned, type Plan } from "../../src/engine/ports/store.ts";
 import { createClient } from "../../src/index.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 import type { LocalLockdOptions } from "../../src/local/local-options.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { encodeKeyNote, newKeyNote } from "../../src/storage/encryption/key-note.ts";
 import { LogStandby } from "../../src/storage/log/log-standby.ts";
-import { openNode } from "../../src/storage/log/open-log.ts";
+import { openLogStore, openNode } from "../../src/storage/log/open-log.ts";
 import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { addressOf, refusal } from "../conformance/lockd-suite.ts";
 import { Fleet, leaseMs, type Member } from "../support/fleet.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { refusingUrl } from "../support/scripted-server.ts";
+import { hang, refusingUrl, ScriptedServer } from "../support/scripted-server.ts";
 import { until } from "../support/until.ts";
 
 const store = "aws://never-asked";
@@ -46,6 +47,29 @@ async function claimed(context: TestContext, blobs: Blobs, endpoints: string[], 
   if (owned instanceof LogOwned) throw owned;
   context.onTestFinished(() => owned.close());
   return owned;
+}
+
+/** Leaves the store free, and marked as encrypted with a key that nobody has. */
+async function encrypt(context: TestContext, blobs: Blobs): Promise<void> {
+  const between = await claimed(context, blobs, []);
+  const active = { id: "0123456789abcdef", bytes: Buffer.alloc(32) };
+  const note = newKeyNote(active.id, { isConverting: false });
+  await between.replaceKeyNote(encodeKeyNote(note, { active, retired: [] }));
+  await between.close();
+}
+
+/** Lets a program's time pass quickly until `work` has ended. */
+async function hurried<T>(clock: ManualClock, work: Promise<T>): Promise<T> {
+  let isOver = false;
+  const end = (): void => {
+    isOver = true;
+  };
+  work.then(end, end);
+  await until(async () => {
+    await clock.advance(500);
+    return isOver;
+  });
+  return await work;
 }
 
 /** Ends a server without its giving the log up. */
@@ -133,11 +157,7 @@ test.concurrent("a program without the key waits for the owner's successor", asy
   const lease = addressOf(await lockd.acquire(terms));
   await a.stop();
   // From here on the store counts as encrypted, and the next owner is a server over memory.
-  const between = await claimed(context, fleet.blobs, []);
-  const active = { id: "0123456789abcdef", bytes: Buffer.alloc(32) };
-  const note = newKeyNote(active.id, { isConverting: false });
-  await between.replaceKeyNote(encodeKeyNote(note, { active, retired: [] }));
-  await between.close();
+  await encrypt(context, fleet.blobs);
   const serverOptions = { writer: "next" };
   const next = await startRealServer({ serverOptions });
   context.onTestFinished(next.stop);
@@ -152,6 +172,84 @@ test.concurrent("a program without the key waits for the owner's successor", asy
   await claimed(context, fleet.blobs, [next.url], "next");
   expect(await renewing).toBe("lease_required");
   expect(routes.at(-1)).toContain(next.url);
+});
+
+test.concurrent("without the key, a store that has no server is a mistake of usage", async (context) => {
+  const [{ blobs }, clock] = [new Fleet(context), new ManualClock()];
+  await encrypt(context, blobs);
+  const asking = program(context, blobs, { clock }).lockd.status(terms);
+  const error = await hurried(clock, asking).catch((thrown) => thrown);
+  expect([error.code, exitCodeOf(error)]).toEqual(["store_encrypted", 2]);
+  expect(error.message).toMatch(/needs storage key 0123456789abcdef.*no server runs on the store/);
+});
+
+test.concurrent("a waiter leaves a frozen owner when the log shows it gone", async (context) => {
+  const [fleet, clock] = [new Fleet(context), new ManualClock()];
+  const frozen = await ScriptedServer.start(() => hang);
+  context.onTestFinished(() => frozen.close());
+  await claimed(context, fleet.blobs, [frozen.url]);
+  const { lockd, routes } = program(context, fleet.blobs, { clock });
+  const waiting = lockd.acquire({ ...terms, blockSeconds: 0 });
+  await frozen.received(1);
+  frozen.readiness = hang;
+  await hurried(
+    clock,
+    until(() => routes.length > 1),
+  );
+  expect(routes).toEqual([
+    expect.stringContaining("through the owner far-away"),
+    expect.stringContaining("waiting up to"),
+  ]);
+  fleet.skip(leaseMs + 2_000);
+  expect((await hurried(clock, waiting)).fencingToken).toBe(1);
+  expect(routes.at(-1)).toContain("no server owns it");
+});
+
+test.concurrent("a program that keeps losing to others advises a server, once", async (context) => {
+  const { blobs } = new Fleet(context);
+  const rival = program(context, blobs).lockd;
+  let [losses, keys] = [0, 0];
+  const create: Blobs["create"] = async (name, body) => {
+    if (name.startsWith("log/") && losses-- > 0)
+      await rival.acquire({ ...terms, key: `r${keys++}` });
+    return blobs.create(name, body);
+  };
+  await rival.status(terms);
+  const crowded: Blobs = {
+    label: blobs.label,
+    create,
+    get: (name, range) => blobs.get(name, range),
+    list: (prefix) => blobs.list(prefix),
+    delete: (names) => blobs.delete(names),
+    close: async () => {},
+  };
+  const notices: string[] = [];
+  const log = { ports: { blobs: crowded, pause: async () => {} } };
+  const { lockd } = program(context, crowded, { log, onNotice: (text) => notices.push(text) });
+  const counts: number[] = [];
+  for (const lost of [3, 12, 12]) {
+    losses = lost;
+    await lockd.acquire({ ...terms, key: `k${counts.length}` });
+    counts.push(notices.length);
+  }
+  expect(counts).toEqual([0, 1, 1]);
+  expect(notices[0]).toMatch(/too many commands at once.*start 'lockd serve' on it/);
+});
+
+test.concurrent("a program advises a server for more than 100,000 keys", async (context) => {
+  const { blobs } = new Fleet(context);
+  const first = program(context, blobs);
+  await first.lockd.acquire(terms);
+  expect(first.routes.join()).not.toContain("lockd serve");
+  const url = parseStoreUrl(store) as LogUrl;
+  const filling = await openLogStore(url, { gear: "shared", log: { ports: { blobs } } });
+  const step = { kind: "put", bytes: Buffer.of(1), when: { kind: "any" } } as const;
+  const plan: Plan = Array.from({ length: 100_000 }, (_, at) => ({ ...step, name: `k/${at}` }));
+  await filling.apply(plan);
+  await filling.close();
+  const { lockd, routes } = program(context, blobs);
+  await lockd.status(terms);
+  expect(routes[0]).toMatch(/more than 100,000 keys.*start 'lockd serve' on it/);
 });
 
 test.concurrent("another server at the owner's address gets nothing to do", async (context) => {

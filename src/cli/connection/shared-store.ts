@@ -9,7 +9,7 @@ import type { Variables } from "./hand-off.ts";
 import { routeTo } from "./server-route.ts";
 
 interface SharedStore {
-  readonly options: Pick<LocalLockdOptions, "log" | "ownerAccess" | "onNotice">;
+  readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess" | "onNotice">;
   readonly variables: Variables;
 }
 
@@ -28,6 +28,8 @@ export function sharedStore(
   const noted = new Set<string>();
   const options: SharedStore["options"] = {
     log: { settings: commandBlobSettings(config, input.env) },
+    // A command under a lease goes first: that runs out meanwhile.
+    takesTurn: !isUnderLease(input),
     async ownerAccess(endpoint) {
       const server = { kind: "server", source: mode.source, endpoints: endpoint } as const;
       const { credentials, bundleAdvice } = await routeTo(asClient, config, server);
@@ -39,4 +41,11 @@ export function sharedStore(
     },
   };
   return { options, variables: client === undefined ? {} : { LOCKD_CLIENT_BUNDLE: client } };
+}
+
+/** The variables that name the lease of a key or a message. */
+const leaseVariable = /^LOCKD_\w*LEASE(S|_ID)?$/;
+
+function isUnderLease({ typed, env }: ConnectInput): boolean {
+  return typed.has("lease") || Object.keys(env).some((name) => leaseVariable.test(name));
 }

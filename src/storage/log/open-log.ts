@@ -97,7 +97,7 @@ export async function openLogStore(
 }
 
 async function openAsCommand(node: OpenNode, options: OpenLastingOptions): Promise<LogStore> {
-  const { stopsAtOwner, catchesUp = false } = options.log ?? {};
+  const { stopsAtOwner, isCrowded, catchesUp = false } = options.log ?? {};
   const store = node.requests.ports.blobs.label;
   let isAdvised = false;
   const advise = (reason: string): void => {
@@ -109,6 +109,7 @@ async function openAsCommand(node: OpenNode, options: OpenLastingOptions): Promi
   const line = await againIfOutdated(() =>
     certain(openLine({ ...node, onCrowded }, { founding: node.founding, stopsAtOwner })),
   );
+  if (isCrowded === true) onCrowded();
   if (options.onNotice !== undefined && node.replica.hasMoreKeysThan(commandKeysMax)) {
     advise("has more than 100,000 keys, which every command without a server has to load");
   }
