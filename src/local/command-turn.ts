@@ -13,8 +13,6 @@ import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import { pause } from "../host/pause.ts";
-import { cacheRoot, storeDirectory } from "../storage/log/cache/cache-place.ts";
-import { makeDirectory } from "../storage/make-directory.ts";
 import type { LogUrl } from "../storage/store-url.ts";
 
 /** Commands that have their turn at once, for each core: most of them wait for the store. */
@@ -27,11 +25,13 @@ const lookMsMax = 500;
 /** A file that was not touched for this long is that of a command that died or stands still. */
 const deadMs = 2_000;
 
-/** A wait of this length shows a crowded store; after that one, a command stops waiting. */
+/** A wait of this length shows a crowded store. */
 const crowdedMs = 3_000;
+
+/** After this long a command goes ahead, whoever is before it. */
 const waitMsMax = 10_000;
 
-/** A turn ends when its command has left the log alone for a while, and at the latest after this. */
+/** A turn ends when its command leaves the log alone for a while, or has had it for too long. */
 const idleMs = 300;
 const turnMsMax = 3_000;
 const checkEveryMs = 100;
@@ -39,9 +39,14 @@ const checkEveryMs = 100;
 /** Store, time of arrival and a random id. Nothing else in the directory is ever deleted. */
 const queuedName = /^[0-9a-f]+-[0-9]+-[0-9a-f-]+$/;
 
+interface Queue {
+  /** The same for all stores, so that none leaves anything behind. */
+  readonly directory: string;
+  readonly store: string;
+}
+
 interface TurnParts {
-  readonly url: LogUrl;
-  readonly env: NodeJS.ProcessEnv;
+  readonly queue: Queue | undefined;
   readonly clock: ClientClock;
   /** Ends the wait. */
   readonly signal: AbortSignal;
@@ -52,15 +57,26 @@ interface UsedLog {
   status(): { readonly behindMs: number };
 }
 
+/** Lies in the user's cache; undefined if there is none. Never fails. */
+export async function queueOf(url: LogUrl, env: NodeJS.ProcessEnv): Promise<Queue | undefined> {
+  const [{ cacheRoot, storeDirectory }, { makeDirectory }] = await Promise.all([
+    import("../storage/log/cache/cache-place.ts"),
+    import("../storage/make-directory.ts"),
+  ]);
+  const root = cacheRoot(env);
+  if (root === undefined) return undefined;
+  const directory = path.join(root, "turns");
+  orUndefined(() => makeDirectory(directory, 0o700));
+  return { directory, store: path.basename(storeDirectory(root, url)) };
+}
+
 /** Calls `open` when it is this command's turn. @throws what `open` throws */
 export async function openInTurn<Opened extends { readonly log: UsedLog | undefined }>(
-  { url, env, clock, signal }: TurnParts,
+  { queue, clock, signal }: TurnParts,
   open: (isCrowded: boolean) => Promise<Opened>,
 ): Promise<Opened> {
-  const root = cacheRoot(env);
-  if (root === undefined) return await open(false);
-  // One directory for all stores, so that none leaves anything behind.
-  const turn = new Turn(path.join(root, "turns"), path.basename(storeDirectory(root, url)), clock);
+  if (queue === undefined) return await open(false);
+  const turn = new Turn(queue, clock);
   const waitedMs = await turn.take(signal);
   try {
     const opened = await open(waitedMs >= crowdedMs);
@@ -80,7 +96,7 @@ class Turn {
   #log: UsedLog | undefined;
   #timer: { cancel(): void } | undefined;
 
-  constructor(directory: string, store: string, clock: ClientClock) {
+  constructor({ directory, store }: Queue, clock: ClientClock) {
     this.#directory = directory;
     this.#store = store;
     this.#clock = clock;
@@ -91,7 +107,6 @@ class Turn {
   async take(signal: AbortSignal): Promise<number> {
     const clock = this.#clock;
     const beganMs = clock.monotonicMs();
-    orUndefined(() => makeDirectory(this.#directory, 0o700));
     orUndefined(() => this.#removeDead(readdirSync(this.#directory)));
     while (!signal.aborted && clock.monotonicMs() - beganMs < waitMsMax) {
       this.#touch();

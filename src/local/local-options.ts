@@ -59,9 +59,9 @@ export async function openLink(
     if (!takesTurn) return await open(false);
     // A later opening may be for a renewal, which must not wait.
     takesTurn = false;
-    const { openInTurn } = await import("./command-turn.ts");
-    const env = log.settings?.env ?? process.env;
-    return await openInTurn({ url: place.url, env, clock, signal: link.closing }, open);
+    const { openInTurn, queueOf } = await import("./command-turn.ts");
+    const queue = await queueOf(place.url, log.settings?.env ?? process.env);
+    return await openInTurn({ queue, clock, signal: link.closing }, open);
   };
   return { link, isLog: true, openEngine };
 }

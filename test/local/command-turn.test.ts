@@ -4,7 +4,7 @@ import { availableParallelism, tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { sharedStore } from "../../src/cli/connection/shared-store.ts";
-import { openInTurn, turnsPerCore } from "../../src/local/command-turn.ts";
+import { openInTurn, queueOf, turnsPerCore } from "../../src/local/command-turn.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { ManualClock } from "../support/manual-clock.ts";
@@ -21,8 +21,8 @@ function machine(context: TestContext) {
     const [stop, closed] = [new AbortController(), new AbortController()];
     const command = { stop, closed, isIn: false, isCrowded: false, behindMs: 0 };
     const url = parseStoreUrl(where.store ?? store) as LogUrl;
-    const env = { LOCKD_CACHE_DIR: where.root ?? root };
-    openInTurn({ url, env, clock, signal: stop.signal }, async (isCrowded) => {
+    const queue = await queueOf(url, { LOCKD_CACHE_DIR: where.root ?? root });
+    openInTurn({ queue, clock, signal: stop.signal }, async (isCrowded) => {
       Object.assign(command, { isIn: true, isCrowded });
       if (where.fails === true) throw new Error("a server owns the store");
       return { log: { ended: closed.signal, status: () => command } };

@@ -174,7 +174,7 @@ test.concurrent("a program without the key waits for the owner's successor", asy
   expect(routes.at(-1)).toContain(next.url);
 });
 
-test.concurrent("without the key, a store that has no server is a mistake of usage", async (context) => {
+test.concurrent("without key and server, a program ends with a usage error", async (context) => {
   const [{ blobs }, clock] = [new Fleet(context), new ManualClock()];
   await encrypt(context, blobs);
   const asking = program(context, blobs, { clock }).lockd.status(terms);
