@@ -28,12 +28,15 @@ const cacheKib = 8 * 1024;
 
 const metaTable = "CREATE TABLE IF NOT EXISTS meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID";
 
-/** `changes` indexes the latest sequence of each tracked name, at one more write per update. */
-const schema = (objects: string): string => `
+const tablesOf = (objects: string): string => `
   CREATE TABLE IF NOT EXISTS ${objects}(
     name TEXT PRIMARY KEY COLLATE BINARY, seq INTEGER NOT NULL, bytes BLOB NOT NULL
   );
   ${metaTable};
+`;
+
+/** `changes` indexes the latest sequence of each tracked name, at one more write per update. */
+const schema = (objects: string): string => `${tablesOf(objects)}
   CREATE INDEX IF NOT EXISTS changes ON ${objects}(seq) WHERE ${isTracked};
 `;
 
@@ -57,9 +60,18 @@ export function prepareForWriting(db: Database.Database, path: string, keyNote?:
   db.exec("COMMIT");
 }
 
-/** For a database that is filled in the order of names: sorting once is much faster. */
-export function setChangesIndex(db: Database.Database, format: Format, isKept: boolean): void {
-  db.exec(isKept ? schema(tables[format]) : "DROP INDEX IF EXISTS changes");
+/**
+ * Begins the one transaction that fills an empty database. `changes` is left to `prepareForWriting`:
+ * sorting once is faster. @returns makes the statement that inserts `count` rows
+ */
+export function prepareForFilling(db: Database.Database): (count: number) => Database.Statement {
+  // New pages are never journaled, and OR FAIL spares each statement a journal of its own.
+  db.pragma("journal_mode = MEMORY");
+  db.pragma("synchronous = OFF");
+  db.exec(`BEGIN; ${tablesOf(tables[1])}`);
+  db.prepare(setMeta).run("format", 1);
+  const insert = `INSERT OR FAIL INTO ${tables[1]}(name, seq, bytes) VALUES`;
+  return (count) => db.prepare(`${insert} ${Array(count).fill("(?, ?, ?)").join()}`);
 }
 
 function has(db: Database.Database, name: string): boolean {

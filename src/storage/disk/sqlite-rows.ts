@@ -31,7 +31,6 @@ import {
   prepareForWriting,
   prepareStatements,
   type Statements,
-  setChangesIndex,
   successorKey,
 } from "./rows-schema.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
@@ -180,11 +179,6 @@ export class SqliteRows {
       this.#statements.setMeta.run("seq", Math.max(lastSeq, known));
     }, segmentRoom);
     this.checkpoint();
-  }
-
-  /** Without that index, `changes` reads every row. Opening for writing makes it again. */
-  keepChangesIndex(isKept: boolean): void {
-    this.#write(() => setChangesIndex(this.#db, this.#format, isKept), segmentRoom);
   }
 
   lastSeq(): number {

@@ -14,6 +14,8 @@ import { decodeHeaded, encodeHeaded } from "./log-objects.ts";
 
 const magic = "LKCHECK";
 const blockBytes = 64 * 1024;
+/** Room for a usual block with the heads of its entries, which is then inflated without a copy. */
+const chunkSize = blockBytes + 8 * 1024;
 const lengthBytes = 4;
 const offsetBytes = 6;
 const salt = 1;
@@ -95,7 +97,7 @@ export async function* checkpointBlocks(
     const length = head.readUInt32LE();
     if (length === 0) return undefined;
     const packed = await reads.take(length);
-    const frame = orUndefined(() => decodeFrame(inflateRawSync(packed), 0, salt));
+    const frame = orUndefined(() => decodeFrame(inflateRawSync(packed, { chunkSize }), 0, salt));
     if (frame === undefined) throw damaged();
     return frame.entries;
   };

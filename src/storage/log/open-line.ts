@@ -90,7 +90,7 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
     await replica.replace({ mark: beforeFirstFrame, size: 0 }, []);
     return askFrames(requests, { from: 1, count: firstWindow }, line.ended);
   }
-  await replica.replace(head, head.blocks());
+  await replica.replace(head, head.blocks);
   const [last, ...next] = await tail(newest);
   if (last !== undefined && line.accepts(last)) return next;
   throw line.lost(numberedName(framePrefix, newest));
@@ -135,7 +135,7 @@ async function readHead(line: LogLine) {
     yield bytes.subarray(end);
     yield* requests.read(name, { from: bytes.length, to: size, gone }, signal);
   }
-  return { mark, size, blocks: () => checkpointBlocks(rest(), place) };
+  return { mark, size, blocks: { [Symbol.asyncIterator]: () => checkpointBlocks(rest(), place) } };
 }
 
 /** Of several nodes that found a store at once, the first decides what kind it is. */

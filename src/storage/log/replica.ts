@@ -20,6 +20,11 @@ export interface StillRecords {
   close(): void;
 }
 
+/** Records in the order of their names. */
+export type RecordBlocks =
+  | AsyncIterable<readonly JournalEntry[]>
+  | Iterable<readonly JournalEntry[]>;
+
 export interface MadeCheckpoint {
   readonly number: number;
   readonly body: BlobBody;
@@ -55,11 +60,11 @@ export interface Replica {
   room(): Promise<void> | undefined;
   /**
    * Replaces everything by the records of a checkpoint of `size` bytes. If that fails, the replica
-   * is empty or as it was.
+   * is empty or as it was. `blocks` may be read a second time.
    */
   replace(
     checkpoint: { readonly mark: LogMark; readonly size: number },
-    blocks: AsyncIterable<readonly JournalEntry[]> | Iterable<readonly JournalEntry[]>,
+    blocks: RecordBlocks,
   ): Promise<void>;
   /** Holds at least all frames taken before the call, and only whole ones. */
   still(): Promise<StillRecords>;

@@ -15,7 +15,7 @@ import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import { type JournalEntry, tagAfter } from "../../frames/entry-frame.ts";
 import { isTransient, MoveQueue } from "../../frames/move-queue.ts";
 import { sequenceOf } from "../../pages.ts";
-import { beforeFirstFrame, type LogMark } from "../log-frame.ts";
+import type { LogMark } from "../log-frame.ts";
 import type { MadeCheckpoint, Replica, StillRecords } from "../replica.ts";
 import {
   type CacheJob,
@@ -27,7 +27,7 @@ import {
   takeJob,
   type WrittenCheckpoint,
 } from "./cache-file.ts";
-import { sizeOfCopy } from "./cache-place.ts";
+import { cacheFull, sizeOfCopy } from "./cache-place.ts";
 import { removeCopy } from "./cache-slot.ts";
 
 /** A segment is sealed at this weight, or this long after its first frame. */
@@ -43,15 +43,13 @@ const ownThreadBytesMin = 1024 * 1024;
 interface Segment {
   readonly path: string;
   readonly entries: readonly JournalEntry[];
-  readonly from: CacheState | undefined;
+  readonly from: CacheState;
   readonly to: CacheState;
 }
 
 export class CacheCopy implements Omit<Replica, "replace"> {
   readonly cache: LogCache;
   mark: LogMark;
-  /** True from the start of `load` until it has succeeded. */
-  isLoading = false;
   readonly #rows: SqliteRows;
   readonly #overlay: Overlay;
   readonly #stored: JournaledRows;
@@ -65,7 +63,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   #open = new Map<string, JournalEntry>();
   #openBytes = 0;
   /** After the last sealed segment. */
-  #state: CacheState | undefined;
+  #state: CacheState;
   #timer: NodeJS.Timeout | undefined;
   #isMoverStarted = false;
   /** True from the store's first key note to its second, while plaintext is being replaced. */
@@ -73,20 +71,14 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   #isDiscarded = false;
   #closed: Promise<void> | undefined;
 
-  /**
-   * @param parts `seq` is that of the rows once they are loaded. `lost` is called with damage, and
-   * returns what to throw.
-   */
-  constructor(
-    rows: SqliteRows,
-    parts: { readonly seq: number; lost(cause: StoreFailure): StoreFailure },
-  ) {
+  /** @param lost is called with damage, and returns what to throw */
+  constructor(rows: SqliteRows, lost: (cause: StoreFailure) => StoreFailure) {
     this.cache = { directory: path.dirname(rows.path), saved: () => this.#saved() };
     this.#rows = rows;
-    this.#lost = parts.lost;
+    this.#lost = lost;
     this.#state = stateOf(rows);
-    this.mark = this.#state?.mark ?? beforeFirstFrame;
-    this.#overlay = new Overlay(parts.seq);
+    this.mark = this.#state.mark;
+    this.#overlay = new Overlay(this.mark.seq);
     this.#stored = new JournaledRows(checkedRows(rows), this.#overlay, "the shared log");
     this.#mover = new Mover(rows.path);
     this.#checkpointer = new Mover(rows.path);
@@ -94,7 +86,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
       move: (segment) => this.#move(segment),
       moved: ({ entries, to }) => {
         const names = entries.map(({ name }) => name);
-        if (to.mark !== undefined) this.#overlay.drop(names, to.mark.seq);
+        this.#overlay.drop(names, to.mark.seq);
       },
       stop: () => this.#mover.stop(),
     });
@@ -124,30 +116,19 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     if (this.#closed !== undefined) return;
     const before = this.mark;
     this.mark = mark;
-    for (const entry of entries) this.#overlay.add(entry);
-    this.#gather(entries);
+    for (const entry of entries) {
+      this.#overlay.add(entry);
+      this.#open.set(entry.name, entry);
+      this.#openBytes += entryWeight + entry.name.length + (entry.bytes?.length ?? 0);
+    }
     const isRekeyed = before.keyNote !== mark.keyNote;
     if (isRekeyed) this.#isConverting = before.keyNote === undefined && before.seq > 0;
-    if (isRekeyed || this.#openBytes >= segmentBytes) this.#seal(mark);
+    if (isRekeyed || this.#openBytes >= segmentBytes) this.#seal();
     else this.#timer ??= setTimeout(() => this.#sealWhenIdle(), segmentMsMax).unref();
   }
 
   room(): Promise<void> | undefined {
     return this.#queue.hasRoom ? undefined : this.#explained(this.#queue.room());
-  }
-
-  /** Fills a new copy. It has no mark, and is thus of no use after a crash, until the end. */
-  async load(...[{ mark }, blocks]: Parameters<Replica["replace"]>): Promise<void> {
-    this.isLoading = true;
-    for await (const block of blocks) {
-      this.#gather(block);
-      if (this.#openBytes < segmentBytes) continue;
-      this.#seal(undefined);
-      await this.room();
-    }
-    this.mark = mark;
-    await this.#saved();
-    this.isLoading = false;
   }
 
   async still(): Promise<StillRecords> {
@@ -197,32 +178,26 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   /** Never fails: what cannot be saved is read from the log again. */
   close(): Promise<void> {
-    this.#isDiscarded ||= this.#isConverting || this.isLoading;
+    this.#isDiscarded ||= this.#isConverting;
     this.#closed ??= Promise.resolve().then(() => this.#close());
     return this.#closed;
   }
 
   async #close(): Promise<void> {
-    if (this.#state?.mark !== this.mark) this.#seal(this.mark);
+    this.#seal();
     await Promise.all([this.#queue.close(), this.#checkpointer.stop()]);
     this.#rows.close();
     if (this.#isDiscarded) await removeCopy(this.cache.directory);
     else stampCopy(this.cache.directory);
   }
 
-  #gather(entries: readonly JournalEntry[]): void {
-    for (const entry of entries) {
-      this.#open.set(entry.name, entry);
-      this.#openBytes += entryWeight + entry.name.length + (entry.bytes?.length ?? 0);
-    }
-  }
-
-  #seal(mark: LogMark | undefined): void {
+  #seal(): void {
+    if (this.#state.mark === this.mark) return;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const from = this.#state;
     const entries = [...this.#open.values()];
-    this.#state = { moves: (from?.moves ?? 0) + 1, mark };
+    this.#state = { moves: from.moves + 1, mark: this.mark };
     this.#open = new Map();
     this.#openBytes = 0;
     this.#queue.add({ path: this.#rows.path, entries, from, to: this.#state });
@@ -230,31 +205,32 @@ export class CacheCopy implements Omit<Replica, "replace"> {
 
   /** Small segments behind a slow one would only use up the room. */
   #sealWhenIdle(): void {
-    if (this.#queue.isEmpty) this.#seal(this.mark);
+    if (this.#queue.isEmpty) this.#seal();
     else this.#timer?.refresh();
   }
 
   async #saved(): Promise<void> {
     this.#refuseWhenClosed();
     if (!existsSync(this.#rows.path)) throw this.#lost(this.#replaced());
-    if (this.#state?.mark !== this.mark) {
+    if (this.#state.mark !== this.mark) {
       await this.room();
       this.#refuseWhenClosed();
-      if (this.#state?.mark !== this.mark) this.#seal(this.mark);
+      this.#seal();
     }
     await this.#explained(this.#queue.moved());
+    // The segments of a copy that was discarded meanwhile were skipped.
+    this.#refuseWhenClosed();
   }
 
   async #move({ entries, from, to }: Segment): Promise<void> {
     if (this.#isDiscarded) return;
     const job = takeJob(entries, { from, to });
-    // Starting a thread takes longer than a short command's only segment, or a small store's load.
-    const isBrief = this.#closed !== undefined || (from === undefined && to.mark !== undefined);
-    this.#isMoverStarted ||= this.#hasThreads && !isBrief;
+    // Starting a thread takes longer than a short command's only segment.
+    this.#isMoverStarted ||= this.#hasThreads && this.#closed === undefined;
     try {
       await (this.#isMoverStarted ? this.#mover.perform(job) : this.#performHere(job));
       // After a deletion, the mover may have written to another file than the one that is read.
-      const isSame = existsSync(this.#rows.path) && stateOf(this.#rows)?.moves === to.moves;
+      const isSame = existsSync(this.#rows.path) && stateOf(this.#rows).moves === to.moves;
       if (!isSame) throw this.#replaced();
     } catch (error) {
       const failure = storeFailureOf(error, this.#rows.path);
@@ -270,7 +246,8 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     const rows = SqliteRows.open({ path: this.#rows.path, readonly: true });
     try {
       rows.standStill();
-      if (stateOf(rows)?.mark === undefined) throw this.#replaced();
+      // Fails for a file that has taken the place of this one.
+      stateOf(rows);
       return rows;
     } catch (error) {
       rows.close();
@@ -309,10 +286,4 @@ export class CacheCopy implements Omit<Replica, "replace"> {
     if (this.#closed === undefined) return;
     throw new StoreFailure("outdated", `the local cache ${this.cache.directory} was closed`);
   }
-}
-
-export function cacheFull(cause: StoreFailure): StoreFailure {
-  const advice = "the store has lost nothing; free some space, or set LOCKD_CACHE_DIR";
-  const detail = `no room for the local cache (${cause.message}); ${advice}`;
-  return new StoreFailure("full", detail, { cause });
 }

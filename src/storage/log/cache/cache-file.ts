@@ -5,13 +5,13 @@
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { crc32 } from "node:zlib";
-import { freeBytes } from "../../../bytes/free-bytes.ts";
 import {
   listLimitMax,
   type ObjectPage,
   type StoredObject,
   StoreFailure,
 } from "../../../engine/ports/store.ts";
+import { fillRows, type RowValues } from "../../disk/fill-rows.ts";
 import type { ReadRows } from "../../disk/journal/journaled-rows.ts";
 import { noteWhereabouts } from "../../disk/ownership.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
@@ -19,6 +19,7 @@ import { SqliteRows } from "../../disk/sqlite-rows.ts";
 import { decodeFrame, encodeFrame, type JournalEntry } from "../../frames/entry-frame.ts";
 import { encodeCheckpoint, recordsOf } from "../checkpoint.ts";
 import type { LogMark } from "../log-frame.ts";
+import type { RecordBlocks } from "../replica.ts";
 import { databaseOf, erasedFileOf, textOf } from "./cache-place.ts";
 
 /** Its value is a `CacheState` as JSON. A lockd that lays out its rows otherwise takes another. */
@@ -26,10 +27,10 @@ const stateKey = "cache 1";
 const sumBytes = 4;
 const salt = 1;
 
-/** Changes with every transaction. Without a mark, a checkpoint is still being loaded. */
+/** Changes with every transaction. A copy without one was never finished. */
 export interface CacheState {
   readonly moves: number;
-  readonly mark?: LogMark | undefined;
+  readonly mark: LogMark;
 }
 
 /** What takes too long for the event loop. */
@@ -37,7 +38,7 @@ export type CacheJob =
   | {
       readonly kind: "take";
       readonly frame: Uint8Array;
-      readonly from: CacheState | undefined;
+      readonly from: CacheState;
       readonly to: CacheState;
     }
   | CheckpointJob;
@@ -56,7 +57,7 @@ export interface WrittenCheckpoint {
 
 export function takeJob(
   entries: readonly JournalEntry[],
-  states: { readonly from: CacheState | undefined; readonly to: CacheState },
+  states: { readonly from: CacheState; readonly to: CacheState },
 ): CacheJob {
   return { kind: "take", frame: encodeFrame(entries, salt), ...states };
 }
@@ -69,27 +70,37 @@ export function performJob(rows: SqliteRows, job: CacheJob): WrittenCheckpoint |
   if (entries === undefined) throw damaged(rows);
   const change = { key: stateKey, from: JSON.stringify(job.from), to: JSON.stringify(job.to) };
   if (rows.getMeta(stateKey) !== change.to) {
-    const isLoading = job.to.mark === undefined;
-    const wasLoading = job.from !== undefined && job.from.mark === undefined;
-    if (isLoading !== wasLoading) rows.keepChangesIndex(!isLoading);
-    rows.writeMoved(withSums(entries), job.to.mark?.seq ?? 0, change);
+    const summed = entries.map((one) => ({ ...one, bytes: one.bytes && withSum(one, one.bytes) }));
+    rows.writeMoved(summed, job.to.mark.seq, change);
   }
-  freeBytes(frame);
-  eraseOldData(rows, job.to.mark?.keyNote);
+  eraseOldData(rows, job.to.mark.keyNote);
   return undefined;
 }
 
-export function stateOf(rows: SqliteRows): CacheState | undefined {
+/** @throws StoreFailure */
+export function stateOf(rows: SqliteRows): CacheState {
   const text = rows.getMeta(stateKey);
-  return text === undefined ? undefined : (JSON.parse(text) as CacheState);
+  if (text === undefined) throw damaged(rows);
+  return JSON.parse(text) as CacheState;
 }
 
-/** @throws StoreFailure, file system errors */
-export function createCopy(copy: string, keyNote: string | undefined): SqliteRows {
-  if (keyNote !== undefined) writeFileSync(erasedFileOf(copy), keyNote, { mode: 0o600 });
+/**
+ * Makes a copy with the records of a checkpoint. Its state is written only when they are durable,
+ * so one that a crash has torn has none.
+ * @throws StoreFailure, SQLite and file system errors, and what `blocks` throws
+ */
+export async function createCopy(
+  copy: string,
+  mark: LogMark,
+  blocks: RecordBlocks,
+): Promise<SqliteRows> {
+  if (mark.keyNote !== undefined) writeFileSync(erasedFileOf(copy), mark.keyNote, { mode: 0o600 });
+  await fillRows(databaseOf(copy), rowsOf(blocks));
   const rows = SqliteRows.open({ path: databaseOf(copy) });
   try {
     noteWhereabouts(rows);
+    const to = JSON.stringify({ moves: 0, mark } satisfies CacheState);
+    rows.writeMoved([], mark.seq, { key: stateKey, from: undefined, to });
     return rows;
   } catch (error) {
     rows.close();
@@ -105,7 +116,7 @@ export function reopenCopy(copy: string): SqliteRows | undefined {
     if ((textOf(stampFileOf(copy)) ?? stamp) !== stamp) return undefined;
     rmSync(stampFileOf(copy), { force: true });
     rows = SqliteRows.open({ path: databaseOf(copy) });
-    if (!noteWhereabouts(rows) && stateOf(rows)?.mark?.seq === rows.lastSeq()) return rows;
+    if (!noteWhereabouts(rows) && stateOf(rows).mark.seq === rows.lastSeq()) return rows;
   } catch {
     // Whatever is wrong with it, the log has the same records.
   }
@@ -150,15 +161,19 @@ export function checkedRows(rows: SqliteRows): ReadRows {
   };
 }
 
-function* withSums(entries: readonly JournalEntry[]): Generator<JournalEntry> {
-  for (const { name, seq, bytes } of entries) {
-    const whole = bytes && Buffer.allocUnsafe(bytes.length + sumBytes);
-    if (bytes !== undefined) {
-      whole?.set(bytes);
-      whole?.writeUInt32LE(sumOf(name, seq, bytes), bytes.length);
-    }
-    yield { name, seq, bytes: whole };
+async function* rowsOf(blocks: RecordBlocks): AsyncGenerator<RowValues> {
+  for await (const block of blocks) {
+    const values = [];
+    for (const one of block) if (one.bytes) values.push(one.name, one.seq, withSum(one, one.bytes));
+    yield values;
   }
+}
+
+function withSum({ name, seq }: JournalEntry, bytes: Uint8Array): Buffer {
+  const whole = Buffer.allocUnsafe(bytes.length + sumBytes);
+  whole.set(bytes);
+  whole.writeUInt32LE(sumOf(name, seq, bytes), bytes.length);
+  return whole;
 }
 
 function sumOf(name: string, seq: number, bytes: Uint8Array): number {
@@ -168,8 +183,7 @@ function sumOf(name: string, seq: number, bytes: Uint8Array): number {
 }
 
 function writeCheckpoint(rows: SqliteRows, job: CheckpointJob): WrittenCheckpoint | undefined {
-  const mark = stateOf(rows)?.mark;
-  if (mark === undefined) throw damaged(rows);
+  const { mark } = stateOf(rows);
   const checked = checkedRows(rows);
   const records = recordsOf((after) => checked.scan("", after, listLimitMax));
   let size = 0;

@@ -6,6 +6,7 @@
 import { hash } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
+import { StoreFailure } from "../../../engine/ports/store.ts";
 import type { LogUrl } from "../../store-url.ts";
 
 const storeName = /^[0-9a-f]{32}$/;
@@ -72,6 +73,12 @@ export function sizeOfCopy(copy: string | undefined): number {
 export function slotsWithOldData(store: string, keyNote: string): string[] {
   const isOld = (copy: string): boolean => textOf(erasedFileOf(copy)) !== keyNote;
   return slotsIn(store).filter((slot) => copiesIn(slot).some(isOld));
+}
+
+export function cacheFull(cause: StoreFailure): StoreFailure {
+  const advice = "the store has lost nothing; free some space, or set LOCKD_CACHE_DIR";
+  const detail = `no room for the local cache (${cause.message}); ${advice}`;
+  return new StoreFailure("full", detail, { cause });
 }
 
 function below(directory: string, name: RegExp): string[] {

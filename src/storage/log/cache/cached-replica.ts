@@ -9,9 +9,10 @@ import type { OpenLastingOptions } from "../../lasting-store.ts";
 import type { LogUrl } from "../../store-url.ts";
 import type { LogMark } from "../log-frame.ts";
 import { MemoryReplica } from "../memory-replica.ts";
-import type { Replica } from "../replica.ts";
+import type { RecordBlocks, Replica } from "../replica.ts";
 import type { CacheCopy } from "./cache-copy.ts";
 import {
+  cacheFull,
   cacheRoot,
   copiesIn,
   sizeOfCopy,
@@ -50,8 +51,7 @@ class CachedReplica implements Replica {
   readonly #isCommand: boolean;
   #records: Omit<Replica, "replace"> = new MemoryReplica();
   #files: FileCache | undefined;
-  /** True once a new file has failed, so that the next attempt does without one. */
-  #hasGivenUp = false;
+  #replacing: Promise<unknown> = Promise.resolve();
   #sweeping: Promise<void> = Promise.resolve();
   #closed: Promise<void> | undefined;
 
@@ -94,25 +94,22 @@ class CachedReplica implements Replica {
     this.#records = copy ?? this.#records;
   }
 
-  async replace(...[checkpoint, blocks]: Parameters<Replica["replace"]>): Promise<void> {
+  replace(...[checkpoint, blocks]: Parameters<Replica["replace"]>): Promise<void> {
     const memory = new MemoryReplica();
     this.#records = memory;
-    const copy = await this.#newCopy(checkpoint);
-    this.#sweep(checkpoint.mark.keyNote);
-    if (copy === undefined) return memory.replace(checkpoint, blocks);
-    try {
-      await copy.load(checkpoint, blocks);
-      this.#records = copy;
-    } catch (error) {
-      await copy.discard();
-      const isFull = error instanceof StoreFailure && error.kind === "full";
-      throw isFull && this.#isCommand ? this.#lost(copy, error) : error;
-    }
+    const replacing = this.#newCopy(checkpoint, blocks).then(async (copy) => {
+      this.#sweep(checkpoint.mark.keyNote);
+      if (copy === undefined) await memory.replace(checkpoint, blocks);
+      else this.#records = copy;
+    });
+    this.#replacing = replacing.catch(() => {});
+    return replacing;
   }
 
   /** Never fails. */
   close(): Promise<void> {
     this.#closed ??= (async () => {
+      await this.#replacing;
       await this.#files?.close();
       this.#sweep(this.mark.keyNote);
       await this.#sweeping;
@@ -120,17 +117,31 @@ class CachedReplica implements Replica {
     return this.#closed;
   }
 
-  async #newCopy({ mark, size }: Parameters<Replica["replace"]>[0]) {
-    const isWanted = !this.#isCommand || size >= checkpointBytesMin || this.#files !== undefined;
-    if (!isWanted || this.#hasGivenUp) return undefined;
-    try {
-      const copy = await this.#withFiles((files) => files.renew(mark));
-      if (this.#closed === undefined) return copy;
-    } catch (error) {
-      noteUnusable(this.#options, error instanceof Error ? error.message : String(error));
+  /** Undefined if the records are to be kept in memory. */
+  async #newCopy({ mark, size }: Parameters<Replica["replace"]>[0], blocks: RecordBlocks) {
+    const isLarge = size >= checkpointBytesMin;
+    const isWanted = !this.#isCommand || isLarge || this.#files !== undefined;
+    if (!isWanted || this.#closed !== undefined) return undefined;
+    let unread: unknown;
+    async function* read() {
+      try {
+        yield* blocks;
+      } catch (error) {
+        unread = error;
+        throw error;
+      }
     }
-    await this.#files?.close();
-    return undefined;
+    try {
+      return await this.#withFiles((files) => files.renew(mark, read()));
+    } catch (error) {
+      if (unread !== undefined) throw unread;
+      // What is too large for a server's disk is hardly fit for its memory.
+      const isFull = error instanceof StoreFailure && error.kind === "full";
+      if (isFull && isLarge && !this.#isCommand) throw cacheFull(error);
+      noteUnusable(this.#options, error instanceof Error ? error.message : String(error));
+      await this.#files?.close();
+      return undefined;
+    }
   }
 
   /** Loads SQLite, which an application that has bundled lockd may lack. */
@@ -151,9 +162,6 @@ class CachedReplica implements Replica {
       this.#records = new MemoryReplica();
       this.#options.onNotice?.("storage.log.cache_discarded", { reason: cause.message });
       this.onLost?.(reason);
-    } else if (copy.isLoading && !this.#hasGivenUp) {
-      this.#hasGivenUp = true;
-      noteUnusable(this.#options, cause.message);
     }
     return reason;
   }

@@ -4,7 +4,8 @@ import type { StoreFailure } from "../../../engine/ports/store.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import type { SqliteRows } from "../../disk/sqlite-rows.ts";
 import type { LogMark } from "../log-frame.ts";
-import { CacheCopy, cacheFull } from "./cache-copy.ts";
+import type { RecordBlocks } from "../replica.ts";
+import { CacheCopy } from "./cache-copy.ts";
 import { createCopy, reopenCopy } from "./cache-file.ts";
 import { copiesIn } from "./cache-place.ts";
 import { CacheSlot, emptyUnusedSlots } from "./cache-slot.ts";
@@ -31,22 +32,22 @@ export class FileCache {
     const slot = await this.#held();
     const [copy, ...others] = copiesIn(slot.directory);
     const rows = copy === undefined || others.length > 0 ? undefined : reopenCopy(copy);
-    if (rows !== undefined) return this.#use(rows, rows.lastSeq());
+    if (rows !== undefined) return this.#use(rows);
     await slot.empty();
     return undefined;
   }
 
-  /** An empty copy in place of the last, to be loaded up to `mark`. @throws StoreFailure */
-  async renew(mark: LogMark): Promise<CacheCopy> {
+  /** A copy of a checkpoint in place of the last. @throws StoreFailure */
+  async renew(mark: LogMark, blocks: RecordBlocks): Promise<CacheCopy> {
     await this.#copy?.discard();
     const slot = await this.#held();
     await slot.empty();
     await emptyUnusedSlots(path.dirname(this.#parts.store));
     try {
-      return this.#use(createCopy(slot.newCopy(), mark.keyNote), mark.seq);
+      return this.#use(await createCopy(slot.newCopy(), mark, blocks));
     } catch (error) {
-      const failure = storeFailureOf(error, slot.directory);
-      throw failure.kind === "full" ? cacheFull(failure) : failure;
+      await slot.empty();
+      throw storeFailureOf(error, slot.directory);
     }
   }
 
@@ -65,12 +66,12 @@ export class FileCache {
     return this.#slot;
   }
 
-  #use(rows: SqliteRows, seq: number): CacheCopy {
+  #use(rows: SqliteRows): CacheCopy {
     const lost = (cause: StoreFailure): StoreFailure => {
       void copy.discard();
       return this.#parts.lost(copy, cause);
     };
-    const copy = new CacheCopy(rows, { seq, lost });
+    const copy = new CacheCopy(rows, lost);
     this.#copy = copy;
     return copy;
   }
