@@ -40,8 +40,8 @@ export async function openInlineEngine(
     gear: "shared",
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
-    onNotice(event, { message }) {
-      if (event === "storage.log.wants_server") options.onNotice?.(String(message));
+    onNotice(_event, { message }) {
+      if (message !== undefined) options.onNotice?.(String(message));
     },
   });
   try {

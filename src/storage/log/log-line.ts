@@ -38,6 +38,8 @@ export interface LogNode {
   readonly writer: string;
   /** Called each time a command has lost many numbers in a row to others. */
   readonly onCrowded?: (() => void) | undefined;
+  /** Called with the replica's last frame, before it is given up because the store has lost it. */
+  readonly onSetBack?: ((known: LogMark) => void) | undefined;
 }
 
 /** What the listing of checkpoints showed when the line was opened. */

@@ -80,12 +80,14 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
     throw new LogOwned(line.label, head.mark.owner);
   }
   const tail = (from: number) => askFrames(requests, { from, count: firstWindow + 1 }, line.ended);
+  const known = line.mark;
   if (head !== undefined) await bringUpTo(line, head);
   // Behind an older cache, frames may be missing.
   if (line.mark.number >= Math.max(1, newest)) {
     const [last, ...next] = await tail(line.mark.number);
     if (last !== undefined && line.accepts(last)) return next;
   }
+  await noteSetBack(line, known, head?.mark);
   if (head === undefined) {
     await replica.replace({ mark: beforeFirstFrame, size: 0 }, []);
     return askFrames(requests, { from: 1, count: firstWindow }, line.ended);
@@ -115,6 +117,19 @@ async function bringUpTo(line: LogLine, head: { mark: LogMark; size: number }): 
       replica.take(frame.entries, markAfter(line.mark, frame, blob.size));
     }
   }
+}
+
+/** A log without its newest frames looks like a shorter one. Only a cache can tell them apart. */
+async function noteSetBack(line: LogLine, known: LogMark, newest?: LogMark): Promise<void> {
+  const { requests, onSetBack } = line.node;
+  if (onSetBack === undefined || known.number === 0) return;
+  const isPassed = known.storeId === newest?.storeId && known.number < newest.number;
+  // Clean-up may have deleted such a frame.
+  if (isPassed && line.start.at - known.time >= requests.ports.times.trustMs) return;
+  const name = numberedName(framePrefix, known.number);
+  const { at, blob } = await requests.get(name, undefined, { signal: line.ended });
+  line.refuseUntrusted(at);
+  if (orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id) !== known.id) onSetBack(known);
 }
 
 async function readHead(line: LogLine) {

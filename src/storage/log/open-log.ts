@@ -8,6 +8,7 @@ import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
+import type { LogMark } from "./log-frame.ts";
 import { askFrames, type LogNode } from "./log-line.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
@@ -64,6 +65,7 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     requests,
     replica,
     writer: ports.random.uuid(),
+    onSetBack: (known) => warnOfSetBack(ports.blobs.label, known, options),
     async founding() {
       await (await import("./create-once.ts")).verifyAtStart({ requests });
       return options.foundingNote?.();
@@ -73,6 +75,16 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
       await ports.blobs.close();
     },
   };
+}
+
+/** The cache is replaced next, so this is the only time that anybody can be told. */
+function warnOfSetBack(store: string, known: LogMark, { onNotice }: OpenLastingOptions): void {
+  const message =
+    `${store} has lost frame ${known.number}, which this machine has read (written ` +
+    `${new Date(known.time).toISOString()}); acknowledged writes may be gone, and fencing tokens ` +
+    "may repeat; unless you replaced the store, find what deletes its objects: lockd verify store";
+  if (onNotice === undefined) process.emitWarning(message);
+  else onNotice("storage.log.set_back", { store, frame: known.number, message });
 }
 
 /** @throws StoreFailure; LogOwned if a server is in the way */

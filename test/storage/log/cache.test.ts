@@ -2,14 +2,19 @@
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
-import { describe, expect, test } from "vitest";
+import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
 import { checkpointBytesMin } from "../../../src/storage/log/cache/cached-replica.ts";
+import { beforeFirstFrame } from "../../../src/storage/log/log-frame.ts";
+import { logTimes } from "../../../src/storage/log/log-ports.ts";
 import { LogStandby } from "../../../src/storage/log/log-standby.ts";
 import { type OpenNode, openNode } from "../../../src/storage/log/open-log.ts";
+import type { RecordBlocks } from "../../../src/storage/log/replica.ts";
+import { storedKeyNote } from "../../../src/storage/open.ts";
 import { type LogUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
 import { until } from "../../support/until.ts";
+import { replicaIn } from "./cache-process.ts";
 import { CachedLog, logUrl, put, textOf } from "./cached-log.ts";
 
 const secret = "a value in plaintext";
@@ -113,7 +118,7 @@ test("where no cache can be made, all work from memory, and a server says so", a
 });
 
 describe("is thrown away in silence", () => {
-  const cases: Record<string, (database: string, log: CachedLog) => unknown> = {
+  const cases: Record<string, (database: string) => unknown> = {
     "cut short": (file) => fs.truncateSync(file, 5_000),
     "with a changed byte": (file) => overwrite(file, secret),
     "not a database, after a crash, like its lock": (file) => {
@@ -126,21 +131,141 @@ describe("is thrown away in silence", () => {
       fs.renameSync(`${file}.copy`, file);
       fs.rmSync(path.join(file, "../closed"));
     },
-    "of another store under the same URL": async (_file, log) => {
-      log.blobs.objects.clear();
-      const other = await log.elsewhere("shared");
-      for (const value of ["1", "2", "3", "4", "5", secret]) await put(other, "k/a", value);
-      await other.close();
-    },
   };
   test.each(Object.entries(cases))("%s", async (_title, spoil) => {
     const { log, copy } = await served();
-    await spoil(path.join(copy, "lockd.db"), log);
+    await spoil(path.join(copy, "lockd.db"));
     const next = await readAlong(log);
     expect(next.text).toBe(secret);
     expect([fs.existsSync(copy), fs.existsSync(next.copy)]).toEqual([false, true]);
     expect(log.notices).toEqual([]);
   });
+});
+
+describe("says when the store has lost what the cache knows", () => {
+  async function write(log: CachedLog, count: number): Promise<void> {
+    const command = await log.elsewhere("shared");
+    for (let left = count; left > 0; left -= 1) await put(command, "k/a", "other");
+    await command.close();
+  }
+
+  /** The cache is three frames ahead of what stays in the store. */
+  async function setBack(): Promise<CachedLog> {
+    const { log } = await served({ isLarge: true });
+    const kept = new Set(log.blobs.objects.keys());
+    await write(log, 3);
+    await readAlong(log);
+    await log.blobs.delete([...log.blobs.objects.keys()].filter((name) => !kept.has(name)));
+    return log;
+  }
+
+  const cases: Record<string, (log: CachedLog) => Promise<unknown>> = {
+    "its newest frames": async () => {},
+    "frames whose numbers were used again": (log) => write(log, 4),
+    "frames before a newer checkpoint": (log) => write(log, 70),
+    everything: async (log) => log.blobs.objects.clear(),
+    "everything, and was founded again": (log) => {
+      log.blobs.objects.clear();
+      return write(log, 40);
+    },
+  };
+  test.each(Object.entries(cases))("%s", async (_title, then) => {
+    const log = await setBack();
+    await then(log);
+    const { text } = await readAlong(log);
+    const command = await log.elsewhere("shared");
+    expect(text).toBe(await textOf(command, "k/a"));
+    await command.close();
+    await readAlong(log);
+    expect(log.notices).toEqual(["storage.log.set_back"]);
+  });
+
+  test("as a warning of the process, if nobody listens", async () => {
+    const log = await setBack();
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    await storedKeyNote(logUrl, log.options("shared").log);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/has lost frame 8, .*fencing/)]]);
+  });
+
+  test("but not when clean-up has passed the cache", async () => {
+    const { log } = await served();
+    const old = [...log.blobs.objects.keys()];
+    await write(log, 40);
+    await log.blobs.delete(old);
+    log.aheadMs = logTimes.keepMs;
+    expect([(await readAlong(log)).text, log.notices]).toEqual(["other", []]);
+  });
+});
+
+describe("while a checkpoint is loaded", () => {
+  const mark = { ...beforeFirstFrame, number: 9, seq: 40_000 };
+  const checkpoint = { mark, size: checkpointBytesMin };
+
+  /** More than SQLite keeps in memory. `midway` is called before the last block. */
+  function blocks(midway: () => void): RecordBlocks {
+    const bytes = Buffer.alloc(500);
+    const entry = (seq: number) => ({ name: `k/${100_000 + seq}`, seq, bytes });
+    return {
+      *[Symbol.iterator]() {
+        yield Array.from({ length: mark.seq - 1 }, (_, at) => entry(at + 1));
+        midway();
+        yield [entry(mark.seq)];
+      },
+    };
+  }
+
+  test("a crash leaves nothing that passes for a cache", async () => {
+    const log = new CachedLog();
+    const replica = await replicaIn(log.root);
+    let [file, torn] = ["", Buffer.alloc(0)];
+    const tear = (): void => {
+      file = log.files().find((one) => one.endsWith("lockd.db")) ?? "";
+      torn = fs.readFileSync(file);
+    };
+    await replica.replace(checkpoint, blocks(tear));
+    await replica.close();
+    expect(torn.length).toBeGreaterThan(0);
+    fs.writeFileSync(file, torn);
+    fs.rmSync(path.join(file, "../closed"));
+    const next = await replicaIn(log.root);
+    expect([next.mark, fs.existsSync(file)]).toEqual([beforeFirstFrame, false]);
+    await next.close();
+  });
+
+  test("a server whose file fails goes on in memory", async () => {
+    const log = new CachedLog();
+    const { replica, close } = await standbyNode(log);
+    const remove = (): void => fs.rmSync(log.root, { recursive: true, force: true });
+    await replica.replace(checkpoint, blocks(remove));
+    expect([replica.cache, replica.tagOf("k/140000")]).toEqual([undefined, "40000"]);
+    expect(log.notices).toEqual(["storage.log.cache_unusable"]);
+    await close();
+  });
+
+  test("a failure of the store is not blamed on the cache", async () => {
+    const log = new CachedLog();
+    const { replica, close } = await standbyNode(log);
+    const fail = vi.fn().mockImplementationOnce(() => assert.fail("no answer"));
+    await expect(replica.replace(checkpoint, blocks(fail))).rejects.toThrow("no answer");
+    expect([log.notices, log.files().filter((one) => one.includes("/copy-"))]).toEqual([[], []]);
+    await close();
+  });
+});
+
+test("a snapshot fails rather than miss frames, if its cache is given up meanwhile", async () => {
+  const replica = await replicaIn(new CachedLog().root);
+  const empty = { mark: beforeFirstFrame, size: 0 };
+  await replica.replace(empty, []);
+  for (const [at, length] of [3_000_000, 1].entries()) {
+    const seq = at + 1;
+    const entry = { name: `k/${seq}`, seq, bytes: Buffer.alloc(length) };
+    replica.take([entry], { ...beforeFirstFrame, number: seq, seq });
+  }
+  const read = replica.still().then((still) => [still.get("k/2")?.tag, still.close()][0]);
+  const [found] = await Promise.all([read.catch(({ kind }) => kind), replica.replace(empty, [])]);
+  expect(["2", "outdated"]).toContain(found);
+  await replica.close();
 });
 
 test("damage that shows only later reaches neither a reader nor a checkpoint", async () => {

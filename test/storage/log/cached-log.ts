@@ -12,7 +12,9 @@ export const logUrl = "aws://unused";
 
 export class CachedLog {
   readonly root = mkdtempSync(path.join(tmpdir(), "lockd-cache-"));
-  readonly blobs = new MemoryBlobs(Date.now);
+  /** How far the store's clock is ahead. */
+  aheadMs = 0;
+  readonly blobs = new MemoryBlobs(() => Date.now() + this.aheadMs);
   readonly notices: string[] = [];
 
   constructor() {
