@@ -42,6 +42,8 @@ export interface Standby {
   take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
   /** Undefined unless the store is a shared log that has been read. */
   status(): LogStatus | undefined;
+  /** For the owner of a local store: whether a standby waits. A shared log cannot tell. */
+  hasSuccessor?(): boolean;
   /** Ends a look that is under way. Not while a store that was taken is open. */
   interrupt(): void;
   close(): Promise<void>;
@@ -74,6 +76,10 @@ async function startingPlace(url: string, options: StandbyOptions): Promise<Stor
 export async function openStandby(url: string, options: StandbyOptions): Promise<Standby> {
   const place = await startingPlace(url, options);
   if (place.kind === "log") return { place, ...(await atLog(place.url, options)) };
+  const sign =
+    place.kind === "sqlite"
+      ? new (await import("./disk/ownership.ts")).StandbySign(place.directory)
+      : undefined;
   return {
     place,
     check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
@@ -83,15 +89,19 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
         throw failure("store_unusable", detail);
       }
       try {
-        return { store: await openStore(url, { ...options, gear: "exclusive", cas }) };
+        const store = await openStore(url, { ...options, gear: "exclusive", cas });
+        sign?.lower();
+        return { store };
       } catch (error) {
         if (!isOwned(error)) throw error;
+        sign?.raise();
         return { detail: error.detail, cas: (error.cause as OwnerClaim | undefined)?.cas };
       }
     },
     status: () => undefined,
+    hasSuccessor: () => sign?.isRaisedElsewhere() === true,
     interrupt() {},
-    async close() {},
+    close: async () => sign?.lower(),
   };
 }
 

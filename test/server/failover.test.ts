@@ -262,6 +262,23 @@ test("on a disk the standby waits for the lock, then takes the socket", async (c
   await until(() => existsSync(socket));
 });
 
+test("on a disk an owner drains only if no standby waits", async (context) => {
+  const settings = { store: `disk://${directoryOf(context)}`, "shutdown-timeout": "0s" };
+  const fleet = new Fleet(context);
+  const first = await fleet.start({ ...settings, "drain-grace": "20m" });
+  const second = await fleet.start(settings);
+  await acquire(first, "k");
+  const waiting = acquire(first, "k", 600);
+  await waiters(first, "k", 1);
+  await first.stop();
+  expect(await waiting).toMatchObject(passive);
+  expect((await waiting).headers).not.toHaveProperty("shutdown-imminent");
+  await until(async () => (await acquire(second, "k")).json.error === "waiting");
+  await (await fleet.start(settings)).stop();
+  await second.stop();
+  expect(second.said("shutdown.drain.skip")).toHaveLength(1);
+});
+
 test.each([
   [{ ha: "both" }, "must be one of"],
   [{ "ha-lease-ttl": "4s" }, "between 5s and 30m"],

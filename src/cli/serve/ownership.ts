@@ -148,6 +148,17 @@ export class Ownership implements Gate {
   }
 
   /**
+   * For the stop of a local store's owner. If a standby waits, this replaces the drain: waits and
+   * new leases are sent on, and held leases stay. The store is given up only after the listeners
+   * have closed, since the successor needs the name of the socket.
+   */
+  makeWay(): boolean {
+    if (this.#served === undefined || this.#parts.standby.hasSuccessor?.() !== true) return false;
+    this.#served.engine.beginDrain(0, () => passive("a standby is taking over"));
+    return true;
+  }
+
+  /**
    * Admits no more requests, ends all waits, and gives the store up once `quiet` has resolved.
    * Those who are turned away hear of it only then, so that the next server finds the store free.
    */

@@ -124,7 +124,8 @@ class Node {
       const drains = this.#drains && ownership?.served !== undefined;
       // A failure is thrown below, once the listeners are closed.
       const handOver: HandOver = async (quiet) => ownership?.stop(quiet).catch(() => {});
-      await this.#server?.stop(drains ? undefined : handOver);
+      if (ownership?.makeWay() === true) await this.#server?.stop(async () => {});
+      else await this.#server?.stop(drains ? undefined : handOver);
     } finally {
       await observers.unlisten();
       await ownership?.stop();

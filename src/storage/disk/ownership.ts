@@ -4,10 +4,11 @@
  * the database, which every shared-gear write checks inside its own transaction. So an owner and a
  * shared writer can never both write.
  */
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import type Database from "better-sqlite3";
 import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { openPrivateLock } from "./private-database.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
@@ -15,6 +16,7 @@ import type { SqliteRows } from "./sqlite-rows.ts";
 
 const claimKey = "owner";
 const placeKey = "place";
+const standbyFile = "standby.db";
 
 export interface OwnerClaim {
   readonly pid: number;
@@ -31,8 +33,8 @@ export class OwnerLock {
   }
 
   /** The lock, or undefined when another holder is alive. @throws StoreFailure */
-  static tryTake(directory: string): OwnerLock | undefined {
-    const file = path.join(directory, "owner.db");
+  static tryTake(directory: string, name = "owner.db"): OwnerLock | undefined {
+    const file = path.join(directory, name);
     let db: Database.Database | undefined;
     try {
       db = openPrivateLock(file, { timeout: 0 });
@@ -47,6 +49,37 @@ export class OwnerLock {
 
   release(): void {
     this.#db.close();
+  }
+}
+
+/** A lock that a standby holds, so that the owner can tell that one waits. It is only a hint. */
+export class StandbySign {
+  readonly #directory: string;
+  #lock: OwnerLock | undefined;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Of several standbys one holds it; the others try again at their next look. */
+  raise(): void {
+    this.#lock ??= orUndefined(() => OwnerLock.tryTake(this.#directory, standbyFile));
+  }
+
+  lower(): void {
+    this.#lock?.release();
+    this.#lock = undefined;
+  }
+
+  isRaisedElsewhere(): boolean {
+    if (!existsSync(path.join(this.#directory, standbyFile))) return false;
+    try {
+      const lock = OwnerLock.tryTake(this.#directory, standbyFile);
+      lock?.release();
+      return lock === undefined;
+    } catch {
+      return false;
+    }
   }
 }
 
