@@ -1,3 +1,4 @@
+import type { CarrierCall } from "../api/carrier-call.ts";
 import { LockdConfigError, StateNotFoundError } from "../api/errors.ts";
 import type {
   BodyIn,
@@ -8,7 +9,7 @@ import type {
 } from "../api/lockd.ts";
 import { jsonBody, oneShotBody, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
-import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
 import { Snapshot } from "./once-body.ts";
 import { releaseLease } from "./release.ts";
@@ -62,9 +63,32 @@ export class StateCalls implements StateAccess {
 
   updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
     const { lease } = this;
-    return lease.change("update", o, async () =>
-      staged(lease, await lease.lockd.update(this.#request(o), body, lease.carrierCall(o))),
-    );
+    return lease.change("update", o, async () => {
+      const [request, call] = [this.#request(o), lease.carrierCall(o)];
+      try {
+        return staged(lease, await lease.lockd.update(request, body, call));
+      } catch (error) {
+        const own = isOwnConflict(error) && (await this.#landed(request, body, call));
+        if (!own) throw error;
+        return staged(lease, own);
+      }
+    });
+  }
+
+  /** The lost answer of an update, if the state under the lease is exactly these bytes. */
+  async #landed(request: UpdateRequest, body: BodyIn, call: CarrierCall) {
+    const { lease } = this;
+    const { ifVersion, ifStateEtag, queryHidden } = request;
+    // Conditions of the caller's own may have failed at the first attempt, too.
+    const wasMet = ifVersion === lease.version && ifStateEtag === (lease.etag || undefined);
+    if (!wasMet || queryHidden !== undefined || !(body instanceof Uint8Array)) return undefined;
+    const state = await lease.lockd.get(lease.address(), call).catch(() => undefined);
+    if (state === undefined) return undefined;
+    if (!(state.body instanceof Uint8Array)) await state.body.close();
+    const etag = process.getBuiltinModule("node:crypto").hash("sha256", body);
+    if (state.etag !== etag) return undefined;
+    const found = { newVersion: state.version, newStateEtag: etag, bytes: state.size };
+    return { ...found, metadata: {}, fencingToken: lease.fencingToken, released: false };
   }
 
   async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {

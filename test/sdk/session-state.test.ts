@@ -1,6 +1,7 @@
 import { describe, expect, it } from "vitest";
 import {
   ConflictError,
+  failure,
   LockdConfigError,
   LockdTimeoutError,
   StateNotFoundError,
@@ -174,6 +175,19 @@ describe("state of a session", () => {
     expect(lockd.requests("updateMetadata")[0]).toMatchObject({ ifVersion: 1, queryHidden: true });
     await session.release();
     expect(await client.describe("orders/1")).toMatchObject({ version: 1, queryHidden: true });
+  });
+
+  it("a save that meets its own first attempt succeeds, and no other", async () => {
+    const { client, lockd } = sessionFixture();
+    const session = await client.acquire(request);
+    const conflict = failure("version_conflict", "moved on", { outcomeUnknown: true });
+    await session.save({ n: 1 });
+    lockd.lose("update", conflict);
+    expect(await session.save({ n: 2 })).toMatchObject({ newVersion: 1, bytes: 7 });
+    await session.save({ n: 3 });
+    lockd.fail("update", conflict, 2);
+    expect(await failureOf(session.save({ n: 4 }))).toBe(conflict);
+    expect(await failureOf(session.save({ n: 3 }, { ifVersion: 9 }))).toBe(conflict);
   });
 
   it("refuses to save what has no JSON form", async () => {
