@@ -75,7 +75,8 @@ export function afterLookFailure(
   state: DashboardState,
   { server: index, failure, nowMs }: EventOf<"lookFailed">,
 ): DashboardState {
-  const next = changedServer(state, index, (server) => ({ ...server, phase: "lost", failure }));
+  const phase = failure.code === "node_passive" ? "passive" : "lost";
+  const next = changedServer(state, index, (server) => ({ ...server, phase, failure }));
   return { ...next, nowMs: Math.max(state.nowMs, nowMs) };
 }
 

@@ -34,8 +34,8 @@ export interface Place {
 
 export interface ServerState {
   readonly label: string;
-  /** `lost`: the last poll failed, and the data shown dates from `lookAtMs`. */
-  readonly phase: "connecting" | "live" | "lost";
+  /** `lost`, `passive`: the last poll failed or met a standby; the data dates from `lookAtMs`. */
+  readonly phase: "connecting" | "live" | "lost" | "passive";
   readonly look: Look | undefined;
   /** When `look` arrived, by the clock of this process. */
   readonly lookAtMs: number | undefined;

@@ -282,15 +282,16 @@ export function serverTable(drawing: Drawing): readonly Line[] {
 /** The symbol for a server's state; its shape says the same as its colour. */
 export function signOf({ glyphs }: Drawing, { phase, look }: ServerState): Span {
   if (phase === "lost") return span(glyphs.lost, "bad");
-  if (phase === "connecting" || look?.draining === true) return span(glyphs.waiting, "caution");
+  if (phase !== "live" || look?.draining === true) return span(glyphs.waiting, "caution");
   return span(glyphs.live, "good");
 }
 
 /** The server's state in words, with the age of its data if it is unreachable. */
 export function phaseText({ state }: Drawing, server: ServerState): Span {
   if (server.phase === "connecting") return span("connecting", "caution");
-  if (server.phase === "lost") {
+  if (server.phase !== "live") {
     const age = server.look === undefined ? "" : `, data ${ageText(lookAgeMs(state, server))} old`;
+    if (server.phase === "passive") return span(`passive${age}`, "caution");
     return span(`not reachable${age}`, "bad");
   }
   return server.look?.draining === true ? span("draining", "caution") : span("live", "good");

@@ -43,6 +43,7 @@ export function newSentences(before: readonly string[], now: readonly string[]):
 function serverSentence(server: ServerState, isShown: boolean): string {
   const name = `Server ${clean(server.label)}${isShown ? "" : ", not shown"}`;
   if (server.phase === "connecting") return `${name}: connecting.`;
+  if (server.phase === "passive") return `${name}: passive.`;
   if (server.phase === "lost") {
     const since = server.lookAtMs === undefined ? "" : ` since ${clockText(server.lookAtMs)}`;
     return `${name}: not reachable${since}: ${clean(server.failure?.detail ?? "")}.`;

@@ -189,6 +189,14 @@ describe("status texts", () => {
     expect(text({ ...state, screen: "keys" })).toContain("ended");
   });
 
+  test("a standby is passive, not lost", () => {
+    const failure = { code: "node_passive", detail: "the store is owned by a" };
+    const nowMs = madeUpNowMs + 4_000;
+    const { state } = reduce(made(), { kind: "lookFailed", server: 0, failure, nowMs });
+    expect(text(state)).toMatch(/○ .* passive, data 4s old/);
+    expect(text(state)).toContain(failure.detail);
+  });
+
   test("time left and its bar count down between two polls", () => {
     const leases = [madeUpLease(1, { remainingMs: 10_000, acquiredAtUnix: madeUpNowMs / 1000 })];
     const state = { ...made({ look: { leases } }), screen: "keys" } as const;
