@@ -27,13 +27,16 @@ test("the bank carries out orders on a log, the same way each time", async () =>
 });
 
 test.each([
-  { world: "core", first: 0 },
-  { world: "queues", first: 2 },
-])("the checks of $world see a log that does not decide again", async ({ first }) => {
-  const code = await patched(logMutants.find(({ name }) => name === "redecide")?.patches ?? []);
+  { world: "core", first: 0, mutant: "redecide" },
+  { world: "the bank", first: 16, mutant: "one" },
+  { world: "queues", first: 2, mutant: "redecide" },
+])("the checks of $world see the mutant $mutant", async ({ first, mutant }) => {
+  const code = await patched(logMutants.find(({ name }) => name === mutant)?.patches ?? []);
   for (const round of seedsFrom(0, 100)) {
     const seed = first + 3 * round;
-    if ((await runEnginesSeed(seed, { code })).violations.length === 0) continue;
+    const { violations } = await runEnginesSeed(seed, { code });
+    // The log's own checks run in every world, and say nothing about this one's.
+    if (violations.every((one) => /^(L\d|P11)/.test(one.property))) continue;
     expect((await runEnginesSeed(seed)).violations).toEqual([]);
     return;
   }
