@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
 import { createClient } from "../../src/index.ts";
-import { type TestBundle, TestCa } from "../support/certificates.ts";
+import { authority, type TestBundle, TestCa } from "../support/certificates.ts";
 import { Fleet, leaseMs } from "../support/fleet.ts";
 import { until } from "../support/until.ts";
 import { call, RawConnection } from "./raw-http.ts";
@@ -47,6 +47,23 @@ test("state and queries pass through a standby", async (context) => {
   expect(await raw.until(/^HTTP\/1.1 [^2]|\r\n0\r\n(.+\r\n)*\r\n$/)).toMatch(/\r\n0\r\nX-Lockd-/i);
   raw.socket.destroy();
   expect(standby.isActive()).toBe(false);
+});
+
+test("a subscription passes through a standby, and ends with its client", async (context) => {
+  const fleet = new Fleet(context);
+  const [owner, standby] = [await fleet.start(), await fleet.start({ ha })];
+  const consumers = (count: number) =>
+    until(async () => (await owner.lockd.queues.stats({ queue: "q" })).waitingConsumers === count);
+  const body = JSON.stringify({ queue: "q", owner: "w", page_size: 3, wait_seconds: 600 });
+  const raw = new RawConnection(standby.url);
+  raw.say(`POST /v1/queue/subscribe HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  for (const payload of ["first-payload", "second-payload"]) {
+    await owner.lockd.queues.enqueue({ queue: "q" }, Buffer.from(payload));
+    await raw.until(new RegExp(payload));
+  }
+  await consumers(1);
+  raw.socket.destroy();
+  await consumers(0);
 });
 
 test("a wait ends at the owner when its client leaves or stops sending", async (context) => {
@@ -89,7 +106,7 @@ test("an owner that dies gives node_passive only if nothing was changed", async 
   await until(async () => (await acquire()).status === 200);
 });
 
-test("a read that hangs at a replaced owner is refused, not run without its body", async (context) => {
+test("a read that hangs at a replaced owner is refused, not run here", async (context) => {
   const arrived = Promise.withResolvers<IncomingMessage>();
   const { fleet, standby } = await behindImpostor(context, arrived.resolve);
   const query = call(`${standby.url}/v1/query`, { body: "{}" });
@@ -119,10 +136,10 @@ test("the server of another store at the owner's address does nothing", async (c
   expect((await stranger.lockd.status({ key: "k" })).held).toBe(false);
 });
 
-async function secured(context: TestContext) {
+async function secured(context: TestContext, given?: TestCa) {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-ha-"));
   context.onTestFinished(() => rmSync(directory, { recursive: true }));
-  const ca = await TestCa.make();
+  const ca = given ?? (await TestCa.make());
   const server = await ca.server();
   const [bundle, denylist] = [path.join(directory, "server.pem"), path.join(directory, "denied")];
   writeFileSync(bundle, server.pem, { mode: 0o600 });
@@ -155,6 +172,22 @@ test("the owner goes by the caller's rights and its own denylist", async (contex
     status: 403,
     json: { detail: expect.stringContaining("revoked") },
   });
+});
+
+test("a caller's intermediate CAs are handed on with it", async (context) => {
+  const root = await authority("root");
+  const middle = await authority("middle", root);
+  const low = await authority("low", middle);
+  const { standby } = await secured(context, TestCa.of(root));
+  const user = await TestCa.of(low).client();
+  const cert = [user, low, middle].map(({ certificate }) => certificate).join("");
+  const http2 = new Http2Client(standby.url, {
+    ...presenting(user),
+    cert,
+    ca: `${root.certificate}`,
+  });
+  context.onTestFinished(() => http2.session.destroy());
+  expect((await http2.ask("/v1/acquire", { key: "k", owner: "w" })).status).toBe(200);
 });
 
 test("only servers may name a caller, and only a trusted one", async (context) => {

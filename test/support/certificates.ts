@@ -1,5 +1,5 @@
 /** A CA for tests, which issues bundles of every kind, also ones that lockd would not. */
-import { randomUUID } from "node:crypto";
+import { generateKeyPairSync, randomUUID, webcrypto, X509Certificate } from "node:crypto";
 import { denylistLabel } from "../../src/security/bundle.ts";
 import { serialOf } from "../../src/security/certificate.ts";
 import { claimsFrom, type Perm } from "../../src/security/claims.ts";
@@ -34,6 +34,11 @@ export class TestCa {
 
   private constructor(issued: Issued) {
     this.issued = issued;
+  }
+
+  /** A CA that issues with this certificate and key. */
+  static of(issued: Issued): TestCa {
+    return new TestCa(issued);
   }
 
   static async make(commonName = "test-ca"): Promise<TestCa> {
@@ -84,4 +89,23 @@ export class TestCa {
     const pem = formatPem([...certificates, keyBlock(leaf.key), ...more]);
     return { ...leaf, pem, serial: serialOf(leaf.certificate) };
   }
+}
+
+/** A CA that may have CAs below it, as companies have them; lockd makes none. */
+export async function authority(name: string, issuer?: Issued): Promise<Issued> {
+  const x509 = await import("@peculiar/x509");
+  const { privateKey: key, publicKey } = generateKeyPairSync("ed25519");
+  const der = new Uint8Array(keyBlock(issuer?.key ?? key).bytes);
+  const made = await x509.X509CertificateGenerator.create(
+    {
+      subject: `CN=${name}`,
+      issuer: issuer?.certificate.subject ?? `CN=${name}`,
+      notBefore: new Date(Date.now() - 3_600_000),
+      publicKey: new Uint8Array(publicKey.export({ type: "spki", format: "der" })),
+      signingKey: await webcrypto.subtle.importKey("pkcs8", der, "Ed25519", false, ["sign"]),
+      extensions: [new x509.BasicConstraintsExtension(true, undefined, true)],
+    },
+    webcrypto as never,
+  );
+  return { certificate: new X509Certificate(new Uint8Array(made.rawData)), key };
 }

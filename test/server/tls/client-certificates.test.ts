@@ -1,5 +1,5 @@
 /** Who gets through the handshake, and for how long. */
-import { generateKeyPairSync, webcrypto, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { connect } from "node:net";
@@ -9,9 +9,9 @@ import { type ConnectionOptions, TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Tracing } from "../../../src/engine/ports/tracing.ts";
 import { identityOf } from "../../../src/security/certificate.ts";
-import { type Issued, issueLeaf, keyBlock } from "../../../src/security/issue.ts";
+import { type Issued, issueLeaf } from "../../../src/security/issue.ts";
 import { tracedRequests } from "../../../src/server/observe/traced-requests.ts";
-import { TestCa } from "../../support/certificates.ts";
+import { authority, TestCa } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";
 import { post } from "../raw-chunks.ts";
 import { call } from "../raw-http.ts";
@@ -33,25 +33,6 @@ function as({ certificate, key }: Issued, ...chain: Issued[]): ConnectionOptions
 function leafOf(issuer: Issued): Promise<Issued> {
   const terms = { commonName: "below", nowMs: Date.now(), validForMs: dayMs, hosts: [], uris: [] };
   return issueLeaf(issuer, { ...terms, usages: ["clientAuth"] });
-}
-
-/** A CA that may have CAs below it, as companies have them; lockd makes none. */
-async function authority(name: string, issuer?: Issued): Promise<Issued> {
-  const x509 = await import("@peculiar/x509");
-  const { privateKey: key, publicKey } = generateKeyPairSync("ed25519");
-  const der = new Uint8Array(keyBlock(issuer?.key ?? key).bytes);
-  const made = await x509.X509CertificateGenerator.create(
-    {
-      subject: `CN=${name}`,
-      issuer: issuer?.certificate.subject ?? `CN=${name}`,
-      notBefore: new Date(Date.now() - dayMs),
-      publicKey: new Uint8Array(publicKey.export({ type: "spki", format: "der" })),
-      signingKey: await webcrypto.subtle.importKey("pkcs8", der, "Ed25519", false, ["sign"]),
-      extensions: [new x509.BasicConstraintsExtension(true, undefined, true)],
-    },
-    webcrypto as never,
-  );
-  return { certificate: new X509Certificate(new Uint8Array(made.rawData)), key };
 }
 
 describe("the handshake", () => {
