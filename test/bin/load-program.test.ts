@@ -126,7 +126,7 @@ test.each(["HOME", "XDG_CACHE_HOME"])("the program runs whatever %s is set to", 
   }
 });
 
-test("help and commands with a server do not share the plain command's cache", () => {
+test("help, servers and buckets do not share the plain command's cache", () => {
   build("one", "00000000000000a1");
   const uses: readonly [readonly string[], string][] = [
     [["get", "k", "--help"], "help"],
@@ -135,6 +135,7 @@ test("help and commands with a server do not share the plain command's cache", (
     [["get", "-s", "http://x"], "get-server"],
     [["get", "--server=http://x", "--", "-h"], "get-server"],
     [["run", "k", "--", "-s", "--help"], "run"],
+    [["get", "--store=aws://bucket"], "get-bucket"],
   ];
   for (const [words, use] of uses) {
     rmSync(path.join(place, "cache"), { recursive: true, force: true });
