@@ -22,7 +22,7 @@ beforeAll(async () => {
     // These tests check the candidates, not the speed, so they must pass under any load.
     LOCKD_COMPLETION_TIMEOUT: "5m",
   };
-  for (const key of ["jobs/1", "jobs/2", "report"]) await place.run(["acquire", key]);
+  for (const key of ["jobs/1", "jobs/2", "report"]) await place.acquire([key]);
   const lease = await place.acquire(["files"]);
   for (const name of ["my report's $5.pdf", "plain.txt"]) {
     const words = ["attachments", "put", "--name", name, "--file", "-"];
