@@ -17,7 +17,7 @@ export interface MutantHunt {
   /** The range of seeds searched for a mutant: smaller than that of `npm run sim`. */
   readonly first: number;
   readonly budget: number;
-  /** By mutant, a seed of the range that found it once: the search starts there, and wraps round. */
+  /** By mutant, a seed of the range that once found it. The search starts there and wraps. */
   readonly hints?: Readonly<Record<string, number>>;
 }
 
