@@ -1,10 +1,14 @@
 /** HTTP as the link to a bucket speaks it, in bare bytes. */
 import { once } from "node:events";
+import { createServer as createSecureServer } from "node:https";
 import { type AddressInfo, createServer, type Socket } from "node:net";
+import tls from "node:tls";
 import { expect, type TestContext, test } from "vitest";
+import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 import { AnswerReader } from "../../src/storage/blobs/answer-reader.ts";
 import { HttpLink } from "../../src/storage/blobs/http-link.ts";
 import { largeBody } from "../conformance/blob-suite.ts";
+import { TestCa } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 
 const ok = "HTTP/1.1 200 OK\r\n";
@@ -87,7 +91,7 @@ test("bytes on an idle connection are not taken for the next answer", async (con
   expect(await ask()).toBe("2");
 });
 
-test("a connection is not used again when its answer came before the body's end", async (context) => {
+test("an answer before the end of the body costs the connection", async (context) => {
   const { ask } = await linkToCounter(context);
   const answered = Promise.withResolvers<void>();
   async function* open() {
@@ -103,4 +107,25 @@ test("a header with a line break is not sent", async (context) => {
   const { sockets, ask } = await linkToCounter(context);
   await expect(ask({ headers: { a: "b\r\nc: d" } })).rejects.toThrow("not printable");
   expect(sockets).toEqual([]);
+});
+
+test("over TLS a body goes there and back, also on a second connection", async (context) => {
+  const { pem } = await (await TestCa.make()).server({ hosts: ["127.0.0.1"] });
+  const options = tlsOptionsOf(parseServerBundle(pem, "server"));
+  const server = createSecureServer(options, (request, response) => void request.pipe(response));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const link = new HttpLink({ host: `127.0.0.1:${port}`, isSecure: true });
+  const trusted = tls.getCACertificates();
+  context.onTestFinished(() => {
+    tls.setDefaultCACertificates(trusted);
+    link.close();
+    server.close();
+  });
+  tls.setDefaultCACertificates([options.ca].flat());
+  for (const body of [largeBody(600_000).whole, Buffer.from("frame")]) {
+    const answer = await link.send({ method: "PUT", path: "/", headers: {}, body });
+    expect(answer.body.equals(body)).toBe(true);
+    server.closeAllConnections();
+  }
 });

@@ -166,7 +166,8 @@ export class HttpLink {
 }
 
 function headOf({ method, path, headers, body }: LinkRequest, host: string): Buffer {
-  const length = body && { "content-length": sizeOfBody(body) };
+  // Azure wants a length also for a PUT without a body.
+  const length = (body || method === "PUT") && { "content-length": body ? sizeOfBody(body) : 0 };
   const fields = Object.entries({ host, ...headers, ...length });
   const lines = [`${method} ${path} HTTP/1.1`, ...fields.map(([name, is]) => `${name}: ${is}`)];
   // A line break would begin another header. The message leaves out the line, which may be secret.

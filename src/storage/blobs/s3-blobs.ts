@@ -139,8 +139,8 @@ export class S3Blobs implements Blobs {
   }
 
   /**
-   * The ids of the bucket's lifecycle rules that would delete objects in these folders by their age,
-   * or move them where they cannot be read. @throws StoreFailure
+   * The ids of the bucket's lifecycle rules that would delete objects in these folders by their
+   * age, or move them where they cannot be read. @throws StoreFailure
    */
   async expiringRules(folders: readonly string[], signal?: AbortSignal): Promise<string[]> {
     const expires = (rule: string): boolean =>

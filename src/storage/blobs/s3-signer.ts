@@ -37,8 +37,8 @@ export class S3Signer {
     const signature = createHmac("sha256", this.#keyFor(key, scope))
       .update([algorithm, stamp, scope, hash("sha256", canonical)].join("\n"))
       .digest("hex");
-    const credential = `Credential=${key.accessKeyId}/${scope}`;
-    signed.authorization = `${algorithm} ${credential}, SignedHeaders=${list}, Signature=${signature}`;
+    const terms = `Credential=${key.accessKeyId}/${scope}, SignedHeaders=${list}`;
+    signed.authorization = `${algorithm} ${terms}, Signature=${signature}`;
     return signed;
   }
 
