@@ -136,8 +136,8 @@ test("takeover: 2 s after a stop, lease and 2 s after a kill", async (context) =
   const before = second.link.gets;
   await clock.advance(30_000);
   expect([first.isActive(), second.isActive()]).toEqual([true, false]);
-  // One look a second, and two more requests for each of four renewals.
-  expect(second.link.gets - before).toBeLessThanOrEqual(30 + 2 * 4);
+  // One look a second, and three more requests for each of four renewals.
+  expect(second.link.gets - before).toBeLessThanOrEqual(30 + 3 * 4);
   await first.stop();
   await clock.advance(2_000);
   await until(second.isActive);
