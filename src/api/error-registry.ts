@@ -567,6 +567,23 @@ export const errorRegistry = {
     "this node cannot identify its own store",
     "check the store",
   ),
+  tc_voters_changed: conflict(
+    "the store does not vote under this id or in this epoch",
+    "servers take the newer configuration by themselves",
+  ),
+  tc_voters_present: conflict(
+    "a majority of the voters still answers",
+    "use `lockd tc vote` or `lockd tc remove`",
+  ),
+  invalid_voters: rejected(
+    "the voters are an even number, an unknown island, or a store that does not open",
+    "see `lockd tc list`, and name an odd number of islands and witnesses",
+  ),
+  tc_forward_failed: unavailable(
+    "the leader's answer could not be understood",
+    "send the same request again",
+    { status: 502 },
+  ),
   // Requests that HTTP itself refuses, before any endpoint has seen them.
   malformed_request: rejected(
     "the request is malformed or incomplete HTTP",

@@ -11,6 +11,8 @@
 
 import type { Attachments } from "./attachments.ts";
 import type { Backups } from "./backups.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Islands } from "./islands.ts";
 import type { Observation } from "./observation.ts";
 import type { Caller } from "./operations/operation.ts";
 import type { Queries } from "./queries.ts";
@@ -68,6 +70,8 @@ export interface AcquireRequest extends KeyAddress {
   readonly ifNotExists?: boolean | undefined;
   /** Join the transaction with this id (an xid) instead of starting a new one. */
   readonly txnId?: string | undefined;
+  /** See `DecideRequest.txnLocal`. */
+  readonly txnLocal?: boolean | undefined;
   /**
    * 16 to 128 visible ASCII characters, unguessable. Repeating the request within 30 s returns the
    * lease of the first attempt. Old servers ignore it.
@@ -257,6 +261,10 @@ export interface Lockd {
   readonly queries: Queries;
   /** Atomic commit or rollback of several keys and messages. */
   readonly transactions: Transactions;
+  /** Members, leader and registry of the servers of all islands. */
+  readonly cluster: Cluster;
+  /** The votes by which islands agree. */
+  readonly islands: Islands;
   /** Backup and restore. */
   readonly backups: Backups;
   /**

@@ -1,7 +1,7 @@
 /**
  * Everything changed under one transaction id commits or rolls back together. An "island" is one
- * store with its servers. Transactions span only one so far; coordinator terms and backend hashes
- * (island ids) are carried for transactions across several.
+ * store with its servers, named by its backend hash. A local transaction is decided by its island
+ * alone, any other by votes (`islands.ts`).
  */
 import type { Decimal, LockdCall } from "./lockd.ts";
 
@@ -26,10 +26,15 @@ export interface DecideRequest {
   readonly expiresAtUnix?: number | undefined;
   readonly tcTerm?: Decimal | undefined;
   /**
-   * The transaction concerns this store alone, so a user's certificate may decide it even before
-   * the store has heard of it. Default in our clients: true, unless there is a term.
+   * True: the transaction concerns this island alone, and a user's certificate may decide it.
+   * False: it may span islands. Absent: as this island knows the id; an unknown one may span
+   * islands. On a store that no server with `--self` has served, all are local.
    */
   readonly txnLocal?: boolean | undefined;
+  /** "1" from a server to its leader, which does not pass the request on. */
+  readonly forwarded?: string | undefined;
+  /** Between servers: the request is refused by an island of another cluster. */
+  readonly clusterId?: string | undefined;
 }
 
 /** A decision made elsewhere, to be applied to this store only. */
@@ -61,6 +66,8 @@ export interface TxnSummary {
   readonly tcTerm: number;
   /** Pending beyond its deadline, or decided with participants that have not applied it. */
   readonly inDoubt: boolean;
+  /** True if votes decide it, because it may span islands. */
+  readonly shared?: true | undefined;
 }
 
 export interface TxnListRequest {
@@ -117,6 +124,18 @@ export interface TxnIdRequest {
   readonly txnId?: string | undefined;
 }
 
+export interface ResolveRequest extends TxnIdRequest {
+  /** `commit` or `rollback`: what `force` does. */
+  readonly state?: string | undefined;
+  /** If nobody can tell the outcome, apply `state` on this island alone. */
+  readonly force?: boolean | undefined;
+}
+
+export interface ResolveResult extends TxnResult {
+  /** The state was forced, and other islands may end up with the opposite. */
+  readonly heuristic?: true | undefined;
+}
+
 export interface Transactions {
   /** Registers or decides a transaction. @throws txn_conflict, tc errors, the first apply error */
   decide(request: DecideRequest, call?: LockdCall): Promise<TxnResult>;
@@ -124,6 +143,8 @@ export interface Transactions {
   apply(state: "commit" | "rollback", request: ApplyRequest, call?: LockdCall): Promise<TxnResult>;
   /** Finishes a transaction that is decided or has expired. @throws txn_not_found */
   replay(request: TxnIdRequest, call?: LockdCall): Promise<TxnResult>;
+  /** Asks for the outcome and follows it. @throws txn_pending, tc_unavailable unless forced */
+  resolve(request: ResolveRequest, call?: LockdCall): Promise<ResolveResult>;
   /** Lists recorded transactions in the order of their ids. */
   list(request: TxnListRequest, call?: LockdCall): Promise<TxnListResult>;
   /** Explains a transaction's state and participants. @throws txn_not_found */

@@ -5,7 +5,10 @@
  * Its parts are created on first use, because a shell command makes one call and exits. A process
  * that owns its store is long-lived, so it creates them all at startup.
  */
+
+import type { Cluster } from "../api/cluster.ts";
 import { failure, type LockdError } from "../api/errors.ts";
+import type { Islands } from "../api/islands.ts";
 import type * as api from "../api/lockd.ts";
 import { EngineAttachments } from "./attachment/engine-attachments.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
@@ -13,6 +16,7 @@ import { TokenFloor } from "./backup/restore-mark.ts";
 import { describeKey, keyStatus, metadataOf } from "./describe-key.ts";
 import type { EngineParts } from "./engine-parts.ts";
 import { GarbageCollector } from "./garbage.ts";
+import { noCluster } from "./island/no-island.ts";
 import { acquireLease, ttlSecondsOf } from "./lease/acquire.ts";
 import { leaseEndUnix } from "./lease/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./lease/release.ts";
@@ -113,7 +117,7 @@ export class Engine implements api.ServedLockd {
     this.#shell = new RecordShell(options, {
       changed: (name, before, after) => this.#changed(name, before, after),
       garbage: discard,
-      resolve: (name, undecided) => this.transactions.resolve(name, undecided),
+      resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
       erased: (name, last) => {
         this.#leases.made?.erased(name);
         if (last !== undefined) discard(referencedObjects(last));
@@ -168,6 +172,19 @@ export class Engine implements api.ServedLockd {
     return this.#transactions.get();
   }
 
+  get cluster(): Cluster {
+    return this.#options.island?.node ?? noCluster;
+  }
+
+  get islands(): Islands {
+    return this.transactions.across.islands;
+  }
+
+  /** With `EngineOptions.island`: to be awaited before the first call. @throws store errors */
+  startIsland(): Promise<void> {
+    return this.transactions.across.start();
+  }
+
   get meter(): Meter {
     return this.#meter.get();
   }
@@ -218,7 +235,7 @@ export class Engine implements api.ServedLockd {
     );
     if (ended.released) return ended;
     const outcome = rollback ? "rollback" : "commit";
-    const state = await this.transactions.release(claim, outcome, ended.expiresAtUnix);
+    const state = await this.transactions.release(claim, outcome, ended.lease);
     // Somebody else had rolled it back.
     return state === "rollback" && !rollback ? { released: true, lost: true } : { released: true };
   }
@@ -311,6 +328,8 @@ export class Engine implements api.ServedLockd {
   async #close(): Promise<void> {
     this.beginDrain(0);
     this.#watch?.close();
+    // First, since calls to other islands would keep the queues from closing.
+    await this.#transactions.made?.across.stop();
     this.#observation.made?.close();
     await this.#queues.made?.close();
     await this.#transactions.made?.close();

@@ -1,6 +1,7 @@
 import type { QrfState } from "../api/observation.ts";
 import type { RestoreStore } from "./backup/engine-backups.ts";
 import type { Clock } from "./ports/clock.ts";
+import type { IslandOptions } from "./ports/peers.ts";
 import type { Random } from "./ports/random.ts";
 import type { Store } from "./ports/store.ts";
 import type { Telemetry } from "./ports/telemetry.ts";
@@ -22,6 +23,8 @@ export interface EngineOptions {
   readonly acquireBlockSeconds: number;
   /** Overrides of the default transaction settings. */
   readonly transactions?: Partial<TxnSettings> | undefined;
+  /** Set by a server with `--self`, which then awaits `Engine.startIsland`. */
+  readonly island?: IslandOptions | undefined;
   /** Version of the program, for overviews. */
   readonly version?: string | undefined;
   /** The state of a server's load shedding, for overviews. */

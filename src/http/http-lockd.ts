@@ -5,7 +5,9 @@ import type {
 } from "../api/attachments.ts";
 import type { Backups } from "../api/backups.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
+import type { Cluster } from "../api/cluster.ts";
 import { LockdApiError, LockdProtocolError } from "../api/errors.ts";
+import type { Islands } from "../api/islands.ts";
 import type {
   AcquireResult,
   DescribeResult,
@@ -17,6 +19,8 @@ import type {
 import type { HaStatus, Observation } from "../api/observation.ts";
 import { attachmentCalls, CarriedAttachments } from "../api/operations/attachments.ts";
 import { backupCalls } from "../api/operations/backups.ts";
+import { CarriedCluster } from "../api/operations/cluster.ts";
+import { CarriedIslands } from "../api/operations/islands.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
@@ -47,6 +51,8 @@ export class HttpLockd implements Lockd {
   readonly queues: HttpQueues;
   readonly attachments: Attachments;
   readonly transactions: Transactions;
+  readonly cluster: Cluster;
+  readonly islands: Islands;
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
@@ -61,6 +67,8 @@ export class HttpLockd implements Lockd {
     this.queries = httpQueries(this.#carrier);
     this.backups = httpBackups(this.#carrier);
     this.transactions = new CarriedTransactions(this.#carrier.carry);
+    this.cluster = new CarriedCluster(this.#carrier.carry);
+    this.islands = new CarriedIslands(this.#carrier.carry);
   }
 
   readonly acquire: Lockd["acquire"] = async (given, call: CarrierCall = {}) => {

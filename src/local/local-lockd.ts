@@ -1,8 +1,12 @@
 import type { Attachments } from "../api/attachments.ts";
 import type { Backups } from "../api/backups.ts";
+import type { Cluster } from "../api/cluster.ts";
+import type { Islands } from "../api/islands.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { Observation } from "../api/observation.ts";
 import { CarriedAttachments } from "../api/operations/attachments.ts";
+import { CarriedCluster } from "../api/operations/cluster.ts";
+import { CarriedIslands } from "../api/operations/islands.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { CarriedObservation } from "../api/operations/observation.ts";
 import { CarriedQueries } from "../api/operations/queries.ts";
@@ -24,6 +28,8 @@ export class LocalLockd implements Lockd {
   readonly queues: Queues;
   readonly attachments: Attachments;
   readonly transactions: Transactions;
+  readonly cluster: Cluster;
+  readonly islands: Islands;
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
@@ -36,6 +42,8 @@ export class LocalLockd implements Lockd {
     this.queues = localQueues(carrier);
     this.attachments = localAttachments(carrier);
     this.transactions = new CarriedTransactions(carrier.carry);
+    this.cluster = new CarriedCluster(carrier.carry);
+    this.islands = new CarriedIslands(carrier.carry);
     this.observation = localObservation(carrier);
     this.queries = localQueries(carrier);
     this.backups = localBackups(carrier);

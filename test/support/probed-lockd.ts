@@ -23,6 +23,14 @@ export class ProbedLockd implements Lockd {
     return this.#inner.transactions;
   }
 
+  get cluster(): Lockd["cluster"] {
+    return this.#inner.cluster;
+  }
+
+  get islands(): Lockd["islands"] {
+    return this.#inner.islands;
+  }
+
   get queues(): Lockd["queues"] {
     return this.#inner.queues;
   }

@@ -124,6 +124,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     blockSeconds: is.seconds,
     ifNotExists: is.optionalFlag,
     txnId: { ...is.optionalText, orHeader: "X-Txn-ID" },
+    txnLocal: is.optionalFlag,
     idempotencyKey: is.inHeader("X-Idempotency-Key"),
     returnState: { kind: "boolean", header: "X-Lockd-Return-State", words: ["1"] },
   },
@@ -252,6 +253,8 @@ const updateMetadata: Operation<api.UpdateMetadataRequest, api.UpdateMetadataRes
 };
 
 type Faces =
+  | "cluster"
+  | "islands"
   | "observation"
   | "attachments"
   | "queues"

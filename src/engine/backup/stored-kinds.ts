@@ -101,7 +101,9 @@ function restoredDedupeKey(key: DedupeRecord, terms: RestoreTerms): DedupeRecord
 
 /** Keeps a decided commit; all else becomes a rollback marker, so late callers cannot commit it. */
 function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | DecisionMarker {
-  const own = { ...record, participants: ownParticipants(record.participants, terms) };
+  // The restored store has no place among the voters, so for it every transaction is a local one.
+  const { shared: _shared, ...local } = record;
+  const own = { ...local, participants: ownParticipants(record.participants, terms) };
   if (isDecided(record) && record.state === "commit") {
     return {
       ...own,
@@ -115,7 +117,10 @@ function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | Decisi
   return markerOf({ ...decided, expiresAtUnix: 0 }, { nowUnix, retentionSeconds });
 }
 
-function restoredMarker(marker: DecisionMarker, terms: RestoreTerms): DecisionMarker {
+function restoredMarker(
+  { shared: _shared, ...marker }: DecisionMarker,
+  terms: RestoreTerms,
+): DecisionMarker {
   const participants = ownParticipants(marker.participants, terms);
   return { ...marker, participants, expiresAtUnix: laterUnix(marker.expiresAtUnix, terms) };
 }

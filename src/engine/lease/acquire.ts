@@ -7,7 +7,7 @@ import type { EngineParts } from "../engine-parts.ts";
 import type { EngineOptions } from "../options.ts";
 import { recordName } from "../record/key-record.ts";
 import { InDoubt } from "../record/record-shell.ts";
-import { checkOwner, chosenTxnId } from "../requests/checked.ts";
+import { checkOwner, chosenTxnId, saysShared } from "../requests/checked.ts";
 import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
@@ -28,7 +28,7 @@ export async function acquireLease(
 ): Promise<AcquireResult> {
   const request = checked(parts, raw, call);
   const { lease, record, isReplay } = await granted(parts, request, call);
-  if (request.explicit) await parts.transactions().join(lease.txnId, request.name);
+  if (request.explicit) await parts.transactions().join(lease, request.name);
   return {
     namespace: request.namespace,
     key: request.keyText,
@@ -92,6 +92,7 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
     ifNotExists: raw.ifNotExists ?? false,
     txnId: chosen ?? options.random.xid(),
     explicit: chosen !== undefined,
+    saysShared: saysShared(raw),
     binding,
   };
 }
@@ -138,12 +139,16 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
         const asked = { ...terms, expiresAtUnix: leaseEndUnix(view.nowMs, ttlSeconds) };
         const granted = grantLease(record, asked, nowUnix);
         if (granted.kind !== "write" || !explicit) return granted;
-        const openness = transactions().openness(view, txnId);
-        if (openness === "open") return granted;
+        const { openness, shared } = transactions().joining.openness(
+          view,
+          txnId,
+          request.saysShared,
+        );
+        if (openness === "open") return grantLease(record, { ...asked, shared }, nowUnix);
         // The transaction is past its deadline and must be rolled back first.
         if (openness === "overdue") return keep({ kind: "overdue" });
         // The requested transaction has ended: grant the lease under a new one.
-        return grantLease(record, { ...asked, txnId: options.random.xid() }, nowUnix);
+        return grantLease(record, { ...asked, shared, txnId: options.random.xid() }, nowUnix);
       })
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);

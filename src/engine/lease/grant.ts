@@ -18,6 +18,7 @@ export interface GrantRequest {
   readonly leaseId: string;
   readonly txnId: string;
   readonly explicit: boolean;
+  readonly shared?: boolean | undefined;
   /** A new key's first token is this plus one. */
   readonly tokenFloor: number;
   /** Present when the request carries an idempotency key. */
@@ -70,6 +71,7 @@ export function grantLease(
     fencingToken,
     acquiredAtUnix: nowUnix,
     expiresAtUnix: request.expiresAtUnix,
+    ...(request.shared === true ? { shared: true } : {}),
   };
   const next: KeyRecord = {
     ...base,

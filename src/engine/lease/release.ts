@@ -67,7 +67,7 @@ export type Released =
   /** `lost`: what was staged under the lease had been discarded before. */
   | { readonly released: true; readonly lost?: true }
   /** Nothing was changed: the lease's transaction has to be decided first. */
-  | { readonly released: false; readonly expiresAtUnix: number };
+  | { readonly released: false; readonly lease: Lease };
 
 const released: Released = { released: true };
 
@@ -98,7 +98,7 @@ export function releaseLease(
   const { lease, staged } = record;
   const isJoint = lease?.explicit === true || (request.isJoined && staged !== undefined);
   if (lease !== undefined && isJoint && (request.rollback || staged !== undefined)) {
-    return keep({ released: false, expiresAtUnix: lease.expiresAtUnix });
+    return keep({ released: false, lease });
   }
   const ended = request.rollback ? rolledBack(record, nowUnix) : committed(record, nowUnix);
   return write(ended.record, released, ended.garbage);

@@ -183,8 +183,9 @@ export class WaitingRoom {
     const { clock, random, store } = this.#ports;
     const untilExpiryMs = line.lastHeld.lease.expiresAtUnix * 1000 - clock.wallMs();
     // The wall clock and the timer may run at different rates: prefer checking early to late, but
-    // keep a minimum interval.
-    let delayMs = Math.min(Math.max(waitLookMsMin, untilExpiryMs), waitRecheckMs);
+    // keep a minimum interval. A lease that stays overdue is in doubt, and is looked at less and
+    // less.
+    let delayMs = Math.min(Math.max(waitLookMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
     // Other processes may free the key without waking us, so poll.
     if (!store.capabilities.exclusive) {
       const jitter = 1 + (random.fraction() * 2 - 1) * waitPollJitter;

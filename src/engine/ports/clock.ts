@@ -65,8 +65,19 @@ export function pause(
 }
 
 /** Waits for `work`, but at most `delayMs`; slower work continues in the background. */
-export async function within(clock: Clock, delayMs: number, work: Promise<unknown>): Promise<void> {
+export async function within(
+  clock: Clock,
+  delayMs: number,
+  work: Promise<unknown>,
+  signal?: AbortSignal,
+): Promise<void> {
   const over = new AbortController();
   const abort = (): void => over.abort();
-  await Promise.race([work.finally(abort), pause(clock, delayMs, over.signal)]);
+  signal?.addEventListener("abort", abort, { once: true });
+  try {
+    await Promise.race([work, pause(clock, delayMs, over.signal)]);
+  } finally {
+    abort();
+    signal?.removeEventListener("abort", abort);
+  }
 }

@@ -2,6 +2,7 @@
  * Enqueue: reads the payload, then writes the message, its group's tail and its dedupe key in one
  * plan. In a transaction the message is staged instead, until the decision.
  */
+
 import type { BodyIn, LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
@@ -9,6 +10,7 @@ import { ownedBytes } from "../../bytes/owned-bytes.ts";
 import { recording } from "../garbage.ts";
 import { messageEvent } from "../observe/record-changes.ts";
 import type { Store } from "../ports/store.ts";
+import type { Decide } from "../records/decision.ts";
 import { oneChunk } from "../state/body-intake.ts";
 import { callStore } from "../store-failure.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
@@ -58,7 +60,7 @@ export async function enqueue(
   const record = (): Promise<Enqueued> =>
     txnId === undefined
       ? records.change((view) => records.enqueued(view, at, message))
-      : stage(parts, at, message, { txnId, members });
+      : stage(parts, at, message, { txnId, members, shared: request.shared });
   const enqueued = await recording(parts, object, record, ({ kind }) => kind === "new");
   const isDuplicate = enqueued.kind === "duplicate";
   if (!isDuplicate && txnId === undefined) {
@@ -176,6 +178,12 @@ async function stagedIds(
     .sort();
 }
 
+/** A transaction, and the ids of its messages in the queue. */
+interface Staging {
+  readonly txnId: string;
+  readonly members: readonly string[];
+}
+
 /**
  * Writes the staged message and its entry in the transaction's record in one plan.
  * @throws txn_conflict, store errors
@@ -184,21 +192,23 @@ async function stage(
   parts: QueueParts,
   at: MessageAt,
   message: Message,
-  { txnId, members }: { readonly txnId: string; readonly members: readonly string[] },
+  { txnId, members, shared }: Staging & Pick<CheckedEnqueue, "shared">,
 ): Promise<Enqueued> {
   const { transactions, records, options } = parts;
   const { dedupe } = message;
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
   if (first !== undefined) return { kind: "duplicate", of: first };
-  return records.change<Enqueued>((view) => {
+  const { joining } = transactions();
+  const staged: Decide<Enqueued> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtUnix = Math.floor(view.nowMs / 1000) + options.defaultTtlSeconds;
     const places = [{ namespace: at.namespace, key: messageKeyOf(at) }];
-    const terms = { places, expiresAtUnix, sends: true } as const;
-    const enlisted = transactions().joining.joined(view, txnId, terms);
+    const terms = { places, expiresAtUnix, shared, sends: true } as const;
+    const enlisted = joining.joined(view, txnId, terms);
     const writes = [records.created(view, at, message), ...enlisted];
     return { kind: "write", writes, answer: { kind: "new", message } };
-  });
+  };
+  return joining.announcing(() => records.change(staged));
 }
 
 /**
@@ -209,7 +219,7 @@ async function holderOf(
   records: QueueRecords,
   target: QueueId,
   key: string,
-  { txnId, members }: { readonly txnId: string; readonly members: readonly string[] },
+  { txnId, members }: Staging,
 ): Promise<DedupeRecord | undefined> {
   const committed = await records.keyHolder(target, key);
   if (committed !== undefined) return committed;

@@ -12,7 +12,7 @@ import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts
 import type { Caller } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import type { LeaseClaim } from "../lease/lease-rules.ts";
-import { checkOwner, chosenTxnId, present } from "../requests/checked.ts";
+import { checkOwner, chosenTxnId, present, saysShared } from "../requests/checked.ts";
 import {
   instantMsMax,
   isMessageId,
@@ -90,6 +90,7 @@ export function checkDequeue(
     target,
     owner,
     txnId,
+    shared: saysShared(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
     visibilitySeconds: wholeSeconds(request.visibilityTimeoutSeconds, "visibility_timeout_seconds"),
@@ -228,6 +229,7 @@ export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: stri
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
+    shared: saysShared(request),
     delayMs: durationMs(wholeSeconds(request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),

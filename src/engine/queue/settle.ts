@@ -85,7 +85,10 @@ export async function extendDelivery(
   if (lease.explicit) {
     const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
     // The extension stands even if the transaction cannot be extended.
-    await bestEffort(parts, transactions().joining.enlist(txnId, { places, expiresAtUnix }));
+    await bestEffort(
+      parts,
+      transactions().joining.enlist(txnId, { places, expiresAtUnix, renewal: true }),
+    );
   }
   return {
     leaseExpiresAtUnix: expiresAtUnix,

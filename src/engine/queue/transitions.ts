@@ -90,6 +90,8 @@ export interface DeliveryTerms extends Pick<EngineOptions, "defaultTtlSeconds" |
   readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
   /** If the delivery is lost, its transaction must roll back. */
   readonly txnBound: boolean;
+  /** Whether the consumer says that its transaction may span islands. */
+  readonly shared?: boolean | undefined;
   /** The requested lease length if > 0; else the message's or the server's default applies. */
   readonly visibilitySeconds: number;
   /** Set if the consumer wants the message's state: terms of that lease, and the initial etag. */

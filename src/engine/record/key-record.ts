@@ -23,6 +23,8 @@ export interface Lease {
   readonly txnId: string;
   /** True when the caller chose the transaction id, which other keys may share: a joint one. */
   readonly explicit: boolean;
+  /** True if that transaction may span islands. */
+  readonly shared?: true;
   readonly fencingToken: number;
   readonly acquiredAtUnix: number;
   /** Equality with now counts as expired. */

@@ -228,3 +228,8 @@ export function checkOwner(owner: string, caller: Caller | undefined): string {
   }
   return caller === undefined ? owner : `${owner}/${caller.identity}`;
 }
+
+/** Whether a call says that its transaction may span islands; undefined if it says nothing. */
+export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
+  return txnLocal === undefined ? undefined : !txnLocal;
+}

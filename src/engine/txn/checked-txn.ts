@@ -7,6 +7,7 @@ import type {
   TxnListRequest,
   TxnParticipant,
 } from "../../api/transactions.ts";
+import { saysShared } from "../requests/checked.ts";
 import type { DecisionRequest } from "./decide-txn.ts";
 import type { Participant, TxnRecord } from "./txn-record.ts";
 
@@ -55,7 +56,8 @@ export function checkApply(
 function checkedRest(request: DecideRequest) {
   const tcTerm = positive(request.tcTerm, "the term");
   const expiresAtUnix = positive(request.expiresAtUnix, "the expiry");
-  return { participants: request.participants?.map(checkParticipant) ?? [], expiresAtUnix, tcTerm };
+  const participants = request.participants?.map(checkParticipant) ?? [];
+  return { participants, expiresAtUnix, tcTerm, shared: saysShared(request) };
 }
 
 /** A non-negative whole number; 0 when absent. */

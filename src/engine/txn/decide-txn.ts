@@ -1,5 +1,6 @@
 /** Computes a transaction's next record from a request and its current record or marker. Pure. */
 import { failure, type LockdApiError } from "../../api/errors.ts";
+import type { View, Write } from "../records/decision.ts";
 import {
   type DecisionMarker,
   isDecided,
@@ -28,8 +29,20 @@ export interface DecisionRequest {
    */
   readonly only?: "expired" | "decided" | undefined;
   /** Throws unless the caller may decide for the recorded participants; asked at the write. */
-  readonly permit?: ((recorded: readonly Participant[]) => void) | undefined;
+  readonly permit?: ((recorded: readonly Participant[], isShared: boolean) => void) | undefined;
+  /** What the caller says: whether the transaction may span islands. */
+  readonly shared?: boolean | undefined;
+  /** What its lease says, which counts only if nothing else is known. */
+  readonly presumesShared?: boolean | undefined;
+  /** Of a shared transaction: it is not decided here, but follows this. */
+  readonly outcome?: KnownOutcome | undefined;
 }
+
+/** The outcome of a shared transaction, and what is written in the plan that records it. */
+export type KnownOutcome = (view: View) => {
+  readonly state: Outcome;
+  readonly writes: readonly Write[];
+};
 
 /** The current time and the configured durations. */
 export interface DecisionTimes {
@@ -71,7 +84,7 @@ export function decideTxn(
     // A rolled-back id cannot start a new transaction while its marker exists: a client unaware of
     // the rollback would commit the remainder of what it takes for one transaction. A committed id
     // may be reused, but not by a message: its producer would take it for part of that commit.
-    if (marker.state === "rollback" || sends === true) {
+    if (marker.state === "rollback" || sends === true || marker.shared === true) {
       return { kind: "refuse", error: conflict(txnId, marker.state) };
     }
   }
@@ -122,17 +135,17 @@ function freshRecord(txnId: string, nowUnix: number): TxnRecord {
   };
 }
 
-type KnownTerm = Pick<TxnRecord, "tcTerm">;
+type KnownTerm = Pick<TxnRecord, "tcTerm" | "shared">;
 
-/** True if a coordinator's term is involved; only then is a differing outcome a conflict. */
+/** True if a coordinator is involved; only then is a differing outcome a conflict. */
 export function hasTerms(known: KnownTerm, { tcTerm = 0 }: DecisionRequest): boolean {
-  return known.tcTerm !== 0 || tcTerm !== 0;
+  return known.tcTerm !== 0 || tcTerm !== 0 || known.shared === true;
 }
 
-/** A term must never decrease. */
+/** A term must never decrease. The outcome of a shared transaction is true in any term. */
 function termError(known: KnownTerm, request: DecisionRequest): LockdApiError | undefined {
   const { txnId, tcTerm = 0 } = request;
-  if (known.tcTerm === 0) return undefined;
+  if (known.tcTerm === 0 || known.shared === true) return undefined;
   if (tcTerm === 0) {
     return failure("tc_term_required", `transaction ${txnId} is of term ${known.tcTerm}`);
   }
@@ -169,7 +182,8 @@ function recorded(
   }
   const given = Math.max(base.expiresAtUnix, request.expiresAtUnix ?? 0);
   const deadline = given === 0 ? nowUnix + defaultTtlSeconds : given;
-  const isLate = !isDecided(base) && request.state === "commit" && deadline <= nowUnix;
+  const isShared = request.shared === true;
+  const isLate = !isShared && !isDecided(base) && request.state === "commit" && deadline <= nowUnix;
   const state = isLate ? "rollback" : request.state;
   const record: TxnRecord = {
     ...base,
@@ -179,6 +193,7 @@ function recorded(
     tcTerm: Math.max(base.tcTerm, request.tcTerm ?? 0),
     updatedAtUnix: nowUnix,
     ...(request.sends === true ? { sends: true as const } : {}),
+    ...(isShared ? { shared: true as const } : {}),
     decidedAtMs: state === "pending" || isDecided(base) ? base.decidedAtMs : times.nowMs,
   };
   // A late commit is stored as a rollback; with terms, the coordinator then reports a conflict.

@@ -1,13 +1,18 @@
 /** Settings, dependencies and metrics shared by the transaction engine. */
 import type { EngineParts } from "../engine-parts.ts";
+import type { Island } from "../island/island.ts";
+import type { VoteRecords } from "../island/vote-records.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
 import type { Meter } from "../metering/meter.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { EngineCounter, EngineHistogram } from "../ports/metrics.ts";
 import type { LogFields, Telemetry } from "../ports/telemetry.ts";
 import type { Decision, View } from "../records/decision.ts";
+import type { Chaser } from "./chaser.ts";
 import type { DecisionTimes } from "./decide-txn.ts";
 import type { LeasedTxns } from "./joining.ts";
+import type { SharedJoins } from "./shared-joins.ts";
+import type { SharedTxns } from "./shared-txns.ts";
 import type { TxnLog } from "./txn-log.ts";
 import type { Outcome, Participant } from "./txn-record.ts";
 
@@ -68,6 +73,12 @@ export interface TxnParts extends Pick<EngineParts, "options" | "shell" | "publi
   readonly meter: TxnMeter;
   readonly leased: LeasedTxns;
   readonly messages: () => MessageApplier;
+  readonly votes: VoteRecords;
+  readonly joins: SharedJoins;
+  readonly shared: () => SharedTxns;
+  /** These two exist in a server with `--self`. */
+  readonly island: () => Island | undefined;
+  readonly chaser: () => Chaser | undefined;
 }
 
 export function timesOf({ options, settings, shell }: TxnParts): DecisionTimes {
@@ -135,11 +146,11 @@ export class TxnMeter {
     this.#meter.count(counter, values, by);
   }
 
-  observe(histogram: EngineHistogram, value: string, ms: number): void {
-    this.#meter.observe(histogram, [value], ms);
+  observe(histogram: EngineHistogram, values: readonly string[], ms: number): void {
+    this.#meter.observe(histogram, values, ms);
   }
 
-  log(level: "info" | "warn" | "error", event: string, fields: LogFields): void {
+  log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void {
     this.#telemetry[level](sys, event, fields);
   }
 
@@ -175,7 +186,7 @@ export class TxnMeter {
       watchdog.cancel();
       const ms = this.#clock.monotonicMs() - startedAt;
       if (ms > txnWatchdogMs) report("slow", ms);
-      this.observe(timed[operation], label(result), ms);
+      this.observe(timed[operation], [label(result)], ms);
     }
   }
 }

@@ -41,6 +41,8 @@ export interface TxnRecord {
    * goes to another consumer.
    */
   readonly sends?: true;
+  /** True if votes decide it, because it may span islands. */
+  readonly shared?: true;
 }
 
 export interface DecidedRecord extends TxnRecord {
@@ -58,6 +60,7 @@ export interface DecisionMarker {
   readonly expiresAtUnix: number;
   /** The first `markerParticipantsMax` participants, for `explain`. */
   readonly participants: readonly Participant[];
+  readonly shared?: true;
 }
 
 export interface TxnView {
@@ -146,5 +149,6 @@ function remembered(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
     decidedAtUnix: Math.floor(decidedAtMs / 1000),
     expiresAtUnix: Math.max(record.expiresAtUnix, times.nowUnix + times.retentionSeconds),
     participants: participants.slice(0, markerParticipantsMax),
+    ...(record.shared === true ? { shared: true } : {}),
   };
 }

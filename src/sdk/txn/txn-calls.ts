@@ -9,7 +9,10 @@ import type { TxnApi, TxnApplied, TxnDecision } from "./txn-types.ts";
 export function txnCalls(client: ClientBase): TxnApi {
   const transactions = () => client.lockd.transactions;
   const decide = (state: string) => async (r: TxnDecision, o?: Call) =>
-    await transactions().decide({ ...wireOf(r), state }, client.carrierCall(o));
+    await transactions().decide(
+      { ...wireOf(r), state, txnLocal: r.tcTerm === undefined || undefined },
+      client.carrierCall(o),
+    );
   const apply = (state: "commit" | "rollback") => async (r: TxnApplied, o?: Call) =>
     await transactions().apply(state, wireOf(r), client.carrierCall(o));
   return {

@@ -19,6 +19,7 @@ export class TxnProbe {
       },
       apply: (state, request, call) => inner.apply(state, request, call),
       replay: (request, call) => inner.replay(request, call),
+      resolve: (request, call) => inner.resolve(request, call),
       list: (request, call) => inner.list(request, call),
       explain: (request, call) => inner.explain(request, call),
     };

@@ -1,0 +1,142 @@
+/** The calls of membership, election and registry. Standbys answer them too. */
+import type * as api from "../cluster.ts";
+import * as is from "./fields.ts";
+import { config, sightings } from "./islands.ts";
+import { type AnyPlainOperation, carried, type Permission, plain } from "./operation.ts";
+import { betweenServers, toCoordinate } from "./transactions.ts";
+
+const asServer = (): readonly Permission[] => [{ role: "server" }];
+
+const writing = { ...betweenServers, standby: true } as const;
+const reading = {
+  method: "GET",
+  methods: ["GET"],
+  access: toCoordinate,
+  changes: false,
+  standby: true,
+  request: {},
+} as const;
+
+const updatedAtMs = {
+  ...is.optionalMilliseconds,
+  wire: "updated_at_unix",
+  omitEmpty: true,
+} as const;
+const members: is.Fields<api.Members> = { endpoints: is.texts, updatedAtMs };
+const backend: is.Fields<api.Backend> = { backendHash: is.text, ...members };
+
+const leader: is.Fields<api.LeaderInfo> = {
+  leaderId: { ...is.optionalText, omitEmpty: true },
+  leaderEndpoint: { ...is.optionalText, omitEmpty: true },
+  term: { ...is.optionalInteger, omitEmpty: true },
+  expiresAtMs: { ...is.optionalMilliseconds, wire: "expires_at", omitEmpty: true },
+};
+const grant: is.Fields<api.LeaderGrant> = { granted: is.yes, renewed: is.optionalYes, ...leader };
+const holder = { leaderId: is.optionalText, term: is.decimal };
+
+function registering(verb: "register" | "unregister") {
+  return plain<api.RegisterRequest, api.Backend>({
+    ...writing,
+    name: `tc.rm.${verb}`,
+    path: `/v1/tc/rm/${verb}`,
+    access: asServer,
+    request: {
+      backendHash: is.optionalText,
+      endpoint: is.optionalText,
+      replicate: is.inHeader("X-Lockd-TC-Replicate"),
+    },
+    answer: backend,
+    run: ({ cluster }, request, call) => cluster[verb](request, call),
+  });
+}
+
+export const clusterCalls = {
+  announce: plain<api.AnnounceRequest, api.AnnounceResult>({
+    ...writing,
+    name: "tc.cluster.announce",
+    path: "/v1/tc/cluster/announce",
+    access: asServer,
+    request: {
+      selfEndpoint: is.optionalText,
+      backendHash: is.optionalText,
+      storeId: is.optionalText,
+    },
+    answer: { ...members, expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" }, config },
+    run: ({ cluster }, request, call) => cluster.announce(request, call),
+  }),
+
+  leave: plain<api.LeaveRequest, api.Members>({
+    ...writing,
+    name: "tc.cluster.leave",
+    path: "/v1/tc/cluster/leave",
+    access: asServer,
+    request: { fanout: is.inHeader("X-Lockd-TC-Leave-Fanout") },
+    answer: members,
+    run: ({ cluster }, request, call) => cluster.leave(request, call),
+  }),
+
+  members: plain<api.NoRequest, api.MemberList>({
+    ...reading,
+    name: "tc.cluster.list",
+    path: "/v1/tc/cluster/list",
+    answer: { ...members, ...sightings },
+    run: ({ cluster }, request, call) => cluster.members(request, call),
+  }),
+
+  leader: plain<api.NoRequest, api.LeaderInfo>({
+    ...reading,
+    name: "tc.leader",
+    path: "/v1/tc/leader",
+    answer: leader,
+    run: ({ cluster }, request, call) => cluster.leader(request, call),
+  }),
+
+  acquireLead: plain<api.LeaderLeaseRequest, api.LeaderGrant>({
+    ...writing,
+    name: "tc.lease.acquire",
+    path: "/v1/tc/lease/acquire",
+    access: toCoordinate,
+    request: {
+      candidateId: is.optionalText,
+      candidateEndpoint: is.optionalText,
+      term: is.decimal,
+      ttlMs: is.optionalInteger,
+    },
+    answer: grant,
+    run: ({ cluster }, request, call) => cluster.acquireLead(request, call),
+  }),
+
+  renewLead: plain<api.LeaderRenewRequest, api.LeaderGrant>({
+    ...writing,
+    name: "tc.lease.renew",
+    path: "/v1/tc/lease/renew",
+    access: toCoordinate,
+    request: { ...holder, ttlMs: is.optionalInteger },
+    answer: grant,
+    run: ({ cluster }, request, call) => cluster.renewLead(request, call),
+  }),
+
+  releaseLead: plain<api.LeaderReleaseRequest, { released: true }>({
+    ...writing,
+    name: "tc.lease.release",
+    path: "/v1/tc/lease/release",
+    access: toCoordinate,
+    request: holder,
+    answer: { released: is.yes },
+    run: ({ cluster }, request, call) => cluster.releaseLead(request, call),
+  }),
+
+  register: registering("register"),
+  unregister: registering("unregister"),
+
+  registry: plain<api.NoRequest, api.Registry>({
+    ...reading,
+    name: "tc.rm.list",
+    path: "/v1/tc/rm/list",
+    answer: { backends: is.listOf(backend), updatedAtMs },
+    run: ({ cluster }, request, call) => cluster.registry(request, call),
+  }),
+} satisfies Record<keyof api.Cluster, AnyPlainOperation>;
+
+/** Membership, election and registry over any carrier. */
+export class CarriedCluster extends carried<api.Cluster>(clusterCalls) {}

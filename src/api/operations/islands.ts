@@ -1,0 +1,213 @@
+/** The calls by which islands vote, and operators choose the voters. */
+import type { NoRequest } from "../cluster.ts";
+import type * as api from "../islands.ts";
+import * as is from "./fields.ts";
+import { type AnyPlainOperation, carried, plain, somewhere } from "./operation.ts";
+import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
+
+const outcomes = ["commit", "rollback"] as const;
+const outcome = is.oneOf<api.Outcome>(outcomes);
+const optionalOutcome: is.Field<api.Outcome | undefined> = { kind: "string", words: outcomes };
+/** The engine checks its form. */
+const ballot = is.anything as is.Field<api.Ballot>;
+
+const voterName = { backendHash: is.optionalText, store: is.optionalText };
+const voters = is.listOf<api.Voter>({ storeId: is.text, ...voterName });
+
+const configFields: is.Fields<api.VoterConfig> = {
+  clusterId: is.text,
+  epoch: is.integer,
+  islands: is.texts,
+  voters,
+  named: { ...is.optionalFlag, omitEmpty: true },
+  previous: voters,
+  recoveredAt: is.optionalInteger,
+};
+
+export const config = is.optionalObjectOf(configFields);
+
+function voteOf<State>(state: is.Field<State>): is.Fields<api.Vote<State>> {
+  return { promised: ballot, accepted: is.optionalObjectOf({ ballot, state }) };
+}
+
+const txnVotes = is.listOf<api.TxnVote>({
+  txnId: is.text,
+  ...voteOf(outcome),
+  told: optionalOutcome,
+});
+const txnOutcomes = is.listOf<api.TxnOutcome>({ txnId: is.text, state: outcome });
+const marks = { joinsFrom: is.count, votesFrom: is.count };
+const optionalMarks = { joinsFrom: is.optionalInteger, votesFrom: is.optionalInteger };
+
+const standing: is.Fields<api.StoreStanding> = {
+  backendHash: is.optionalText,
+  storeId: is.text,
+  config,
+  votedEpoch: is.count,
+  ...marks,
+  open: is.count,
+  inDoubt: is.count,
+  held: is.optionalTexts,
+};
+
+const sighting: is.Fields<api.VoterSighting> = {
+  role: is.oneOf(["voter", "catching up", "member", "joining", "foreign"], "member"),
+  reachable: is.flag,
+  seenAtMs: { ...is.optionalMilliseconds, wire: "seen_at_unix" },
+  epoch: is.count,
+};
+
+export const sightings = {
+  config,
+  ...optionalMarks,
+  islands: is.listOf<api.IslandSighting>({
+    backendHash: is.text,
+    endpoint: is.optionalText,
+    ...sighting,
+    open: is.count,
+    inDoubt: is.count,
+    lag: is.count,
+  }),
+  witnesses: is.listOf<api.WitnessSighting>({ store: is.text, ...sighting }),
+};
+
+const changing = { ...betweenServers, access: toOperate };
+const changed = { config: is.objectOf(configFields) };
+
+export const islandCalls = {
+  status: plain<NoRequest, api.IslandsStatus>({
+    name: "islands.status",
+    verb: "ask for the islands",
+    path: "/v1/x/islands",
+    method: "GET",
+    methods: ["GET"],
+    access: () => [{ access: "any", namespace: somewhere }],
+    changes: false,
+    request: {},
+    answer: {
+      backendHash: is.textOr(""),
+      selfEndpoint: is.optionalText,
+      leaderEndpoint: is.optionalText,
+      term: is.optionalInteger,
+      leaderExpiresAtMs: is.optionalMilliseconds,
+      members: is.texts,
+      ...sightings,
+    },
+    run: ({ islands }, request, call) => islands.status(request, call),
+  }),
+
+  vote: plain<api.VoteRequest, api.VoteResult>({
+    ...betweenServers,
+    name: "tc.vote",
+    path: "/v1/tc/vote",
+    access: toCoordinate,
+    request: {
+      storeId: is.optionalText,
+      epoch: is.optionalInteger,
+      clusterId: is.optionalText,
+      votes: is.listOf<api.TxnProposal>({ txnId: is.text, ballot, state: optionalOutcome }),
+      told: txnOutcomes,
+      next: is.optionalObjectOf<api.Proposal<api.VoterConfig>>({ ballot, state: config }),
+      votesFrom: is.optionalInteger,
+    },
+    answer: {
+      votes: txnVotes,
+      next: is.optionalObjectOf(voteOf(is.objectOf(configFields))),
+      votesFrom: is.count,
+    },
+    run: ({ islands }, request, call) => islands.vote(request, call),
+  }),
+
+  book: plain<api.BookRequest, api.BookPage>({
+    ...betweenServers,
+    name: "tc.book",
+    path: "/v1/tc/book",
+    access: toCoordinate,
+    request: {
+      storeId: is.optionalText,
+      after: is.optionalText,
+      since: is.optionalInteger,
+      nextConfig: config,
+      config,
+      votes: txnVotes,
+      ...optionalMarks,
+      last: is.optionalFlag,
+    },
+    answer: {
+      votes: txnVotes,
+      more: is.flag,
+      after: is.optionalText,
+      ...marks,
+      pass: is.count,
+      votedEpoch: is.count,
+    },
+    run: ({ islands }, request, call) => islands.book(request, call),
+  }),
+
+  standing: plain<api.StandingRequest, api.StoreStanding>({
+    ...betweenServers,
+    name: "tc.standing",
+    path: "/v1/tc/standing",
+    access: toCoordinate,
+    changes: false,
+    request: { withHeld: is.optionalFlag },
+    answer: standing,
+    run: ({ islands }, request, call) => islands.standing(request, call),
+  }),
+
+  admit: plain<api.AdmitRequest, api.StoreStanding>({
+    ...betweenServers,
+    name: "tc.admit",
+    path: "/v1/tc/admit",
+    access: toCoordinate,
+    request: { storeId: is.optionalText, config, ...optionalMarks, since: is.optionalInteger },
+    answer: standing,
+    run: ({ islands }, request, call) => islands.admit(request, call),
+  }),
+
+  close: plain<{ joinsFrom?: number | undefined }, { open: number }>({
+    ...betweenServers,
+    name: "txn.close",
+    path: "/v1/txn/close",
+    access: toCoordinate,
+    request: { joinsFrom: is.optionalInteger },
+    answer: { open: is.count },
+    run: ({ islands }, request, call) => islands.close(request, call),
+  }),
+
+  nameVoters: plain<api.VotersRequest, api.ConfigResult>({
+    ...changing,
+    name: "tc.cluster.vote",
+    verb: "name the voters",
+    path: "/v1/tc/cluster/vote",
+    unlimited: true,
+    request: { voters: is.listOf<Omit<api.Voter, "storeId">>(voterName) },
+    answer: changed,
+    run: ({ islands }, request, call) => islands.nameVoters(request, call),
+  }),
+
+  remove: plain<{ backendHash?: string | undefined }, api.ConfigResult>({
+    ...changing,
+    name: "tc.cluster.remove",
+    verb: "remove an island",
+    path: "/v1/tc/cluster/remove",
+    unlimited: true,
+    request: { backendHash: is.optionalText },
+    answer: changed,
+    run: ({ islands }, request, call) => islands.remove(request, call),
+  }),
+
+  recover: plain<api.RecoverRequest, api.RecoverResult>({
+    ...changing,
+    name: "tc.cluster.recover",
+    verb: "recover the voters",
+    path: "/v1/tc/cluster/recover",
+    unlimited: true,
+    request: { outcomes: txnOutcomes },
+    answer: { inDoubt: is.texts, config },
+    run: ({ islands }, request, call) => islands.recover(request, call),
+  }),
+} satisfies Record<keyof api.Islands, AnyPlainOperation>;
+
+/** The votes of islands over any carrier. */
+export class CarriedIslands extends carried<api.Islands>(islandCalls) {}

@@ -1,0 +1,189 @@
+/** Which islands and witnesses there are, how each was last seen, and the way to each. */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Islands, StoreStanding, Voter, VotingStore } from "../../api/islands.ts";
+import { islandCalls } from "../../api/operations/islands.ts";
+import type { PlainOperation } from "../../api/operations/operation.ts";
+import type { IslandParts, Sighted } from "./island-parts.ts";
+import { isAmong, nameOf } from "./voters.ts";
+import { Witnesses } from "./witnesses.ts";
+
+export interface Sighting<Standing extends StoreStanding = StoreStanding> {
+  readonly standing: Standing;
+  readonly seenAtMs: number;
+  /** False if the last attempt failed. */
+  readonly isReachable: boolean;
+}
+
+export interface Poll {
+  /** This one included, in the order of their endpoints. */
+  readonly islands: readonly Sighted[];
+  /** The endpoints that answered, be it as standbys. */
+  readonly answered: ReadonlySet<string>;
+}
+
+type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "close">;
+
+export class Directory {
+  readonly witnesses: Witnesses;
+  readonly #parts: IslandParts;
+  readonly #own: RemoteIsland;
+  /** By backend hash. */
+  readonly #islands = new Map<string, Sighting<Sighted>>();
+  /** By URL. */
+  readonly #witnesses = new Map<string, Sighting>();
+
+  constructor(parts: IslandParts, own: RemoteIsland) {
+    this.#parts = parts;
+    this.#own = own;
+    this.witnesses = new Witnesses(parts);
+  }
+
+  get islands(): ReadonlyMap<string, Sighting<Sighted>> {
+    return this.#islands;
+  }
+
+  sighting({ backendHash = "", store }: Omit<Voter, "storeId">): Sighting | undefined {
+    return store === undefined ? this.#islands.get(backendHash) : this.#witnesses.get(store);
+  }
+
+  /** What the voter said last, if it answered then and is still that store. */
+  present(voter: Voter): StoreStanding | undefined {
+    const seen = this.sighting(voter);
+    return seen?.isReachable && seen.standing.storeId === voter.storeId ? seen.standing : undefined;
+  }
+
+  /** True for an island that is known to belong to another cluster, or to none yet. */
+  isStranger(backendHash: string): boolean {
+    const seen = this.#islands.get(backendHash);
+    const own = this.#parts.standing().config?.clusterId;
+    if (seen === undefined || backendHash === this.#parts.backendHash) return false;
+    return seen.standing.config?.clusterId !== own;
+  }
+
+  /** Where a backend may listen: first where its server last answered, then as registered. */
+  endpointsOf(backendHash: string): readonly string[] {
+    const seen = this.#islands.get(backendHash)?.standing.endpoint;
+    const registered = this.#parts.node.backends().get(backendHash) ?? [];
+    return [...new Set([...(seen === undefined ? [] : [seen]), ...registered])];
+  }
+
+  /** Asks every known server whose store it has. Never rejects. */
+  async pollIslands(): Promise<Poll> {
+    const { node, backendHash, standing } = this.#parts;
+    const others = (standing().config?.islands ?? []).filter((hash) => hash !== backendHash);
+    const known = others.flatMap((hash) => this.endpointsOf(hash));
+    const endpoints = [
+      ...new Set([node.self, ...node.liveMembers(), ...node.join, ...known]),
+    ].sort();
+    const answered = new Set<string>();
+    const ask = async (endpoint: string): Promise<readonly Sighted[]> => {
+      try {
+        const found = await (endpoint === node.self
+          ? this.#own.standing({})
+          : this.#call(endpoint, islandCalls.standing, {}));
+        answered.add(endpoint);
+        return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
+      } catch (error) {
+        if (error instanceof LockdApiError && error.code === "node_passive") answered.add(endpoint);
+        else this.#parts.log("debug", "tc.island.silent", { endpoint, error: String(error) });
+        return [];
+      }
+    };
+    const found = (await Promise.all(endpoints.map(ask))).flat();
+    const byHash = Map.groupBy(found, (island) => island.backendHash);
+    const islands = [...byHash.values()].flatMap((same) => this.#original(same));
+    for (const [hash, seen] of this.#islands) {
+      if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
+    }
+    return { islands, answered };
+  }
+
+  noteIsland(island: Sighted): Sighted {
+    const seen = { standing: island, seenAtMs: this.#parts.clock.wallMs(), isReachable: true };
+    this.#islands.set(island.backendHash, seen);
+    return island;
+  }
+
+  /** A copy has the hash of its original, and must not draw the calls that are meant for that. */
+  #original(same: readonly Sighted[]): readonly Sighted[] {
+    const voters = this.#parts.standing().config?.voters ?? [];
+    const own = same.find(({ endpoint }) => endpoint === this.#parts.node.self);
+    const one = own ?? same.find((island) => isAmong(voters, island)) ?? same[0];
+    if (one === undefined || same.length === 1) return same;
+    if (same.some(({ storeId }) => storeId !== one.storeId)) {
+      const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
+      const advice = "a store and its copy are both served; stop one";
+      this.#parts.log("error", "tc.island.twice", { endpoints, advice });
+    }
+    return [this.noteIsland(one)];
+  }
+
+  /** Asks a witness for its standing; undefined if it does not answer. */
+  async pollWitness(url: string): Promise<StoreStanding | undefined> {
+    const before = this.#witnesses.get(url);
+    try {
+      const standing = await this.witnesses.at(url).standing({});
+      this.#witnesses.set(url, {
+        standing,
+        seenAtMs: this.#parts.clock.wallMs(),
+        isReachable: true,
+      });
+      return standing;
+    } catch (error) {
+      if (before !== undefined) this.#witnesses.set(url, { ...before, isReachable: false });
+      const level = before?.isReachable === false ? "debug" : "warn";
+      this.#parts.log(level, "tc.witness.silent", { store: url, error: String(error) });
+      return undefined;
+    }
+  }
+
+  storeOf({ backendHash = "", store }: Omit<Voter, "storeId">): VotingStore {
+    return store === undefined ? this.island(backendHash) : this.witnesses.at(store);
+  }
+
+  island(backendHash: string): RemoteIsland {
+    if (backendHash === this.#parts.backendHash) return this.#own;
+    const by =
+      <Request, Answer>(operation: PlainOperation<Request, Answer>) =>
+      (request: Request) =>
+        this.callIsland(backendHash, operation, request);
+    const { vote, book, standing, admit, close } = islandCalls;
+    return {
+      vote: by(vote),
+      book: by(book),
+      standing: by(standing),
+      admit: by(admit),
+      close: by(close),
+    };
+  }
+
+  /** Tries the backend's endpoints in turn, until one answers that is no standby. */
+  async callIsland<Request, Answer>(
+    backendHash: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+  ): Promise<Answer> {
+    let last: unknown = failure(
+      "tc_unavailable",
+      `no endpoint of ${nameOf({ backendHash })} is known`,
+    );
+    for (const endpoint of this.endpointsOf(backendHash)) {
+      try {
+        return await this.#call(endpoint, operation, request);
+      } catch (error) {
+        if (error instanceof LockdApiError && error.status < 500) throw error;
+        last = error;
+      }
+    }
+    throw last;
+  }
+
+  #call<Request, Answer>(
+    endpoint: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+  ): Promise<Answer> {
+    const { peers, fanOut, ended } = this.#parts;
+    return peers.call(endpoint, operation, request, { timeoutMs: fanOut.timeoutMs, signal: ended });
+  }
+}

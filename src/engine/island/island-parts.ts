@@ -1,0 +1,24 @@
+/** What the parts of an island share. */
+import type { StoreStanding } from "../../api/islands.ts";
+import type { EngineOptions } from "../options.ts";
+import type { IslandOptions } from "../ports/peers.ts";
+import type { LogFields } from "../ports/telemetry.ts";
+import type { Book } from "./book.ts";
+import type { Standing } from "./standing.ts";
+
+export interface IslandParts extends IslandOptions, Pick<EngineOptions, "clock" | "random"> {
+  readonly backendHash: string;
+  readonly retentionSeconds: number;
+  readonly book: Book;
+  /** Aborted when the engine closes. */
+  readonly ended: AbortSignal;
+  /** This store's, as last written. */
+  standing(): Standing;
+  log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;
+}
+
+/** An island that has answered, and where. */
+export interface Sighted extends StoreStanding {
+  readonly backendHash: string;
+  readonly endpoint: string;
+}

@@ -1,0 +1,46 @@
+/** What an engine answers about cluster and islands when no server with `--self` runs it. */
+import type { Cluster } from "../../api/cluster.ts";
+import { failure } from "../../api/errors.ts";
+import type { Islands } from "../../api/islands.ts";
+import type { VoteRecords } from "./vote-records.ts";
+
+export function notAnIsland(): Error {
+  return failure("tc_unavailable", "this is no server with --self, so it reaches no other island");
+}
+
+const refuse = (): Promise<never> => Promise.reject(notAnIsland());
+
+const nobody = {
+  config: undefined,
+  joinsFrom: undefined,
+  votesFrom: undefined,
+  islands: [],
+  witnesses: [],
+};
+
+export const noCluster: Cluster = {
+  members: async () => ({ endpoints: [], updatedAtMs: undefined, ...nobody }),
+  registry: async () => ({ backends: [], updatedAtMs: undefined }),
+  ...{ announce: refuse, leave: refuse, leader: refuse, register: refuse, unregister: refuse },
+  ...{ acquireLead: refuse, renewLead: refuse, releaseLead: refuse },
+};
+
+export function noIslands(backendHash: string, votes: VoteRecords): Islands {
+  return {
+    async status() {
+      const { config, joinsFrom, votesFrom } = (await votes.read()) ?? {};
+      const noLeader = { leaderEndpoint: undefined, term: undefined, leaderExpiresAtMs: undefined };
+      const own = {
+        backendHash,
+        selfEndpoint: undefined,
+        members: [],
+        config,
+        joinsFrom,
+        votesFrom,
+      };
+      return { ...nobody, ...noLeader, ...own };
+    },
+    ...{ vote: refuse, book: refuse, standing: refuse, admit: refuse, close: refuse },
+    ...{ nameVoters: refuse, remove: refuse, recover: refuse },
+  };
+}

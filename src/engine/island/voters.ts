@@ -1,0 +1,86 @@
+/** Who votes: the first configuration, and the ones that should follow it. Pure. */
+import type { StoreStanding, Voter, VoterConfig } from "../../api/islands.ts";
+
+export function majorityOf(voters: readonly Voter[]): number {
+  return Math.floor(voters.length / 2) + 1;
+}
+
+export function isAmong(voters: readonly Voter[], { storeId }: Pick<Voter, "storeId">): boolean {
+  return voters.some((voter) => voter.storeId === storeId);
+}
+
+/** True for the cluster of an island that has nobody with it, not even a witness. */
+export function isAlone({ islands, voters }: VoterConfig): boolean {
+  return islands.length === 1 && voters.every(({ store }) => store === undefined);
+}
+
+type Placed = Pick<StoreStanding, "storeId" | "votedEpoch"> & {
+  readonly config?: VoterConfig | undefined;
+};
+
+/** True if the store has taken over the earlier votes, and now votes in its newest `config`. */
+export function isVoting({ config, votedEpoch, storeId }: Placed): boolean {
+  return config?.epoch === votedEpoch && isAmong(config.voters, { storeId });
+}
+
+/** An even number of voters tolerates no more failures than one fewer, so the last has no vote. */
+export function oddPart(candidates: readonly Voter[]): readonly Voter[] {
+  return candidates.length % 2 === 0 ? candidates.slice(0, -1) : candidates;
+}
+
+/** Two founders who know the same stores propose the same, and so do not block each other. */
+export function founding(islands: readonly Voter[]): VoterConfig {
+  return {
+    clusterId: islands[0]?.storeId ?? "",
+    epoch: 1,
+    islands: islands.map(({ backendHash = "" }) => backendHash),
+    voters: oddPart(islands),
+    previous: [],
+  };
+}
+
+export type ConfigChange = Partial<Pick<VoterConfig, "islands" | "voters" | "named">>;
+
+export function successor(config: VoterConfig, change: ConfigChange): VoterConfig {
+  return { ...config, ...change, epoch: config.epoch + 1, previous: config.voters };
+}
+
+/** Far enough ahead of any epoch that the lost voters may have reached among themselves. */
+const recoveryEpochs = 1_000;
+
+/** Founds the voters anew, on the votes of all stores that are left. */
+export function recovered(config: VoterConfig, survivors: readonly Voter[]): VoterConfig {
+  const epoch = config.epoch + recoveryEpochs;
+  const left = survivors.filter(({ store }) => store === undefined);
+  const { islands, voters } = founding(left);
+  const { clusterId } = config;
+  return { clusterId, epoch, islands, voters, previous: survivors, recoveredAt: epoch };
+}
+
+export function isSameHolder(one: Omit<Voter, "storeId">, other: Omit<Voter, "storeId">): boolean {
+  return one.backendHash === other.backendHash && one.store === other.store;
+}
+
+/**
+ * Who should vote, given the stores of this cluster that answer. One that is away keeps its vote,
+ * and one that has a new store id takes its own place again.
+ */
+export function dueVoters(config: VoterConfig, present: readonly Voter[]): readonly Voter[] {
+  const current = (holder: Omit<Voter, "storeId">): Voter | undefined => {
+    const voter = config.voters.find((one) => isSameHolder(one, holder));
+    // A copy that answers beside the original does not displace it.
+    if (voter !== undefined && isAmong(present, voter)) return voter;
+    return present.find((one) => isSameHolder(one, holder)) ?? voter;
+  };
+  if (config.named === true) return config.voters.map((voter) => current(voter) ?? voter);
+  return oddPart(config.islands.flatMap((backendHash) => current({ backendHash }) ?? []));
+}
+
+export function isSameVoters(one: readonly Voter[], other: readonly Voter[]): boolean {
+  return one.length === other.length && one.every((voter) => isAmong(other, voter));
+}
+
+/** A voter in logs and errors. */
+export function nameOf({ backendHash = "", store }: Omit<Voter, "storeId">): string {
+  return store ?? `island ${backendHash.slice(0, 12)}`;
+}

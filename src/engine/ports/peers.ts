@@ -1,0 +1,99 @@
+/** What an island needs of the world outside its store. */
+import type { Cluster } from "../../api/cluster.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
+import type { PlainOperation } from "../../api/operations/operation.ts";
+import type { Records } from "../records/records.ts";
+import type { Store } from "./store.ts";
+
+export interface PeerCall {
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Other servers: over HTTP, or over the simulator's network. */
+export interface Peers {
+  /**
+   * One attempt at one endpoint; it ends by `timeoutMs`, or promptly on `signal`.
+   * @throws LockdApiError with the peer's answer; any other error means that none arrived, and the
+   * call may still take effect at any time
+   */
+  call<Request, Answer>(
+    endpoint: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+    call: PeerCall,
+  ): Promise<Answer>;
+}
+
+export interface Witness {
+  /** Open for several writers; whoever opened it closes it. */
+  readonly store: Store;
+  /** Its URL without secrets, by which every island can open it. */
+  readonly url: string;
+  /** Differs for a copy of the store, and is the same for all islands. */
+  readonly place: string;
+}
+
+/** A leader whose lease is live. */
+export interface Leader {
+  readonly endpoint: string;
+  readonly term: number;
+  readonly expiresAtMs: number;
+  readonly isSelf: boolean;
+}
+
+/** The engine of a server that owns its store, as membership and election see it. */
+export interface ActiveIsland {
+  readonly backendHash: string;
+  /** For members, registry and the highest term, under names that begin with `.lockd/tc/`. */
+  readonly records: Records;
+  storeId(): string;
+  status(): IslandsStatus;
+}
+
+/** One server's part in membership, election and registry. It outlives the server's engines. */
+export interface ClusterNode extends Cluster {
+  /** These three are normalised endpoints, the lists sorted. */
+  readonly self: string;
+  readonly join: readonly string[];
+  /** Empty after this server has left. */
+  liveMembers(): readonly string[];
+  /** Undefined once the lease has run out, and after this server has left. */
+  liveLeader(): Leader | undefined;
+  /** The registry: endpoints by backend hash. */
+  backends(): ReadonlyMap<string, readonly string[]>;
+  /** Unregisters all endpoints of a backend, on all members. */
+  forget(backendHash: string): Promise<void>;
+  /**
+   * Lets this server store, register and lead, until `ended`; `changed` is called when members or
+   * leader change. If `join` names nobody else, this server leads by the time it resolves, unless
+   * its store knows of other live members.
+   */
+  activate(island: ActiveIsland, changed: () => void, ended: AbortSignal): Promise<void>;
+}
+
+/** How often and how patiently another island is called. */
+export interface FanOutSettings {
+  readonly timeoutMs: number;
+  readonly attempts: number;
+  readonly baseDelayMs: number;
+  readonly multiplier: number;
+  readonly maxDelayMs: number;
+}
+
+/** Makes an engine an island among others; its store must be exclusive. */
+export interface IslandOptions {
+  readonly node: ClusterNode;
+  readonly peers: Peers;
+  /** @throws when the URL is wrong, or its store does not open */
+  openWitness(url: string): Promise<Witness>;
+  /** Where the store stands. A store that finds itself elsewhere is a copy, and has no vote. */
+  readonly place: string;
+  /** The store was set back to an older copy, and has no vote either. */
+  readonly isRestored: boolean;
+  readonly fanOut: FanOutSettings;
+  /** Pause between attempts to forget old transactions. */
+  readonly forgetIntervalMs: number;
+  /** For tests: awaited when an outcome is applied here, before other islands are told. */
+  readonly beforeFanOut?: ((txnId: string) => Promise<void>) | undefined;
+}

@@ -1,0 +1,155 @@
+/** What an engine's transactions have to do with other islands: the parts for it, and the calls. */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Islands } from "../../api/islands.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { toOperate } from "../../api/operations/transactions.ts";
+import type * as api from "../../api/transactions.ts";
+import { Island } from "../island/island.ts";
+import { noIslands } from "../island/no-island.ts";
+import { noLeader } from "../island/operator-changes.ts";
+import { Chaser } from "./chaser.ts";
+import { checkDecide } from "./checked-txn.ts";
+import type { Coordinator, Settled } from "./coordinator.ts";
+import type { DecisionRequest } from "./decide-txn.ts";
+import type { Recovery } from "./recovery.ts";
+import { SharedTxns } from "./shared-txns.ts";
+import type { TxnParts } from "./txn-parts.ts";
+import type { Outcome } from "./txn-record.ts";
+
+const here = { isTolerant: true, localOnly: true } as const;
+
+export class AcrossIslands {
+  readonly shared: SharedTxns;
+  /** These two exist in a server with `--self`. */
+  readonly island: Island | undefined;
+  readonly chaser: Chaser | undefined;
+  readonly #parts: TxnParts;
+  readonly #coordinator: Coordinator;
+  readonly #recovery: Recovery;
+  #chasing: Promise<void> | undefined;
+
+  constructor(parts: TxnParts, coordinator: Coordinator, recovery: Recovery) {
+    const { options, settings, votes } = parts;
+    const { island } = options;
+    this.#parts = parts;
+    this.#coordinator = coordinator;
+    this.#recovery = recovery;
+    this.shared = new SharedTxns(parts, coordinator);
+    if (island === undefined) return;
+    this.chaser = new Chaser(parts, recovery);
+    this.island = new Island({ ...options, ...settings, island }, votes, this.chaser);
+  }
+
+  get islands(): Islands {
+    return this.island ?? noIslands(this.#parts.settings.backendHash, this.#parts.votes);
+  }
+
+  /** True if this server's decisions reach further than its own store. */
+  get hasOthers(): boolean {
+    if (this.island === undefined) return false;
+    const { config } = this.island.parts.standing();
+    return config === undefined || config.islands.length > 1;
+  }
+
+  async start(): Promise<void> {
+    const { island, chaser } = this;
+    if (island === undefined || chaser === undefined) return;
+    await island.start(() => chaser.wake());
+    this.#chasing = chaser.run(island);
+  }
+
+  async stop(): Promise<void> {
+    await this.island?.stop();
+    await this.#chasing;
+  }
+
+  async forwarded(request: DecisionRequest, clusterId?: string): Promise<api.TxnResult> {
+    return resultOf(request.txnId, await this.shared.forwarded(request, clusterId));
+  }
+
+  /**
+   * True if a commit or rollback comes from a leader, and so is no decision of this island's.
+   * @throws tc_unavailable, tc_term_required, tc_term_stale unless that is the present leader
+   */
+  async isTold({ txnId, tcTerm = 0 }: DecisionRequest, clusterId?: string): Promise<boolean> {
+    const { island } = this;
+    if (clusterId !== undefined) this.shared.checkCluster(clusterId);
+    if (island === undefined) return false;
+    const leader = island.parts.node.liveLeader();
+    if (leader === undefined) throw noLeader();
+    const { term, endpoint: leaderEndpoint } = leader;
+    if (tcTerm === 0) throw failure("tc_term_required", `the leader's term is ${term}`);
+    if (tcTerm !== term) {
+      throw failure("tc_term_stale", `the leader's term is ${term}, not ${tcTerm}`, {
+        leaderEndpoint,
+      });
+    }
+    return clusterId !== undefined || (await this.#isShared(txnId));
+  }
+
+  /** Follows what the leader says is decided. */
+  async told(request: DecisionRequest & { readonly state: Outcome }): Promise<api.TxnResult> {
+    const { txnId, state, permit } = request;
+    permit?.((await this.#parts.log.find(txnId))?.participants ?? [], true);
+    return resultOf(txnId, await this.shared.follow(request, state, { localOnly: true }));
+  }
+
+  /** Follows the outcome of a shared transaction, if the voters have one that is not known here. */
+  async catchUp(txnId: string, call?: LockdCall): Promise<void> {
+    if (!(await this.#isShared(txnId))) return;
+    if (this.hasOthers) call?.caller?.require(toOperate());
+    if ((await this.#known(txnId)) !== undefined) return;
+    const state = await this.shared.inquire(txnId);
+    if (state !== undefined)
+      resultOf(txnId, await this.shared.follow({ txnId, state }, state, here));
+  }
+
+  async resolve(request: api.ResolveRequest): Promise<api.ResolveResult> {
+    const { txnId, state } = checkDecide(request);
+    if (state === "pending") throw failure("invalid_state", "resolve to commit or to rollback");
+    try {
+      await this.catchUp(txnId);
+      const found = await this.#recovery.replay(txnId);
+      if (found !== "pending") return { txnId, state: found };
+    } catch (error) {
+      const isOpen = error instanceof LockdApiError && /^(tc_|txn_not_found)/.test(error.code);
+      const record = await this.#parts.log.find(txnId);
+      if (!isOpen || record?.state !== "pending") throw error;
+      if (request.force === true) return this.#force(txnId, state);
+      throw failure("tc_unavailable", `nobody can tell the outcome: ${error.detail}`);
+    }
+    throw failure(
+      "txn_pending",
+      `transaction ${txnId} is not decided yet; commit it or roll it back`,
+    );
+  }
+
+  /** Notes nothing among the votes, so the true outcome is still recognised when it arrives. */
+  async #force(txnId: string, state: Outcome): Promise<api.ResolveResult> {
+    const { meter } = this.#parts;
+    const outcome = () => ({ state, writes: [] });
+    const settled = await this.#coordinator.carryOut({ txnId, state, outcome }, here);
+    meter.count("txn.heuristic");
+    meter.log("error", "txn.heuristic", { txn_id: txnId, state, reason: "forced by an operator" });
+    return { ...resultOf(txnId, settled), heuristic: true };
+  }
+
+  #isShared(txnId: string): Promise<boolean> {
+    const { shell, log, joins } = this.#parts;
+    return shell.records.change((view) => {
+      return { kind: "keep", answer: joins.isShared(view, txnId, log.look(view, txnId)) };
+    });
+  }
+
+  /** The outcome as this island has recorded it. */
+  async #known(txnId: string): Promise<Outcome | undefined> {
+    const { log } = this.#parts;
+    const { state } = (await log.find(txnId)) ?? (await log.findMarker(txnId)) ?? {};
+    return state === "pending" ? undefined : state;
+  }
+}
+
+function resultOf(txnId: string, { state, error }: Settled): api.TxnResult {
+  if (error !== undefined) throw error;
+  return { txnId, state };
+}
