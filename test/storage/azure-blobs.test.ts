@@ -145,6 +145,12 @@ describe("on a server that misbehaves", () => {
     await expect(blobs.get("log/1")).rejects.toThrow("check the endpoint");
   });
 
+  test("an archived blob is blamed on the lifecycle rule", async (context) => {
+    const headers = { "x-ms-error-code": "BlobArchived" };
+    const blobs = await served(context, (_, response) => response.writeHead(409, headers).end());
+    await expect(blobs.get("log/1")).rejects.toThrow("lifecycle rule");
+  });
+
   test("a clock that is far off is named", async (context) => {
     const date = new Date(Date.now() - 7_200_000).toUTCString();
     const blobs = await served(context, (_, response) => response.writeHead(403, { date }).end());

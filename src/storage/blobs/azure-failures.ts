@@ -33,6 +33,7 @@ const fixOfCode: Readonly<Record<string, string>> = {
   AccountRequiresHttps: "use an endpoint that begins with https://",
   AuthorizationProtocolMismatch: "the token asks for an endpoint that begins with https://",
   AuthorizationSourceIPMismatch: "the token is limited to other IP addresses than this machine's",
+  BlobArchived: "rehydrate the store's blobs, and remove the lifecycle rule that archives them",
   BlobImmutableDueToLegalHold: "use a container without a legal hold",
   BlobImmutableDueToPolicy: "use a container without an immutability policy",
   ContainerNotFound: "the container was deleted while it was in use; restore it",
