@@ -36,13 +36,12 @@ export async function openInlineEngine(
   options: InlineOptions,
 ): Promise<InlineEngine> {
   const [{ openStore }, parts] = await Promise.all([import("../storage/open.ts"), engineCode()]);
+  const { onNotice } = options;
   const opened = await openStore(store, {
     gear: "shared",
     encryption: options.encryption,
     log: { ...options.log, catchesUp: true },
-    onNotice(_event, { message }) {
-      if (message !== undefined) options.onNotice?.(String(message));
-    },
+    ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
   });
   try {
     const lockd = await engineOver({ store, opened }, options, parts);

@@ -11,7 +11,7 @@ import { logTimes } from "../../../src/storage/log/log-ports.ts";
 import { LogStandby } from "../../../src/storage/log/log-standby.ts";
 import { type OpenNode, openNode } from "../../../src/storage/log/open-log.ts";
 import type { RecordBlocks } from "../../../src/storage/log/replica.ts";
-import { storedKeyNote } from "../../../src/storage/open.ts";
+import { openInlineEngine } from "../../../src/local/inline-engine.ts";
 import { type LogUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
 import { until } from "../../support/until.ts";
 import { replicaIn } from "./cache-process.ts";
@@ -184,7 +184,8 @@ describe("says when the store has lost what the cache knows", () => {
     const log = await setBack();
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
-    await storedKeyNote(logUrl, log.options("shared").log);
+    const engine = await openInlineEngine(logUrl, { log: log.options("shared").log });
+    await engine.lockd.close();
     expect(warn.mock.calls).toEqual([[expect.stringMatching(/has lost frame 8, .*fencing/)]]);
   });
 
