@@ -61,8 +61,9 @@ export function prepareForWriting(db: Database.Database, path: string, keyNote?:
 }
 
 /**
- * Begins the one transaction that fills an empty database. `changes` is left to `prepareForWriting`:
- * sorting once is faster. @returns makes the statement that inserts `count` rows
+ * Begins the one transaction that fills an empty database. The index `changes` is left to
+ * `prepareForWriting`: sorting once is faster.
+ * @returns makes the statement that inserts `count` rows
  */
 export function prepareForFilling(db: Database.Database): (count: number) => Database.Statement {
   // New pages are never journaled, and OR FAIL spares each statement a journal of its own.

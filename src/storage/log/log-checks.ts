@@ -1,4 +1,8 @@
 /** The checks of `verify store` for a shared log. They found nothing, and leave nothing behind. */
+import { randomUUID } from "node:crypto";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
@@ -32,8 +36,10 @@ export type Checked = Omit<StoreReport, "store" | "provider" | "passed">;
 export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Checked> {
   const { settings = {}, ports } = options.log ?? {};
   const blobs: Blobs = ports?.blobs ?? (await openBlobs(url, settings));
-  // With blobs of its own a node keeps no cache, which could hide what the store has lost.
-  const node = await openNode(url, { gear: "shared", log: { ports: { retry, ...ports, blobs } } });
+  // The machine's cache could hide what the store has lost, and memory is too small for large ones.
+  const cacheDirectory = path.join(tmpdir(), `lockd-verify-${randomUUID()}`);
+  const log = { cacheDirectory, ports: { retry, ...ports, blobs } };
+  const node = await openNode(url, { gear: "shared", log });
   const { requests } = node;
   const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;
@@ -54,14 +60,15 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Ch
         ? await (await import("../disk/directory-checks.ts")).directoryChecks(url.directory, run)
         : await (await import("../blobs/bucket-checks.ts")).bucketChecks(url, settings, run);
     options.signal?.throwIfAborted();
-    const log = stored.facts();
+    const facts = stored.facts();
     const leftMs = endsMs - requests.clock.monotonicMs();
     const crypto = await cryptoChecks(stored, { ...options, signal: whole.signal, leftMs });
     options.signal?.throwIfAborted();
-    return { ...checked, ...(log && { log }), checks: [...checked.checks, ...crypto] };
+    return { ...checked, ...(facts && { log: facts }), checks: [...checked.checks, ...crypto] };
   } finally {
     for (const { timer } of [first, whole]) timer.cancel();
     await node.close();
+    await rm(cacheDirectory, { recursive: true, force: true }).catch(() => {});
   }
 }
 

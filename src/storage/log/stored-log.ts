@@ -1,4 +1,4 @@
-/** Reads a log for `verify store`: without a cache, without a write, and beside its owner. */
+/** Reads a log for `verify store`: from the store alone, without a write, and beside its owner. */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { messageOf, StoreUnfit, type Warning } from "../run-checks.ts";

@@ -1,8 +1,9 @@
 /** `verify store` on buckets and shared directories. */
+import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { expect, type TestContext, test } from "vitest";
+import { expect, type TestContext, test, vi } from "vitest";
 import { verifyText } from "../../../src/cli/store/verified-store.ts";
 import { mountOptions } from "../../../src/storage/disk/directory-checks.ts";
 import { type Gear, openStore } from "../../../src/storage/open.ts";
@@ -55,6 +56,28 @@ Storage verification succeeded.
 `,
   );
   expect(s3.objects.size).toBe(0);
+});
+
+test("a large log is read into a temporary file, which is deleted", async (context) => {
+  const { s3, verify, filled } = await bucket(context);
+  const store = await filled("shared");
+  const bytes = randomBytes(600_000);
+  await store.apply([{ kind: "put", name: "x/large", bytes, when: { kind: "any" } }]);
+  await store.close();
+  const temporary = mkdtempSync(path.join(tmpdir(), "lockd-checks-"));
+  vi.stubEnv("TMPDIR", temporary);
+  context.onTestFinished(() => {
+    vi.unstubAllEnvs();
+    rmSync(temporary, { recursive: true });
+  });
+  const blobs = await blobsAt(s3.url(), { env: s3.env });
+  let atTheEnd: string[] = [];
+  vi.spyOn(blobs, "delete").mockImplementation(async () => {
+    atTheEnd = readdirSync(temporary, { recursive: true, encoding: "utf8" });
+  });
+  expect(failures(await verify({ log: { ports: { blobs } } }))).toEqual([]);
+  expect(atTheEnd).toContainEqual(expect.stringMatching(/lockd\.db$/));
+  expect(readdirSync(temporary)).toEqual([]);
 });
 
 test("the log is read beside its owner, and a gap in it is named", async (context) => {
