@@ -19,7 +19,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "repeat",
     bug: "each attempt at a number sends a new frame",
-    seed: 2,
+    seed: 5,
     patches: [
       [
         "log-line",
@@ -46,7 +46,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "frameId",
     bug: "a frame is taken for one's own by its writer",
-    seed: 29,
+    seed: 33,
     focus: { troubles: ["lands-late", "request-lost", "crash"], serverShare: 1 },
     patches: [["log-line", "frame.id === sent?.id", "frame.writer === sent?.writer"]],
     twist: { writesUnderName: true },
@@ -66,7 +66,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "end",
     bug: "every frame that is read renews the trust",
-    seed: 9,
+    seed: 15,
     focus: { troubles: ["link-crawls"], serverShare: 0.3 },
     patches: [["log-line", isTrusted, "-this.#trustedAt + (this.#trustedAt = at) <"]],
   },
@@ -80,7 +80,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "newest",
     bug: "a cache is used although a checkpoint is newer",
-    seed: 15,
+    seed: 40,
     focus: { troubles: ["crash", "lands-late"], serverShare: 0.3 },
     patches: [["open-line", "Math.max(1, newest)", "1"]],
   },
@@ -106,32 +106,32 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "keep",
     bug: "clean-up deletes behind a checkpoint of any age",
-    seed: 1,
+    seed: 2,
     patches: [["clean-up", "at - written > requests.ports.times.keepMs", "true"]],
   },
   {
     name: "visible",
     bug: "a checkpoint is dated from the beginning of an upload that may take any time",
-    seed: 25,
+    seed: 32,
     focus: { troubles: ["upload-slow", "listing-lags", "request-slow", "crash"], serverShare: 0.6 },
     twist: { hasEndlessUploads: true },
   },
   {
     name: "lastStays",
     bug: "clean-up also deletes the checkpoint that it goes by",
-    seed: 3,
+    seed: 20,
     patches: [["clean-up", "(number) => number < firstKept", "(number) => number <= firstKept"]],
   },
   {
     name: "silence",
     bug: "a server claims the log although its owner is not silent",
-    seed: 5,
+    seed: 7,
     patches: [["log-standby", "!this.#succeeds(owned, claim)", "false"]],
   },
   {
     name: "ask",
     bug: "a command answers reads while a server owns the log",
-    seed: 3,
+    seed: 10,
     focus: { troubles: ["answer-slow"], serverShare: 0.5 },
     patches: [["command-writer", "const owned =", "waiting?.resolve(); const owned ="]],
   },
@@ -151,14 +151,14 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "refusal",
     bug: "an owner answers a conflict without its lease",
-    seed: 13,
+    seed: 14,
     focus: { troubles: ["sleep"], serverShare: 0.6 },
     patches: [["owner-writer", "!batch.needsFrame && this.lasts()", "!batch.needsFrame"]],
   },
   {
     name: "quiet",
     bug: "an owner goes on reading while its release is on its way",
-    seed: 2,
+    seed: 3,
     focus: { troubles: ["answer-slow"], serverShare: 0.6 },
     patches: [["owner-writer", "    this.#stopReading();\n", "this.#timer?.cancel();"]],
   },
@@ -222,7 +222,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "sequences",
     bug: "sequences are not counted anew after a lost number",
-    seed: 1,
+    seed: 6,
     patches: [
       ["plan-queue", "replica.mark.seq", "((this.#queued[0] ?? {}).seq ??= replica.mark.seq)"],
     ],
@@ -230,7 +230,7 @@ export const logMutants: readonly LogMutant[] = [
   {
     name: "owner's sweep",
     bug: "a command names its upload although a server has owned the store meanwhile",
-    seed: 11,
+    seed: 14,
     focus: { troubles: [], serverShare: 0.4 },
     patches: [["log-bodies", 'kind === "claim" &&', "false &&"]],
   },
