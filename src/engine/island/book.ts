@@ -14,7 +14,16 @@ import {
   checkProposals,
   checkVotes,
 } from "./checked-votes.ts";
-import { begun, informed, isOlder, marked, notHere, refusal, type Standing } from "./standing.ts";
+import {
+  begun,
+  informed,
+  isBeforeRecovery,
+  isOlder,
+  marked,
+  notHere,
+  refusal,
+  type Standing,
+} from "./standing.ts";
 import { type VoteRecords, votesPerPlanMax } from "./vote-records.ts";
 import { isVoting } from "./voters.ts";
 
@@ -105,7 +114,7 @@ export class Book {
     const { storeId = "", joinsFrom = 0, votesFrom = 0 } = request;
     const marks = { joinsFrom, votesFrom };
     let standing = await this.change(storeId, (now) => marked(informed(now, config), marks));
-    for (const some of inPlans(checkVotes(request.votes))) await this.#take(storeId, some);
+    for (const some of inPlans(checkVotes(request.votes))) await this.#take(storeId, config, some);
     // A witness has no server that would tidy up.
     if (standing.backendHash === undefined) await this.votes.deleteOlder(standing.votesFrom);
     if (request.last === true) standing = await this.change(storeId, (now) => begun(now, config));
@@ -172,10 +181,13 @@ export class Book {
     });
   }
 
-  #take(storeId: string, handed: readonly api.TxnVote[]): Promise<void> {
+  #take(storeId: string, config: api.VoterConfig, handed: readonly api.TxnVote[]): Promise<void> {
     return this.votes.records.change((view) => {
       const standing = this.#standing(view);
       if (standing.storeId !== storeId) throw notHere(standing, `is not store ${storeId}`);
+      if (isBeforeRecovery(config, standing.config)) {
+        throw notHere(standing, "takes no votes from before its recovery");
+      }
       const known = handed.filter(({ txnId }) => !isOlder(txnId, standing.votesFrom));
       this.votes.lookAll(
         view,

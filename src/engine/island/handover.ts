@@ -126,9 +126,9 @@ export class Handover {
     const passes = new Map<string, number>();
     for (const source of this.#present(config.voters).slice(0, majorityOf(config.voters))) {
       const { storeId } = source;
-      const first = await this.#copy(source, { storeId }, targets, { config }).catch(
-        () => undefined,
-      );
+      // Naming the present configuration closes nothing, but voids what a recovery has overruled.
+      const reading = { storeId, nextConfig: config };
+      const first = await this.#copy(source, reading, targets, { config }).catch(() => undefined);
       if (first !== undefined) passes.set(storeId, first.pass);
     }
     if (targets.size < majorityOf(wanted.voters))

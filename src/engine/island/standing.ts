@@ -86,8 +86,14 @@ export function informed(standing: Standing, config: VoterConfig): Standing {
   }
   if (config.epoch <= known.epoch) return standing;
   // A recovery that went without this store may have decided against what it has accepted.
-  const wasLost = (config.recoveredAt ?? 0) > known.epoch && !isAmong(config.previous, standing);
+  const isSurvivor = config.recoveredAt === config.epoch && isAmong(config.previous, standing);
+  const wasLost = isBeforeRecovery(known, config) && !isSurvivor;
   return { ...(wasLost ? voided(standing) : standing), config, next: noVote };
+}
+
+/** True if the voters of `newer` are not bound by what was accepted under `older`. */
+export function isBeforeRecovery(older: VoterConfig, newer: VoterConfig | undefined): boolean {
+  return older.epoch < (newer?.recoveredAt ?? 0);
 }
 
 /** After the last page of a handover for `config`. */
@@ -107,7 +113,8 @@ export function admitted(
   invitation: Marks & { readonly config: VoterConfig; readonly newId: string },
 ): Standing {
   const { config, newId } = invitation;
-  if (standing.config !== undefined && !isAlone(standing.config)) {
+  // Only the sole voter has every outcome; one that was removed, or has not begun, may lack some.
+  if (standing.config !== undefined && !(isAlone(standing.config) && isVoting(standing))) {
     throw notHere(standing, "has others with it already");
   }
   if (!config.islands.includes(standing.backendHash ?? "")) {

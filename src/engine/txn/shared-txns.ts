@@ -95,7 +95,16 @@ export class SharedTxns {
     this.checkCluster(clusterId);
     const { term, leader } = this.route(island);
     if (leader !== undefined) throw notLeader(leader);
-    return this.#coordinate(island, request, { term, isForwarded: true }, {});
+    try {
+      return await this.#coordinate(island, request, { term, isForwarded: true }, {});
+    } catch (error) {
+      const isConflict = error instanceof LockdApiError && error.code === "txn_conflict";
+      if (!isConflict || request.state === "pending") throw error;
+      // This island was forced the other way. The caller would take that for the voters' word.
+      const state = await this.inquire(request.txnId);
+      if (state === undefined) throw failure("tc_unavailable", `the leader: ${error.detail}`);
+      return judged(request, { state, error: undefined }, {});
+    }
   }
 
   /** @throws tc_unavailable */
