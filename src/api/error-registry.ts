@@ -584,6 +584,45 @@ export const errorRegistry = {
     "send the same request again",
     { status: 502 },
   ),
+
+  // Membership, election and registry.
+  tc_lease_active: conflict(
+    "another server holds the leader's lease",
+    "ask the leader named in the answer",
+  ),
+  tc_cluster_identity_missing: denied(
+    "the caller has no server certificate with a node id",
+    "use mTLS and a bundle from `lockd auth new server`",
+  ),
+  tc_cluster_unavailable: unavailable(
+    "not all members could be told that this server leaves",
+    "see `lockd tc list`, and repeat it when all answer",
+  ),
+  tc_rm_unavailable: unavailable(
+    "the registry could not be stored",
+    "check the store, and send the request again",
+  ),
+  tc_rm_replication_failed: unavailable(
+    "a member did not take the registration, so none has",
+    "repeat it when that member is back, or its membership has ended",
+    { status: 502 },
+  ),
+  missing_self_endpoint: rejected("the announcement names no endpoint", "pass self_endpoint"),
+  invalid_self_endpoint: rejected(
+    "the announced endpoint is no plain http(s) URL",
+    "pass the server's --self",
+  ),
+  missing_backend_hash: rejected("the request names no backend", "pass backend_hash"),
+  missing_endpoint: rejected("the registration names no endpoint", "pass endpoint"),
+  invalid_endpoint: rejected(
+    "the endpoint is no plain http(s) URL",
+    "pass a URL with a host, and without user, query or fragment",
+  ),
+  missing_candidate_id: rejected("the request names no candidate", "pass candidate_id"),
+  missing_candidate_endpoint: rejected("the candidate has no endpoint", "pass candidate_endpoint"),
+  missing_leader_id: rejected("the request names no leader", "pass leader_id"),
+  invalid_term: rejected("the term is missing or out of range", "pass a positive integer"),
+
   // Requests that HTTP itself refuses, before any endpoint has seen them.
   malformed_request: rejected(
     "the request is malformed or incomplete HTTP",

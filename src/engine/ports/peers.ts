@@ -62,7 +62,7 @@ export interface ClusterNode extends Cluster {
   liveLeader(): Leader | undefined;
   /** The registry: endpoints by backend hash. */
   backends(): ReadonlyMap<string, readonly string[]>;
-  /** Unregisters all endpoints of a backend, on all members. */
+  /** Unregisters all endpoints of a backend, on all members that answer. */
   forget(backendHash: string): Promise<void>;
   /**
    * Lets this server store, register and lead, until `ended`; `changed` is called when members or
@@ -79,6 +79,11 @@ export interface FanOutSettings {
   readonly baseDelayMs: number;
   readonly multiplier: number;
   readonly maxDelayMs: number;
+}
+
+/** The pause after a round of attempts, counted from 0. */
+export function fanOutDelayMs(settings: FanOutSettings, round: number): number {
+  return Math.min(settings.maxDelayMs, settings.baseDelayMs * settings.multiplier ** round);
 }
 
 /** Makes an engine an island among others; its store must be exclusive. */

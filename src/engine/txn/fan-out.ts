@@ -3,7 +3,7 @@ import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import type { Island } from "../island/island.ts";
 import { pause } from "../ports/clock.ts";
-import type { FanOutSettings } from "../ports/peers.ts";
+import { type FanOutSettings, fanOutDelayMs } from "../ports/peers.ts";
 import type { TxnParts } from "./txn-parts.ts";
 import type { DecidedRecord, Participant } from "./txn-record.ts";
 
@@ -16,13 +16,11 @@ interface Missed {
   readonly kind: "no_endpoint" | "conflict" | "error";
 }
 
-function delayMs({ baseDelayMs, multiplier, maxDelayMs }: FanOutSettings, round: number): number {
-  return Math.min(maxDelayMs, baseDelayMs * multiplier ** round);
-}
-
 /** The longest that telling one endpoint takes. */
 export function fanOutMsMax(settings: FanOutSettings): number {
-  const pauses = Array.from({ length: settings.attempts }, (_, round) => delayMs(settings, round));
+  const pauses = Array.from({ length: settings.attempts }, (_, round) =>
+    fanOutDelayMs(settings, round),
+  );
   return pauses.reduce((sum, ms) => sum + ms + settings.timeoutMs, 0);
 }
 
@@ -85,7 +83,7 @@ async function tell(
     round < settings.attempts && endpoints.size > 0 && !ended.aborted;
     round += 1
   ) {
-    if (round > 0) await pause(clock, delayMs(settings, round - 1), ended);
+    if (round > 0) await pause(clock, fanOutDelayMs(settings, round - 1), ended);
     for (const endpoint of endpoints) {
       meter.count("txn.fanout.attempts", [state, hash]);
       try {

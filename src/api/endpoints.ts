@@ -1,0 +1,26 @@
+/** Where servers listen, in the one spelling by which they compare, sort and store it. */
+
+/** Far above any real URL; endpoints are stored, and repeated in every list. */
+const endpointLengthMax = 2_048;
+
+/** For error messages. */
+export const endpointRule = "an http(s) URL with a host, and without user, query or fragment";
+
+/**
+ * Undefined unless `text` follows {@link endpointRule}. Routes are appended to the result.
+ *
+ * @example normalEndpoint(" https://a:9341//x/../ ") === "https://a:9341"
+ */
+export function normalEndpoint(text: string): string | undefined {
+  const trimmed = text.trim();
+  // The URL parser would mend much of this silently, and hide an empty query or user.
+  const isPlain = /^https?:\/\/[^/@]+(\/|$)/i.test(trimmed) && !/[\s?#\\]/.test(trimmed);
+  if (!isPlain || trimmed.length > endpointLengthMax) return undefined;
+  const url = URL.parse(trimmed.replace(/(?<!^https?:)\/{2,}/gi, "/"));
+  return url === null ? undefined : url.origin + url.pathname.replace(/\/$/, "");
+}
+
+/** The valid ones, normalised, each once, sorted. */
+export function endpointList(texts: Iterable<string>): readonly string[] {
+  return [...new Set([...texts].flatMap((text) => normalEndpoint(text) ?? []))].sort();
+}

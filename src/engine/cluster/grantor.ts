@@ -1,0 +1,138 @@
+/** The answering side of an election: this server's grant, and the calls that change it. */
+import type * as api from "../../api/cluster.ts";
+import { parseDecimal } from "../../api/decimals.ts";
+import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { failure } from "../../api/errors.ts";
+import type { Decimal } from "../../api/lockd.ts";
+import * as table from "./grants.ts";
+import type { NodeParts } from "./node-parts.ts";
+
+export class Grantor {
+  readonly #parts: NodeParts;
+  readonly #changed: () => void;
+  #grant = table.noGrant();
+  /** The last lease that its holder gave up. Servers that have not heard of that still name it. */
+  #givenUp: table.Claim | undefined;
+
+  constructor(parts: NodeParts, changed: () => void) {
+    this.#parts = parts;
+    this.#changed = changed;
+  }
+
+  get grant(): table.Grant {
+    return table.current(this.#grant, this.#nowMs);
+  }
+
+  /** Milliseconds for which the grant still lasts; 0 without a live one. */
+  get restMs(): number {
+    const { holder, untilMs = -Infinity } = this.#grant;
+    return holder === undefined ? 0 : Math.max(0, untilMs - this.#nowMs);
+  }
+
+  /** The Unix time of a reading of the monotonic clock. */
+  wallMsOf(monotonicMs: number): number {
+    return Math.round(this.#parts.clock.wallMs() + monotonicMs - this.#nowMs);
+  }
+
+  /** Only an observed holder is shown. */
+  info(): api.LeaderInfo {
+    const { holder, term, untilMs, isObserved } = this.grant;
+    return {
+      leaderId: isObserved ? holder?.id : undefined,
+      leaderEndpoint: isObserved ? holder?.endpoint : undefined,
+      term: term === 0 ? undefined : term,
+      expiresAtMs: untilMs === undefined ? undefined : this.wallMsOf(untilMs),
+    };
+  }
+
+  acquire(request: api.LeaderLeaseRequest): api.LeaderGrant {
+    const id = required(request.candidateId, "candidate_id");
+    const endpoint = normalEndpoint(required(request.candidateEndpoint, "candidate_endpoint"));
+    if (endpoint === undefined) {
+      throw failure("invalid_endpoint", `candidate_endpoint must be ${endpointRule}`);
+    }
+    const claim = { id, endpoint, term: termOf(request.term), ttlMs: ttlOf(request.ttlMs) };
+    this.#settle(table.acquired(this.#grant, claim, this.#nowMs), claim);
+    return { granted: true, ...this.info(), leaderId: id, leaderEndpoint: endpoint };
+  }
+
+  renew(request: api.LeaderRenewRequest): api.LeaderGrant {
+    const claim = { ...claimOf(request), ttlMs: ttlOf(request.ttlMs) };
+    this.#settle(table.renewed(this.#grant, claim, this.#nowMs), claim);
+    return { granted: true, renewed: true, ...this.info() };
+  }
+
+  release(request: api.LeaderReleaseRequest): { released: true } {
+    const claim = claimOf(request);
+    const verdict = table.released(this.#grant, claim, this.#nowMs);
+    if (verdict.refusal === undefined && verdict.next.isObserved) this.#givenUp = claim;
+    this.#settle(verdict, claim);
+    return { released: true };
+  }
+
+  /** Adopts the leader that another server names; true if there is a live one then. */
+  follow({
+    leaderId: id = "",
+    leaderEndpoint,
+    term = 0,
+    expiresAtMs = 0,
+  }: api.LeaderInfo): boolean {
+    const { clock, leaseMs } = this.#parts;
+    if (id === this.#givenUp?.id && term === this.#givenUp.term) return false;
+    // The other's clock may be ahead.
+    const untilMs = this.#nowMs + Math.min(leaseMs, expiresAtMs - clock.wallMs());
+    const endpoint = normalEndpoint(leaderEndpoint ?? "") ?? "";
+    this.#take(table.followed(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
+    return this.restMs > 0 && this.#grant.isObserved;
+  }
+
+  raise(term: number): void {
+    this.#take(table.raised(this.grant, term));
+  }
+
+  get #nowMs(): number {
+    return this.#parts.clock.monotonicMs();
+  }
+
+  #settle({ next, refusal }: table.Verdict, { term }: table.Claim): void {
+    this.#take(next);
+    if (refusal === undefined) return;
+    const { leaderEndpoint } = this.info();
+    const holder = this.restMs > 0 ? (next.holder?.id ?? "") : "nobody";
+    const detail = `asked for term ${term}; here term ${next.term} is granted to ${holder}`;
+    throw failure(refusal, detail, { leaderEndpoint });
+  }
+
+  #take(next: table.Grant): void {
+    const before = this.#grant;
+    this.#grant = next;
+    const isSame = before.holder?.id === next.holder?.id && before.term === next.term;
+    const hasReturned = (before.untilMs ?? 0) <= this.#nowMs && this.restMs > 0;
+    if (!isSame || before.isObserved !== next.isObserved || hasReturned) this.#changed();
+  }
+}
+
+function required(
+  text: string | undefined,
+  name: "candidate_id" | "candidate_endpoint" | "leader_id",
+): string {
+  const trimmed = text?.trim() ?? "";
+  if (trimmed === "") throw failure(`missing_${name}`, `${name} is required`);
+  return trimmed;
+}
+
+function claimOf({ leaderId, term }: api.LeaderReleaseRequest): table.Claim {
+  return { id: required(leaderId, "leader_id"), term: termOf(term) };
+}
+
+function termOf(raw: Decimal | undefined): number {
+  const term = parseDecimal(raw, "invalid_term", "term") ?? 0;
+  // The next term must be exact, too.
+  if (term > 0 && Number.isSafeInteger(term + 1)) return term;
+  throw failure("invalid_term", `term must be from 1 to ${Number.MAX_SAFE_INTEGER - 1}`);
+}
+
+function ttlOf(ttlMs = 0): number {
+  if (ttlMs > 0) return ttlMs;
+  throw failure("invalid_ttl", "ttl_ms must be positive");
+}

@@ -1,0 +1,68 @@
+/**
+ * What a server that owns its store keeps there of the cluster. Leases stay in memory, and a record
+ * is written only when its value changes: on a bucket every write is paid for.
+ */
+import type { Registry } from "../../api/cluster.ts";
+import { failure } from "../../api/errors.ts";
+import type { ActiveIsland } from "../ports/peers.ts";
+import { put } from "../records/decision.ts";
+import { jsonCodec } from "../records/frame.ts";
+import { RecordKind, type Ref } from "../records/record-kind.ts";
+
+export interface Member {
+  readonly identity: string;
+  readonly endpoint: string;
+}
+
+export interface KeptValues {
+  /** The other servers, sorted by identity. */
+  readonly members: readonly Member[];
+  readonly registry: Registry;
+  /** The highest that anybody is known to have led in. */
+  readonly term: number;
+}
+
+type Name = keyof KeptValues;
+
+const nothing: KeptValues = {
+  members: [],
+  registry: { backends: [], updatedAtMs: undefined },
+  term: 0,
+};
+
+const codec = jsonCodec<KeptValues[Name]>({ letter: "C", noun: "cluster record" });
+
+/** The store while this server owns it. A new engine gets a new cache. */
+export class OwnedStore {
+  readonly island: ActiveIsland;
+  readonly #kind = new RecordKind(codec, { bytesMax: 4 * 1024 * 1024, isLasting: true });
+
+  constructor(island: ActiveIsland) {
+    this.island = island;
+  }
+
+  /** Writes what `change` returns, if that differs; answers with it. @throws store errors */
+  change<Which extends Name>(
+    name: Which,
+    change: (stored: KeptValues[Which]) => KeptValues[Which] = (stored) => stored,
+  ): Promise<KeptValues[Which]> {
+    const ref: Ref<KeptValues[Name]> = { kind: this.#kind, name: `.lockd/tc/${name}` };
+    return this.island.records.change<KeptValues[Which]>((view) => {
+      const stored = (view.look(ref) ?? nothing[name]) as KeptValues[Which];
+      const answer = change(stored);
+      if (JSON.stringify(answer) === JSON.stringify(stored)) return { kind: "keep", answer };
+      return { kind: "write", writes: [put(ref, answer)], answer };
+    });
+  }
+}
+
+export class Kept {
+  /** Undefined on a standby. */
+  store: OwnedStore | undefined;
+
+  /** @throws store errors, node_passive */
+  async raiseTerm(term: number): Promise<void> {
+    if (this.store === undefined) throw failure("node_passive", "this server owns no store");
+    await this.store.change("term", (stored) => Math.max(stored, term));
+  }
+}

@@ -1,0 +1,58 @@
+/** What a cluster node is given, and what its parts share. */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import { errorFacts } from "../../api/last-error.ts";
+import type { PlainOperation } from "../../api/operations/operation.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { FanOutSettings, Peers } from "../ports/peers.ts";
+import type { Random } from "../ports/random.ts";
+import type { Telemetry } from "../ports/telemetry.ts";
+import type { Kept } from "./kept.ts";
+
+/** For tests. Each is awaited; one that throws fails the step that it belongs to. */
+export interface ClusterHooks {
+  readonly beforeRenewRound?: ((term: number) => Promise<void>) | undefined;
+  readonly afterElection?: ((term: number) => Promise<void>) | undefined;
+}
+
+export interface ClusterOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly telemetry: Telemetry;
+  readonly peers: Peers;
+  /** A valid endpoint, in any spelling. */
+  readonly self: string;
+  readonly join: readonly string[];
+  /** From the server's certificate; undefined without mTLS. */
+  readonly nodeId: string | undefined;
+  readonly fanOut: FanOutSettings;
+  /** How long a leader's lease lasts; a member's lasts three times as long. */
+  readonly leaseMs: number;
+  readonly hooks?: ClusterHooks | undefined;
+}
+
+export const leaderLeaseMsDefault = 15_000;
+/** A round takes two thirds of it, less 100 ms. */
+export const leaderLeaseMsMin = 500;
+
+/** `self` and `join` are normalised here. */
+export interface NodeParts extends ClusterOptions {
+  readonly kept: Kept;
+  readonly ended: AbortSignal;
+}
+
+/** One attempt at another server; `timeoutMs` defaults to that of the fan-out. */
+export function callPeer<Request, Answer>(
+  { peers, fanOut, ended }: NodeParts,
+  to: string | { readonly endpoint: string; readonly timeoutMs: number },
+  operation: PlainOperation<Request, Answer>,
+  request: Request,
+): Promise<Answer> {
+  if (ended.aborted) return Promise.reject(failure("tc_unavailable", "this server has stopped"));
+  const { endpoint, timeoutMs } = typeof to === "string" ? { ...fanOut, endpoint: to } : to;
+  return peers.call(endpoint, operation, request, { timeoutMs, signal: ended });
+}
+
+export function reasonOf(error: unknown): string {
+  if (error instanceof LockdApiError) return `status ${error.status}: ${error.code}`;
+  return errorFacts(error).message;
+}

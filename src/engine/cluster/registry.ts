@@ -1,0 +1,228 @@
+/**
+ * Where each island, or other resource manager, is told outcomes. Every member has a copy. A change
+ * from outside reaches all of them or none; an island keeps its own entry fresh with each.
+ */
+import type * as api from "../../api/cluster.ts";
+import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { failure } from "../../api/errors.ts";
+import { clusterCalls } from "../../api/operations/cluster.ts";
+import type { OwnedStore } from "./kept.ts";
+import { Loop, Turns } from "./loop.ts";
+import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
+
+/** Milliseconds until an island registers with a member again: after a success, after a failure. */
+const registerMs = { again: 30_000, retry: 1_000 };
+
+type Verb = "register" | "unregister";
+
+interface Pair {
+  readonly backendHash: string;
+  readonly endpoint: string;
+}
+
+export class Registry {
+  readonly loop: Loop;
+  readonly #parts: NodeParts;
+  readonly #members: () => readonly string[];
+  /** Two lines: a server that waits for its peers must still apply what they send. */
+  readonly #replications = new Turns();
+  readonly #writes = new Turns();
+  #list: api.Registry = { backends: [], updatedAtMs: undefined };
+  #backends: ReadonlyMap<string, readonly string[]> = new Map();
+  /** What a standby was told to remove; the store may still have it at the takeover. */
+  readonly #removed = new Map<string, Pair>();
+  /** The own registration with each member. */
+  readonly #due = new Map<string, { atMs: number; hasFailed: boolean }>();
+
+  constructor(parts: NodeParts, members: () => readonly string[]) {
+    this.#parts = parts;
+    this.#members = members;
+    this.loop = new Loop(parts, "tc.rm.register", async () => this.#step());
+  }
+
+  get list(): api.Registry {
+    return this.#list;
+  }
+
+  get backends(): ReadonlyMap<string, readonly string[]> {
+    return this.#backends;
+  }
+
+  /** Merges the registry in memory with that of the store, then calls `own`. @throws store errors */
+  begin(store: OwnedStore, own: () => void): Promise<void> {
+    const { self, clock } = this.#parts;
+    return this.#writes.take(async () => {
+      const nowMs = clock.wallMs();
+      const known = this.#list.backends.flatMap(({ backendHash, endpoints }) =>
+        endpoints.map((endpoint) => ({ backendHash, endpoint })),
+      );
+      const pairs = [...known, { backendHash: store.island.backendHash, endpoint: self }];
+      const merged = await store.change("registry", (stored) => {
+        let list = stored;
+        for (const pair of this.#removed.values()) list = changed(list, "unregister", pair, nowMs);
+        for (const pair of pairs) list = changed(list, "register", pair, nowMs);
+        return list;
+      });
+      this.#take(merged);
+      this.#removed.clear();
+      own();
+      this.registerAnew();
+    });
+  }
+
+  registerAnew(): void {
+    this.#due.clear();
+    this.loop.wake();
+  }
+
+  async change(verb: Verb, request: api.RegisterRequest): Promise<api.Backend> {
+    const pair = checkPair(request);
+    if (request.replicate?.trim() === "1") await this.#apply(verb, pair);
+    else await this.#replications.take(() => this.#replicate(verb, pair));
+    const { backendHash } = pair;
+    const none = { backendHash, endpoints: [], updatedAtMs: undefined };
+    return this.#list.backends.find((one) => one.backendHash === backendHash) ?? none;
+  }
+
+  /** A member that does not answer is passed over: often it is the one to be forgotten. */
+  async forget(backendHash: string): Promise<void> {
+    const forgetAt = async (member: string, { backends }: api.Registry): Promise<void> => {
+      const { endpoints = [] } = backends.find((one) => one.backendHash === backendHash) ?? {};
+      for (const endpoint of endpoints) {
+        await this.#applyAt(member, "unregister", { backendHash, endpoint });
+      }
+    };
+    await forgetAt(this.#parts.self, this.#list);
+    const failures = await this.#atEach(this.#others(), async (member) =>
+      forgetAt(member, await callPeer(this.#parts, member, clusterCalls.registry, {})),
+    );
+    if (failures === "") return;
+    const fields = { backend_hash: backendHash, error: failures };
+    this.#parts.telemetry.warn("tc.rm.replicator", "tc.rm.forget.failed", fields);
+  }
+
+  async #replicate(verb: Verb, pair: Pair): Promise<void> {
+    const others = this.#others();
+    const refusal = (failures: string) =>
+      failure("tc_rm_replication_failed", `rm replication ${verb} failed: ${failures}`);
+    const differing: string[] = [];
+    const unready = await this.#atEach(others, async (member) => {
+      const [list] = await Promise.all([
+        callPeer(this.#parts, member, clusterCalls.registry, {}),
+        callPeer(this.#parts, member, clusterCalls.leader, {}),
+      ]);
+      if (changed(list, verb, pair, 0) !== list) differing.push(member);
+    });
+    if (unready !== "") throw refusal(unready);
+    if (await this.#apply(verb, pair)) differing.push(this.#parts.self);
+    const failures = await this.#atEach(others, (member) => this.#applyAt(member, verb, pair));
+    if (failures === "") return;
+    // Those that failed too: it may be only their answer that was lost.
+    const inverse = verb === "register" ? "unregister" : "register";
+    const error = await this.#atEach(differing, (member) => this.#applyAt(member, inverse, pair));
+    if (error !== "") {
+      const fields = { backend_hash: pair.backendHash, endpoint: pair.endpoint, error };
+      this.#parts.telemetry.warn("tc.rm.replicator", "tc.rm.rollback.failed", fields);
+    }
+    throw refusal(failures);
+  }
+
+  /** Returns who failed and why; empty if nobody did. */
+  async #atEach(
+    members: readonly string[],
+    work: (member: string) => Promise<unknown>,
+  ): Promise<string> {
+    const failures: string[] = [];
+    const at = (member: string) =>
+      work(member).catch((error: unknown) => failures.push(`${member}: ${reasonOf(error)}`));
+    await Promise.all(members.map(at));
+    return failures.sort().join("; ");
+  }
+
+  #applyAt(member: string, verb: Verb, pair: Pair): Promise<unknown> {
+    if (member === this.#parts.self) return this.#apply(verb, pair);
+    return callPeer(this.#parts, member, clusterCalls[verb], { ...pair, replicate: "1" });
+  }
+
+  /** True if it changed something. @throws tc_rm_unavailable */
+  #apply(verb: Verb, pair: Pair): Promise<boolean> {
+    const { kept, clock } = this.#parts;
+    return this.#writes.take(async () => {
+      const next = changed(this.#list, verb, pair, clock.wallMs());
+      if (kept.store === undefined && verb === "unregister") {
+        this.#removed.set(`${pair.endpoint} ${pair.backendHash}`, pair);
+      }
+      if (next === this.#list) return false;
+      await kept.store
+        ?.change("registry", () => next)
+        .catch((cause: unknown) => {
+          const detail = `the registry could not be stored: ${reasonOf(cause)}`;
+          throw failure("tc_rm_unavailable", detail, { cause });
+        });
+      this.#take(next);
+      return true;
+    });
+  }
+
+  #take(list: api.Registry): void {
+    this.#list = list;
+    this.#backends = new Map(list.backends.map((one) => [one.backendHash, one.endpoints]));
+  }
+
+  #others(): readonly string[] {
+    return this.#members().filter((endpoint) => endpoint !== this.#parts.self);
+  }
+
+  /** Registers with each member by itself, so that one that is down keeps nobody from knowing. */
+  #step(): number {
+    const { kept, self, clock, telemetry, ended } = this.#parts;
+    if (kept.store === undefined) return registerMs.again;
+    const pair = { backendHash: kept.store.island.backendHash, endpoint: self };
+    const nowMs = clock.monotonicMs();
+    let nextMs = nowMs + registerMs.again;
+    for (const member of this.#members()) {
+      const due = this.#due.get(member) ?? { atMs: nowMs, hasFailed: false };
+      this.#due.set(member, due);
+      if (due.atMs <= nowMs) {
+        due.atMs = nowMs + registerMs.again;
+        this.#applyAt(member, "register", pair).then(
+          () => {
+            due.hasFailed = false;
+          },
+          (error: unknown) => {
+            const level = due.hasFailed || ended.aborted ? "debug" : "warn";
+            const fields = { endpoint: member, error: reasonOf(error) };
+            telemetry[level]("tc.rm.register", "tc.rm.register.failed", fields);
+            due.atMs = clock.monotonicMs() + registerMs.retry;
+            due.hasFailed = true;
+            this.loop.wake();
+          },
+        );
+      }
+      nextMs = Math.min(nextMs, due.atMs);
+    }
+    return nextMs - nowMs;
+  }
+}
+
+/** The same object if nothing changes. */
+function changed(list: api.Registry, verb: Verb, pair: Pair, updatedAtMs: number): api.Registry {
+  const { backendHash, endpoint } = pair;
+  const before = list.backends.find((one) => one.backendHash === backendHash)?.endpoints ?? [];
+  if (before.includes(endpoint) === (verb === "register")) return list;
+  const endpoints =
+    verb === "register" ? [...before, endpoint].sort() : before.filter((one) => one !== endpoint);
+  const backends = list.backends.filter((one) => one.backendHash !== backendHash);
+  if (endpoints.length > 0) backends.push({ backendHash, endpoints, updatedAtMs });
+  backends.sort((a, b) => (a.backendHash < b.backendHash ? -1 : 1));
+  return { backends, updatedAtMs };
+}
+
+function checkPair(request: api.RegisterRequest): Pair {
+  const backendHash = request.backendHash?.trim() ?? "";
+  if (backendHash === "") throw failure("missing_backend_hash", "backend_hash is required");
+  if (!request.endpoint?.trim()) throw failure("missing_endpoint", "endpoint is required");
+  const endpoint = normalEndpoint(request.endpoint);
+  if (endpoint === undefined) throw failure("invalid_endpoint", `endpoint must be ${endpointRule}`);
+  return { backendHash, endpoint };
+}

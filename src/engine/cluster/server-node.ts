@@ -1,0 +1,233 @@
+/** One server in the cluster: membership, election and registry behind one life cycle. */
+import assert from "node:assert";
+import { createHash } from "node:crypto";
+import type * as api from "../../api/cluster.ts";
+import { endpointList, endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { failure } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { within } from "../ports/clock.ts";
+import type { ActiveIsland, ClusterNode, Leader } from "../ports/peers.ts";
+import { Election } from "./election.ts";
+import { Kept, OwnedStore } from "./kept.ts";
+import { Membership } from "./membership.ts";
+import { type ClusterOptions, leaderLeaseMsMin, type NodeParts } from "./node-parts.ts";
+import { Registry } from "./registry.ts";
+
+/** The longest that a stop waits for the other servers. */
+const farewellMsMax = 2_000;
+
+/**
+ * Answers from its construction on, and calls others after `start`. It is a standby except from
+ * `activate`, which may come before `start` or after it, until that engine ends.
+ */
+export class ServerNode implements ClusterNode {
+  readonly self: string;
+  readonly join: readonly string[];
+  readonly #parts: NodeParts;
+  readonly #identity: string;
+  readonly #ending = new AbortController();
+  readonly #membership: Membership;
+  readonly #election: Election;
+  readonly #registry: Registry;
+  #started: Promise<{ readonly hasJoined: boolean }> | undefined;
+  #stopped: Promise<void> | undefined;
+  #listener: (() => void) | undefined;
+  /** As they were when somebody was last told. */
+  #told = { members: "", isComplete: false, leader: "" };
+
+  constructor(options: ClusterOptions) {
+    const self = normalEndpoint(options.self);
+    assert(self !== undefined, `self must be ${endpointRule}`);
+    assert(options.leaseMs >= leaderLeaseMsMin, "the leader's lease is too short");
+    this.self = self;
+    this.join = endpointList(options.join);
+    const parts = {
+      ...options,
+      self,
+      join: this.join,
+      kept: new Kept(),
+      ended: this.#ending.signal,
+    };
+    this.#parts = parts;
+    const digest = createHash("sha256").update(options.self).digest("hex");
+    const changed = (): void => this.#changed();
+    this.#identity = options.nodeId ?? digest;
+    this.#registry = new Registry(parts, () => this.liveMembers());
+    this.#membership = new Membership(parts, this.#identity, {
+      islandEndpoints: () => this.#islandEndpoints(),
+      changed,
+    });
+    this.#election = new Election(parts, options.nodeId ?? `tc-${digest.slice(0, 16)}`, {
+      peers: () => this.liveMembers(),
+      isComplete: () => this.#membership.isComplete,
+      changed,
+    });
+  }
+
+  /**
+   * To be called once the server listens. Resolves after the first announcements, within the
+   * fan-out's timeout. `hasJoined` is false if `join` names only others and none of them answered.
+   */
+  start(): Promise<{ readonly hasJoined: boolean }> {
+    this.#started ??= this.#start();
+    return this.#started;
+  }
+
+  /** Gives up the lead and leaves, as far as the others answer within two seconds. Never rejects. */
+  stop(): Promise<void> {
+    const { clock, ended } = this.#parts;
+    const farewell = () =>
+      Promise.all([this.#election.stepDown("the server stops"), this.#membership.depart()]);
+    this.#stopped ??= within(clock, farewellMsMax, farewell(), ended).then(() => this.abort());
+    return this.#stopped;
+  }
+
+  /** Ends as a crash would: nobody is told. */
+  abort(): void {
+    this.#parts.kept.store = undefined;
+    this.#ending.abort();
+  }
+
+  async activate(island: ActiveIsland, changed: () => void, ended: AbortSignal): Promise<void> {
+    const { kept } = this.#parts;
+    const store = new OwnedStore(island);
+    const [members, term] = await Promise.all([store.change("members"), store.change("term")]);
+    const giveUp = (): void => {
+      if (kept.store !== store) return;
+      kept.store = undefined;
+      this.#listener = undefined;
+      this.#election.loop.wake();
+    };
+    await this.#registry.begin(store, () => {
+      if (ended.aborted || this.#parts.ended.aborted) return;
+      ended.addEventListener("abort", giveUp, { once: true });
+      kept.store = store;
+      this.#listener = changed;
+      this.#membership.begin(members);
+      this.#election.begin(term);
+    });
+    if (this.#membership.isAlone) await this.#election.loop.once();
+    this.#election.loop.wake();
+  }
+
+  liveMembers(): readonly string[] {
+    const isOut = this.#membership.hasLeft || this.#parts.ended.aborted;
+    return isOut ? [] : this.#membership.list().endpoints;
+  }
+
+  liveLeader(): Leader | undefined {
+    return this.#election.liveLeader();
+  }
+
+  backends(): ReadonlyMap<string, readonly string[]> {
+    return this.#registry.backends;
+  }
+
+  forget(backendHash: string): Promise<void> {
+    return this.#registry.forget(backendHash);
+  }
+
+  async announce(request: api.AnnounceRequest, call?: LockdCall): Promise<api.AnnounceResult> {
+    const { selfEndpoint = "" } = request;
+    if (selfEndpoint.trim() === "") {
+      throw failure("missing_self_endpoint", "self_endpoint is required");
+    }
+    const endpoint = normalEndpoint(selfEndpoint);
+    if (endpoint === undefined) {
+      throw failure("invalid_self_endpoint", `self_endpoint must be ${endpointRule}`);
+    }
+    const identity = identityOf(call);
+    if (this.#stopped !== undefined) throw failure("tc_unavailable", "this server is stopping");
+    const expiresAtMs = this.#membership.admit({ identity, endpoint });
+    return { ...this.#membership.list(), expiresAtMs, config: this.#status()?.config };
+  }
+
+  async leave({ fanout }: api.LeaveRequest, call?: LockdCall): Promise<api.Members> {
+    const identity = identityOf(call);
+    if (identity !== this.#identity) this.#membership.remove(identity);
+    // No server tells itself. This is from one that shares the bundle, and only that one leaves.
+    else if (fanout?.trim() !== "1") {
+      await this.#membership.leave(call?.signal);
+      await this.#election.stepDown("left the cluster");
+    }
+    return this.#membership.list();
+  }
+
+  async members(): Promise<api.MemberList> {
+    const { config, joinsFrom, votesFrom, islands = [], witnesses = [] } = this.#status() ?? {};
+    return { ...this.#membership.list(), config, joinsFrom, votesFrom, islands, witnesses };
+  }
+
+  async leader(): Promise<api.LeaderInfo> {
+    return this.#running().info();
+  }
+
+  async acquireLead(request: api.LeaderLeaseRequest): Promise<api.LeaderGrant> {
+    return this.#running().grantor.acquire(request);
+  }
+
+  async renewLead(request: api.LeaderRenewRequest): Promise<api.LeaderGrant> {
+    return this.#running().grantor.renew(request);
+  }
+
+  async releaseLead(request: api.LeaderReleaseRequest): Promise<{ released: true }> {
+    return this.#running().grantor.release(request);
+  }
+
+  register(request: api.RegisterRequest): Promise<api.Backend> {
+    return this.#registry.change("register", request);
+  }
+
+  unregister(request: api.RegisterRequest): Promise<api.Backend> {
+    return this.#registry.change("unregister", request);
+  }
+
+  async registry(): Promise<api.Registry> {
+    return this.#registry.list;
+  }
+
+  async #start(): Promise<{ readonly hasJoined: boolean }> {
+    const answered = this.#membership.round();
+    for (const part of [this.#membership, this.#election, this.#registry]) void part.loop.run();
+    const needsNobody = this.join.length === 0 || this.join.includes(this.self);
+    return { hasJoined: (await answered) || needsNobody };
+  }
+
+  #running(): Election {
+    if (this.liveMembers().length > 0) return this.#election;
+    throw failure("tc_unavailable", "this server has left the cluster; see `lockd tc join`");
+  }
+
+  #status(): ReturnType<ActiveIsland["status"]> | undefined {
+    return this.#parts.kept.store?.island.status();
+  }
+
+  #islandEndpoints(): readonly string[] {
+    const { config, backendHash: own } = this.#status() ?? {};
+    const others = config?.islands.filter((hash) => hash !== own) ?? [];
+    return others.flatMap((hash) => this.backends().get(hash) ?? []);
+  }
+
+  /** The parts call this freely; only a real change is passed on. */
+  #changed(): void {
+    const before = this.#told;
+    const leader = this.liveLeader();
+    const now = {
+      members: this.liveMembers().join(" "),
+      isComplete: this.#membership.isComplete,
+      leader: leader === undefined ? "" : `${leader.term} ${leader.endpoint}`,
+    };
+    this.#told = now;
+    const hasOthers = now.members !== before.members;
+    if (hasOthers) this.#registry.registerAnew();
+    if (hasOthers || now.isComplete !== before.isComplete) this.#election.loop.wake();
+    if (hasOthers || now.leader !== before.leader) this.#listener?.();
+  }
+}
+
+function identityOf(call: LockdCall | undefined): string {
+  const nodeId = call?.caller?.nodeId;
+  if (nodeId !== undefined && nodeId !== "") return nodeId;
+  const detail = "this needs mTLS and a server certificate with a node id";
+  throw failure("tc_cluster_identity_missing", detail);
+}

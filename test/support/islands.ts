@@ -1,0 +1,407 @@
+/**
+ * Several islands in one process, on memory stores and one manual clock.
+ *
+ *     const rig = await Islands.founded({ servers: ["a1", "a2", "b1"], witness: true });
+ *     const lease = await rig.run(rig.engine("a1").acquire({ key, owner, txnId }));
+ *
+ * A server's first letter names its island, and the first server of an island to start owns the
+ * store. Time stands still except in `run`, `until` and `clock.advance`.
+ */
+import { failure } from "../../src/api/errors.ts";
+import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
+import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
+import type { PlainOperation } from "../../src/api/operations/operation.ts";
+import type { ClusterHooks } from "../../src/engine/cluster/node-parts.ts";
+import { ServerNode } from "../../src/engine/cluster/server-node.ts";
+import { Engine } from "../../src/engine/engine.ts";
+import type { EngineOptions } from "../../src/engine/options.ts";
+import { type Clock, pause } from "../../src/engine/ports/clock.ts";
+import type { IslandOptions, PeerCall, Peers } from "../../src/engine/ports/peers.ts";
+import type { Random } from "../../src/engine/ports/random.ts";
+import { StoreFailure } from "../../src/engine/ports/store.ts";
+import { type LogFields, type Telemetry, telemetryOf } from "../../src/engine/ports/telemetry.ts";
+import { readMembers } from "../../src/http/read-answer.ts";
+import { XidSource } from "../../src/ids/xid.ts";
+import { storeWith } from "../../src/storage/decorators/store-with.ts";
+import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
+import { Rng } from "../sim/rng.ts";
+import { simRandom } from "../sim/sim-random.ts";
+import { ManualClock, settled } from "./manual-clock.ts";
+import { ScriptedStore } from "./scripted-store.ts";
+
+export const witnessUrl = "mem://witness";
+
+export interface IslandsOptions {
+  readonly servers: readonly string[];
+  /** The `--join` list of each server; default: all servers. */
+  readonly join?: (name: string) => readonly string[];
+  /** For `founded`: the first two islands and the witness vote. */
+  readonly witness?: boolean;
+  /** The leader's lease; default 2 s, so a membership lasts 6 s. */
+  readonly leaseMs?: number;
+  readonly seed?: number;
+  readonly hooks?: (name: string) => ClusterHooks;
+  readonly island?: (name: string) => Partial<IslandOptions>;
+  readonly engine?: Partial<EngineOptions>;
+}
+
+export interface LogLine {
+  readonly server: string;
+  readonly atMs: number;
+  readonly level: string;
+  readonly event: string;
+  readonly fields: LogFields;
+}
+
+export interface SentCall {
+  readonly from: string;
+  readonly to: string;
+  /** The operation's name. */
+  readonly name: string;
+  readonly atMs: number;
+  readonly request: unknown;
+}
+
+/** One run of a server's process. */
+interface Life {
+  readonly node: ServerNode;
+  readonly ports: { clock: Clock; random: Random; telemetry: Telemetry; peers: Peers };
+  readonly death: AbortController;
+  engine?: Engine | undefined;
+}
+
+const fanOut = {
+  timeoutMs: 1_000,
+  attempts: 4,
+  baseDelayMs: 100,
+  multiplier: 2,
+  maxDelayMs: 2_000,
+};
+
+export const endpointOf = (name: string): string => `https://${name}.test`;
+export const nameOf = (endpoint: string): string => new URL(endpoint).hostname.replace(".test", "");
+/** Of a server's island. */
+export const hashOf = (name: string): string => `island-${name.charAt(0)}`;
+
+/** A call that is made with the server's certificate. */
+export function asServer(name: string): LockdCall {
+  return { caller: { identity: `CN=${name}`, nodeId: `node-${name}`, require: () => {} } };
+}
+
+export class Islands {
+  readonly clock = new ManualClock();
+  readonly logs: LogLine[] = [];
+  readonly calls: SentCall[] = [];
+  readonly witness = new MemoryBackend();
+  /** Called before each delivery; what it throws is the call's failure. */
+  intercept: ((call: SentCall) => void | Promise<void>) | undefined;
+  readonly #options: IslandsOptions;
+  readonly #rng: Rng;
+  readonly #random: Random;
+  readonly #stores = new Map<string, ScriptedStore>();
+  readonly #lives = new Map<string, Life>();
+  readonly #down = new Set<string>();
+  readonly #delays = new Map<string, number>();
+  readonly #drops = new Map<string, number>();
+  #births = 0;
+
+  /** Starts nothing. */
+  constructor(options: IslandsOptions) {
+    this.#options = options;
+    this.#rng = new Rng(options.seed ?? 1);
+    this.#random = this.#newRandom();
+  }
+
+  /** All servers run, have voters and a leader, and know where each island listens. */
+  static async founded(options: IslandsOptions): Promise<Islands> {
+    const rig = new Islands(options);
+    await rig.run(Promise.all(options.servers.map((name) => rig.start(name))));
+    await rig.agreed();
+    if (options.witness !== true) return rig;
+    const hashes = [...new Set(options.servers.map(hashOf))].slice(0, 2);
+    const voters = [...hashes.map((backendHash) => ({ backendHash })), { store: witnessUrl }];
+    await rig.run(rig.engine(await rig.elected()).islands.nameVoters({ voters }));
+    await rig.agreed();
+    return rig;
+  }
+
+  /** The servers that run. */
+  get running(): readonly string[] {
+    return [...this.#lives.keys()].sort();
+  }
+
+  node(name: string): ServerNode {
+    return this.#life(name).node;
+  }
+
+  /** @throws node_passive */
+  engine(name: string): Engine {
+    const { engine } = this.#life(name);
+    if (engine === undefined) throw failure("node_passive", `${name} does not own its store`);
+    return engine;
+  }
+
+  /** The store of the server's island. */
+  store(name: string): ScriptedStore {
+    const store = this.#stores.get(hashOf(name)) ?? new ScriptedStore();
+    this.#stores.set(hashOf(name), store);
+    return store;
+  }
+
+  txnId(): string {
+    return this.#random.xid();
+  }
+
+  /** Starts or restarts a server: as the owner of its store, unless another server is. */
+  async start(name: string, { passive = false } = {}): Promise<{ readonly hasJoined: boolean }> {
+    if (this.#lives.has(name)) throw new Error(`${name} runs already`);
+    const { servers, join = () => servers, leaseMs = 2_000, hooks } = this.#options;
+    const isOwned = this.running.some((other) => hashOf(other) === hashOf(name));
+    const death = new AbortController();
+    const ports = this.#portsOf(name, death.signal);
+    const node = new ServerNode({
+      ...{ ...ports, fanOut, leaseMs, hooks: hooks?.(name) },
+      ...{ self: endpointOf(name), join: join(name).map(endpointOf), nodeId: `node-${name}` },
+    });
+    this.#lives.set(name, { node, ports, death });
+    if (!isOwned && !passive) await this.takeOver(name);
+    return node.start();
+  }
+
+  /** Makes a running server the owner of its store; a former owner becomes a standby. */
+  async takeOver(name: string): Promise<void> {
+    const life = this.#life(name);
+    for (const other of this.running) if (hashOf(other) === hashOf(name)) await this.#close(other);
+    const { peers, ...ports } = life.ports;
+    const inner = this.store(name);
+    const apply: ScriptedStore["apply"] = async (plan) => {
+      if (life.death.signal.aborted) throw new StoreFailure("closed", "the process has died");
+      return inner.apply(plan);
+    };
+    const openWitness: IslandOptions["openWitness"] = async (url) => {
+      if (url !== witnessUrl || this.#down.has("witness")) throw new Error(`${url} does not open`);
+      const store = new MemoryStore({ backend: this.witness });
+      const reached = (): MemoryStore => {
+        if (!this.#down.has("witness") && !life.death.signal.aborted) return store;
+        throw new StoreFailure("closed", "the witness is down");
+      };
+      const calls = { apply: async (plan: Parameters<typeof apply>[0]) => reached().apply(plan) };
+      return { store: storeWith(store, calls), url, place: url };
+    };
+    const engine = new Engine({
+      ...{ ...ports, store: storeWith(inner, { apply }) },
+      ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024, acquireBlockSeconds: 60 },
+      ...{ defaultTtlSeconds: 300, maxTtlSeconds: 1_800 },
+      ...this.#options.engine,
+      transactions: { ...this.#options.engine?.transactions, backendHash: hashOf(name) },
+      island: {
+        ...{ node: life.node, peers, openWitness, fanOut, forgetIntervalMs: 300_000 },
+        ...{ place: hashOf(name), isRestored: false, ...this.#options.island?.(name) },
+      },
+    });
+    await engine.startIsland();
+    life.engine = engine;
+  }
+
+  /** Kills a server: nothing more is written, sent or answered by it. */
+  abort(name: string): void {
+    const { node, death } = this.#life(name);
+    this.#lives.delete(name);
+    death.abort();
+    node.abort();
+  }
+
+  /** A clean stop. */
+  async stop(name: string): Promise<void> {
+    await this.node(name).stop();
+    await this.#close(name);
+    this.abort(name);
+  }
+
+  /** Calls from and to a server fail at once, until `heal`. "witness" names the witness. */
+  down(name: string): void {
+    this.#down.add(name);
+  }
+
+  /** Whatever these two send each other is lost. */
+  cut(a: string, b: string): void {
+    this.delay(a, b, Infinity);
+    this.delay(b, a, Infinity);
+  }
+
+  /** Requests and answers from one to the other take this long. */
+  delay(from: string, to: string, ms: number): void {
+    this.#delays.set(`${from} ${to}`, ms);
+  }
+
+  /** The next `count` calls take effect, and their answers are lost. */
+  dropResponse(from: string, to: string, count = 1): void {
+    this.#drops.set(`${from} ${to}`, count);
+  }
+
+  heal(): void {
+    for (const faults of [this.#down, this.#delays, this.#drops]) faults.clear();
+  }
+
+  /** Lets time pass until `work` has settled. */
+  async run<T>(work: Promise<T>, msMax = 120_000): Promise<T> {
+    let isOver = false;
+    const over = (): void => {
+      isOver = true;
+    };
+    work.then(over, over);
+    await this.until(() => isOver, msMax);
+    return work;
+  }
+
+  /** Lets time pass until `look` returns something other than false or undefined. */
+  async until<T>(
+    look: () => T | Promise<T>,
+    msMax = 120_000,
+  ): Promise<NonNullable<Exclude<T, false>>> {
+    await settled();
+    for (let ms = 0; ; ms += 50) {
+      const found = await look();
+      if (found !== false && found != null) return found as NonNullable<Exclude<T, false>>;
+      if (ms >= msMax) throw new Error(`not within ${msMax} ms: ${look}\n${this.#lastLogs()}`);
+      await this.clock.advance(50);
+    }
+  }
+
+  /** The server that all of `among` name as their leader, in one term. */
+  leader(among = this.running): string | undefined {
+    const named = among.map((name) => this.node(name).liveLeader());
+    const [first] = named;
+    const isSame = named.every(
+      (one) => one?.endpoint === first?.endpoint && one?.term === first?.term,
+    );
+    return first && isSame && among.includes(nameOf(first.endpoint))
+      ? nameOf(first.endpoint)
+      : undefined;
+  }
+
+  elected(among = this.running, msMax?: number): Promise<string> {
+    return this.until(() => this.leader(among), msMax);
+  }
+
+  /** Waits until the running islands are one cluster whose voters have begun, with a leader. */
+  async agreed(): Promise<void> {
+    await this.until(async () => {
+      const active = this.running.filter((name) => this.#life(name).engine !== undefined);
+      const all = await Promise.all(active.map((name) => this.engine(name).islands.status({})));
+      const isReady = all.every(({ config, islands, witnesses }) => {
+        const roles = [...islands, ...witnesses].map(({ role }) => role);
+        const isWhole = active.every((name) => config?.islands.includes(hashOf(name)));
+        const isCalm = roles.every((role) => role === "voter" || role === "member");
+        const isSeen = islands.every((one) => !one.reachable || one.epoch === config?.epoch);
+        return isWhole && isCalm && isSeen && config?.epoch === all[0]?.config?.epoch;
+      });
+      const isKnown = (name: string): boolean =>
+        active.every((one) =>
+          this.node(name).backends().get(hashOf(one))?.includes(endpointOf(one)),
+        );
+      return isReady && this.running.every(isKnown) && this.leader();
+    });
+  }
+
+  #lastLogs(): string {
+    const lines = this.logs.filter(({ level }) => level !== "trace").slice(-25);
+    return lines
+      .map(
+        ({ atMs, server, event, fields }) => `${atMs} ${server} ${event} ${JSON.stringify(fields)}`,
+      )
+      .join("\n");
+  }
+
+  #life(name: string): Life {
+    const life = this.#lives.get(name);
+    if (life === undefined) throw new Error(`${name} does not run`);
+    return life;
+  }
+
+  async #close(name: string): Promise<void> {
+    const life = this.#life(name);
+    const { engine } = life;
+    life.engine = undefined;
+    await engine?.close();
+  }
+
+  /** Ids begin with the manual clock's time, by which old ones are forgotten. */
+  #newRandom(): Random {
+    this.#births += 1;
+    const origin = Uint8Array.of(0, 0, 0, this.#births >> 8, this.#births & 255);
+    const ids = new XidSource({ nowMs: () => this.clock.wallMs(), origin, counter: 0 });
+    return { ...simRandom(this.#rng.fork("life"), this.#births), xid: () => ids.next() };
+  }
+
+  #portsOf(server: string, death: AbortSignal): Life["ports"] {
+    const { clock } = this;
+    const own: Clock = {
+      wallMs: () => clock.wallMs(),
+      monotonicMs: () => clock.monotonicMs(),
+      schedule: (ms, run) => clock.schedule(ms, () => death.aborted || run()),
+    };
+    const telemetry = telemetryOf((level) => (_sys, event, fields = {}) => {
+      if (!death.aborted) this.logs.push({ server, atMs: clock.wallMs(), level, event, fields });
+    });
+    const peers: Peers = {
+      call: async (endpoint, operation, request, call) => {
+        death.throwIfAborted();
+        return this.#timed(this.#deliver(server, nameOf(endpoint), operation, request), call);
+      },
+    };
+    return { clock: own, random: this.#newRandom(), telemetry, peers };
+  }
+
+  #timed<Answer>(answer: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const aborted = (): void => reject(new Error("aborted"));
+    const timer = this.clock.schedule(timeoutMs, () => reject(new Error("timed out")));
+    if (signal?.aborted) aborted();
+    signal?.addEventListener("abort", aborted);
+    answer.then(resolve, reject);
+    return promise.finally(() => {
+      timer.cancel();
+      signal?.removeEventListener("abort", aborted);
+    });
+  }
+
+  async #deliver<Request, Answer>(
+    from: string,
+    to: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+  ): Promise<Answer> {
+    const sent = { from, to, name: operation.name, atMs: this.clock.wallMs(), request };
+    this.calls.push(sent);
+    await this.#travel(from, to);
+    await this.intercept?.(sent);
+    const life = this.#lives.get(to);
+    if (life === undefined) throw new Error("connection refused");
+    const isDropped = (this.#drops.get(`${from} ${to}`) ?? 0) > 0;
+    if (isDropped) this.#drops.set(`${from} ${to}`, (this.#drops.get(`${from} ${to}`) ?? 0) - 1);
+    const lockd = operation.standby
+      ? ({ cluster: life.node } as unknown as Lockd)
+      : this.engine(to);
+    try {
+      return overWire(operation.answer, await operation.run(lockd, request, asServer(from)));
+    } finally {
+      await (isDropped ? never() : this.#travel(to, from));
+      await (life.death.signal.aborted ? Promise.reject(new Error("connection reset")) : undefined);
+    }
+  }
+
+  async #travel(from: string, to: string): Promise<void> {
+    if (this.#down.has(from) || this.#down.has(to)) throw new Error("host unreachable");
+    const ms = this.#delays.get(`${from} ${to}`) ?? 0;
+    if (ms > 0) await (ms === Infinity ? never() : pause(this.clock, ms));
+  }
+}
+
+function never(): Promise<never> {
+  return new Promise(() => {});
+}
+
+function overWire<T>(fields: Fields<T>, value: T): T {
+  return readMembers(fields, JSON.parse(JSON.stringify(writeMembers(fields, value))));
+}
