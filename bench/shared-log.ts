@@ -2,7 +2,7 @@
  * Servers and commands on a bucket, against one PUT of the same store in the same run: on an S3
  * that answers after 20 ms, and on a local MinIO if `scripts/service.sh` has installed one.
  *
- * node bench/shared-log.ts [SECONDS] [slow|minio] [cycles|commands|takeover]
+ * node bench/shared-log.ts [SECONDS] [slow|minio] [cycles|transactions|commands|takeover]
  */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { createClient } from "../src/index.ts";
 import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
 import { parseStoreUrl, type S3Url } from "../src/storage/store-url.ts";
 import { S3Server } from "../test/support/s3-server.ts";
@@ -21,6 +22,8 @@ import { median } from "./support/median.ts";
 
 const [, , secondsText = "4", onlyStore, onlyPart] = process.argv;
 const seconds = Number(secondsText);
+const warmUpSeconds = 4;
+const transactionCount = 30;
 const home = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
 Object.assign(process.env, { LOCKD_CACHE_DIR: home, LOCKD_CONFIG_DIR: home });
 
@@ -51,14 +54,25 @@ async function owning({ url }: Measured): Promise<void> {
   }
 }
 
-async function cycles(url: string, put: number): Promise<void> {
+async function lastFrame({ url }: Measured): Promise<number> {
+  const text = await (await fetch(`${url}/readyz?verbose=1`)).text();
+  return Number(/"frame":(\d+)/.exec(text)?.[1]);
+}
+
+async function withOwner(url: string, work: (server: Measured) => Promise<void>): Promise<void> {
   const server = await startLockd(url);
-  try {
-    await owning(server);
+  await owning(server)
+    .then(() => work(server))
+    .finally(() => server.stop());
+}
+
+function cycles(url: string, put: number): Promise<void> {
+  return withOwner(url, async (server) => {
+    // At the pace of a bucket, it takes several seconds until the hot code is compiled.
+    loadApart(server, { cycle: "threeCalls", seconds: warmUpSeconds, connections: 256 });
     const runs = [
       ["threeCalls", [1, 8, 64]],
       ["twoCalls", [8, 64]],
-      ["jointly", [1]],
     ] as const;
     for (const [cycle, crowds] of runs) {
       for (const connections of crowds) {
@@ -67,15 +81,32 @@ async function cycles(url: string, put: number): Promise<void> {
           seconds,
           connections,
         });
+        // Each call of a single client is a frame.
+        const ofFrame = connections === 1 ? `, ${shown(cpuMicros / 3)} us a frame` : "";
         console.log(
           `  ${cycle}, ${connections} clients: ${shown(cyclesPerSecond)} a second, ` +
-            `${shown(p50)} ms = ${shown(p50 / put)} x a PUT, ${shown(cpuMicros)} us server CPU`,
+            `${shown(p50)} ms = ${shown(p50 / put)} x a PUT, ` +
+            `${shown(cpuMicros)} us server CPU${ofFrame}`,
         );
       }
     }
-  } finally {
-    await server.stop();
-  }
+  });
+}
+
+/** Two keys, as the library's manual shows it. */
+function transactions(url: string, put: number): Promise<void> {
+  return withOwner(url, async (server) => {
+    await using client = createClient({ endpoints: server.url });
+    const transaction = (at: number) =>
+      client.transaction(async (tx) => {
+        for (const key of await tx.acquireAll(["pair/a", "pair/b"])) await key.save({ at });
+      });
+    const before = await lastFrame(server);
+    const ms = await medianOf(transactionCount, transaction);
+    const frames = ((await lastFrame(server)) - before) / transactionCount;
+    const time = `${shown(ms)} ms = ${shown(ms / put)} x a PUT`;
+    console.log(`  transaction of two keys: ${shown(frames)} frames, ${time}`);
+  });
 }
 
 async function commands(url: string, put: number): Promise<void> {
@@ -116,7 +147,7 @@ async function measure(title: string, url: string, env: object): Promise<void> {
   Object.assign(process.env, env);
   const put = await putMs(url);
   console.log(`${title}: one PUT takes ${shown(put)} ms`);
-  for (const [name, part] of Object.entries({ commands, cycles, takeover })) {
+  for (const [name, part] of Object.entries({ commands, cycles, transactions, takeover })) {
     if ((onlyPart ?? name) === name) await part(url, put);
   }
 }
