@@ -142,6 +142,8 @@ export interface StoreStanding extends Marks {
 /** Lets an island that is new, or has been alone, into a cluster that names it. */
 export interface AdmitRequest {
   readonly storeId?: string | undefined;
+  /** The island's own epoch when it was seen, or 0: a request that comes late must not count. */
+  readonly epoch?: number | undefined;
   readonly config?: VoterConfig | undefined;
   readonly joinsFrom?: number | undefined;
   readonly votesFrom?: number | undefined;

@@ -1,6 +1,6 @@
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../api/lockd.ts";
 import type { EngineParts } from "./engine-parts.ts";
-import { runningLease } from "./lease/lease-rules.ts";
+import { isUndecided, runningLease } from "./lease/lease-rules.ts";
 import { absentRecord, recordName } from "./record/key-record.ts";
 import { requireKey } from "./requests/checked.ts";
 
@@ -37,7 +37,10 @@ async function look({ options, shell }: EngineParts, request: KeyAddress) {
   const { namespace, key } = requireKey(request, options.defaultNamespace);
   const name = recordName(namespace, key);
   const record = (await shell.read(name)) ?? absentRecord;
-  const running = runningLease(record, shell.nowUnix());
+  const nowUnix = shell.nowUnix();
+  // A lease keeps its key for as long as other islands may have committed what it has staged.
+  const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowUnix);
+  const running = isInDoubt ? record.lease : runningLease(record, nowUnix);
   const { lease, staged } = record;
   const description: DescribeResult = {
     namespace,

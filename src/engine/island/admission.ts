@@ -42,7 +42,12 @@ export async function invite(
     }
     since = pass;
     try {
-      const standing = await island.admit({ ...invitation, storeId, since });
+      const standing = await island.admit({
+        ...invitation,
+        storeId,
+        epoch: newcomer.config?.epoch ?? 0,
+        since,
+      });
       directory.noteIsland({ ...standing, backendHash, endpoint });
       return parts.log("info", "tc.island.admitted", { backend_hash: backendHash, endpoint });
     } catch (error) {
@@ -69,11 +74,12 @@ export class Arrival {
   /** @throws txn_pending, tc_voters_changed */
   async admit(request: api.AdmitRequest): Promise<Standing> {
     const { book, random, clock, fanOut } = this.#parts;
-    const { storeId = "", joinsFrom = 0, votesFrom = 0, since = 0 } = request;
+    const { storeId = "", joinsFrom = 0, votesFrom = 0, since = 0, epoch = 0 } = request;
     const invitation = {
       config: checkConfig(request.config),
       joinsFrom,
       votesFrom,
+      epoch,
       newId: random.uuid(),
     };
     const before = await book.change(storeId, (now) => {
@@ -82,7 +88,8 @@ export class Arrival {
       return marked(now, { joinsFrom });
     });
     if ((await this.#held()).some((txnId) => isOlder(txnId, joinsFrom))) {
-      throw failure("txn_pending", "this island holds a transaction too old for the others");
+      const advice = "end it, if need be with `lockd txn resolve`";
+      throw failure("txn_pending", `this island holds a transaction too old to join; ${advice}`);
     }
     this.#running += 1;
     try {

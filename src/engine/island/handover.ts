@@ -101,6 +101,7 @@ export class Handover {
     const hasCopies =
       copied !== undefined && [...targets].every((one) => isAmong(copied.targets, one));
     const read = new Set<string>();
+    let hasEarlier = isRecovery;
     const failures: string[] = [];
     for (const source of sources) {
       const { storeId } = source;
@@ -110,9 +111,12 @@ export class Handover {
         const { votedEpoch } = await this.#copy(source, reading, targets, { config });
         // A voter that has begun has all that a majority had.
         if (votedEpoch >= config.epoch) return;
-        const counts = isRecovery || votedEpoch === config.epoch - 1;
-        if (counts && isAmong(config.previous, source)) read.add(storeId);
-        if (read.size >= needed) return;
+        // One that never began in the last epoch has cast no vote in it, and now never will. It
+        // counts, beside one that began and so knows the epochs before.
+        if (!isAmong(config.previous, source)) continue;
+        read.add(storeId);
+        hasEarlier ||= votedEpoch === config.epoch - 1;
+        if (read.size >= needed && hasEarlier) return;
       } catch (error) {
         failures.push(`${nameOf(source)}: ${String(error)}`);
       }

@@ -5,7 +5,7 @@ import { highest } from "./ballots.ts";
 import { checkOutcomes } from "./checked-votes.ts";
 import { pagesOf } from "./handover.ts";
 import type { IslandParts } from "./island-parts.ts";
-import { unfounded } from "./proposer.ts";
+import { notFounded } from "./proposer.ts";
 import { informed, isOlder } from "./standing.ts";
 import type { Steward, StewardParts } from "./steward.ts";
 import { votesPerPlanMax } from "./vote-records.ts";
@@ -192,7 +192,7 @@ export class OperatorChanges {
     return this.#steward.inTurn(async () => {
       await this.#steward.look(true);
       const { config } = this.#parts.standing();
-      if (config === undefined) throw unfounded();
+      if (config === undefined) throw notFounded();
       // If that fails, so does the change, and says why.
       await this.#with.handover.finish(config).catch(() => {});
       await this.#steward.look(true);

@@ -233,11 +233,11 @@ export class Proposer {
   #config(): api.VoterConfig {
     const { config } = this.#parts.standing();
     if (config !== undefined) return config;
-    throw unfounded();
+    throw notFounded();
   }
 }
 
-export function unfounded(): LockdError {
+export function notFounded(): LockdError {
   const detail = "this island belongs to no cluster yet; every server of --join has to answer once";
   return failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
 }

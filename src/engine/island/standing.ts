@@ -110,12 +110,19 @@ export function begun(standing: Standing, config: VoterConfig): Standing {
  */
 export function admitted(
   standing: Standing,
-  invitation: Marks & { readonly config: VoterConfig; readonly newId: string },
+  invitation: Marks & {
+    readonly config: VoterConfig;
+    readonly newId: string;
+    readonly epoch?: number;
+  },
 ): Standing {
   const { config, newId } = invitation;
   // Only the sole voter has every outcome; one that was removed, or has not begun, may lack some.
   if (standing.config !== undefined && !(isAlone(standing.config) && isVoting(standing))) {
     throw notHere(standing, "has others with it already");
+  }
+  if ((standing.config?.epoch ?? 0) !== (invitation.epoch ?? standing.config?.epoch ?? 0)) {
+    throw notHere(standing, "has changed since it was invited");
   }
   if (!config.islands.includes(standing.backendHash ?? "")) {
     throw notHere(standing, "is not named by that cluster");
@@ -124,6 +131,15 @@ export function admitted(
     throw failure("txn_pending", "this island has forgotten transactions that the others have not");
   }
   return marked({ ...voided(standing), storeId: newId, config, next: noVote }, invitation);
+}
+
+/**
+ * After giving up a founding that can never count. It has not voted yet, and under a new id it is
+ * like an emptied store to anybody who still counts on it.
+ */
+export function unfounded(standing: Standing, newId: string): Standing {
+  if (standing.config?.epoch !== 1 || standing.votedEpoch > 0) return standing;
+  return { ...standing, storeId: newId, config: undefined };
 }
 
 /** Why the store must not vote on this request; undefined if it may. */

@@ -11,8 +11,16 @@ import { forgetOld } from "./forgetting.ts";
 import type { Handover } from "./handover.ts";
 import type { IslandParts, Sighted } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
-import { informed, marked } from "./standing.ts";
-import { dueVoters, founding, isAlone, isSameVoters, isVoting } from "./voters.ts";
+import { informed, marked, unfounded } from "./standing.ts";
+import {
+  dueVoters,
+  founding,
+  isAlone,
+  isAmong,
+  isSameVoters,
+  isVoting,
+  partInFounding,
+} from "./voters.ts";
 
 /** Milliseconds between rounds: at rest, while something is unfinished, and at the least. */
 const roundMs = { calm: 5_000, busy: 1_000, least: 50 };
@@ -113,6 +121,7 @@ export class Steward {
     const poll = await this.look();
     const { config, votesFrom } = standing();
     if (config === undefined) return this.#found(poll);
+    if (await this.#giveUpFounding(config)) return true;
     if (votesFrom > this.#deletedBelow) await book.votes.deleteOlder(votesFrom, ended);
     this.#deletedBelow = votesFrom;
     const mates = poll.islands.filter((one) => one.config?.clusterId === config.clusterId);
@@ -143,6 +152,22 @@ export class Steward {
     });
     this.wake();
     return true;
+  }
+
+  /** A founding needs all its voters, and one may have been emptied or have founded with others. */
+  async #giveUpFounding(config: api.VoterConfig): Promise<boolean> {
+    const { book, random, standing, log } = this.#parts;
+    if (config.epoch > 1 || !isAmong(config.voters, standing())) return false;
+    const fates = config.voters.map((voter) => {
+      const seen = this.#with.directory.sighting(voter);
+      return seen?.isReachable === true ? partInFounding(config, voter, seen.standing) : "unknown";
+    });
+    if (!fates.includes("lost") || fates.includes("unknown") || fates.includes("begun"))
+      return false;
+    const newId = random.uuid();
+    const { config: kept } = await book.change(undefined, (now) => unfounded(now, newId));
+    if (kept === undefined) log("warn", "tc.founding.abandoned", { cluster_id: config.clusterId });
+    return kept === undefined;
   }
 
   /** Decisions wait for this, so an island that is not the first helps out after a round. */
@@ -219,8 +244,8 @@ export class Steward {
     if (newcomer.votesFrom > this.#parts.standing().votesFrom) {
       await forgetOld(this.#parts, this.#with, config, newcomer.votesFrom);
     }
-    const { votesFrom } = this.#parts.standing();
-    const joinsFrom = Math.max(voter.joinsFrom, votesFrom);
+    const { votesFrom, joinsFrom: own } = this.#parts.standing();
+    const joinsFrom = Math.max(voter.joinsFrom, own);
     await invite(this.#parts, this.#with, newcomer, { config, joinsFrom, votesFrom });
   }
 

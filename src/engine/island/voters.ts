@@ -39,6 +39,17 @@ export function founding(islands: readonly Voter[]): VoterConfig {
   };
 }
 
+/** How far a voter of the first configuration is; "lost": it will never take it. */
+export function partInFounding(config: VoterConfig, voter: Voter, seen: Placed) {
+  const { config: theirs = config } = seen;
+  const isOurs = theirs.clusterId === config.clusterId;
+  if (isOurs && theirs.epoch > 1) return "begun";
+  if (seen.storeId !== voter.storeId || !isOurs || !isSameVoters(theirs.voters, config.voters)) {
+    return "lost";
+  }
+  return seen.votedEpoch > 0 ? "begun" : "waiting";
+}
+
 export type ConfigChange = Partial<Pick<VoterConfig, "islands" | "voters" | "named">>;
 
 export function successor(config: VoterConfig, change: ConfigChange): VoterConfig {

@@ -174,8 +174,9 @@ export class Chaser implements IslandTxns {
 
   async #follow(txnId: string, state: Outcome): Promise<void> {
     const { log, shared } = this.#parts;
-    const record = await log.find(txnId);
-    if (record?.shared !== true || isDecided(record)) return;
+    const known = (await log.find(txnId)) ?? (await log.findMarker(txnId));
+    // One that was forced the other way is refused, and reported.
+    if (known?.shared !== true || known.state === state) return;
     throwing(await shared().follow({ txnId, state }, state, { isTolerant: true, localOnly: true }));
   }
 

@@ -9,7 +9,7 @@ import { Book, forgotten } from "../island/book.ts";
 import type { Island } from "../island/island.ts";
 import { notAnIsland } from "../island/no-island.ts";
 import { noLeader, notLeader } from "../island/operator-changes.ts";
-import { unfounded } from "../island/proposer.ts";
+import { notFounded } from "../island/proposer.ts";
 import { isOlder } from "../island/standing.ts";
 import { isAlone, nameOf } from "../island/voters.ts";
 import { type Monotonic, within } from "../ports/clock.ts";
@@ -67,7 +67,7 @@ export class SharedTxns {
   route(island: Island): Route {
     const { config } = island.parts.standing();
     const leader = island.parts.node.liveLeader();
-    if (config === undefined) throw unfounded();
+    if (config === undefined) throw notFounded();
     if (isAlone(config)) return { term: leader?.term ?? 0 };
     if (leader === undefined) throw noLeader();
     const { term, endpoint, isSelf } = leader;
@@ -96,14 +96,17 @@ export class SharedTxns {
     const { term, leader } = this.route(island);
     if (leader !== undefined) throw notLeader(leader);
     try {
-      return await this.#coordinate(island, request, { term, isForwarded: true }, {});
+      const settled = await this.#coordinate(island, request, { term, isForwarded: true }, {});
+      // Our servers, which name their cluster, are told the outcome and need not infer it.
+      const isTurned = clusterId !== undefined && settled.state !== request.state;
+      return isTurned ? { state: settled.state, error: undefined } : settled;
     } catch (error) {
       const isConflict = error instanceof LockdApiError && error.code === "txn_conflict";
       if (!isConflict || request.state === "pending") throw error;
-      // This island was forced the other way. The caller would take that for the voters' word.
+      // This island was forced the other way, which is not the voters' word.
       const state = await this.inquire(request.txnId);
       if (state === undefined) throw failure("tc_unavailable", `the leader: ${error.detail}`);
-      return judged(request, { state, error: undefined }, {});
+      return { state, error: undefined };
     }
   }
 
@@ -151,7 +154,7 @@ export class SharedTxns {
     }
   }
 
-  /** Passes a request on. A conflict is an answer too: the outcome is the other one. */
+  /** Passes a request on. The answer names the outcome, also if that is not the one asked for. */
   async forward(island: Island, leader: string, request: DecisionRequest): Promise<Settled> {
     const { peers, fanOut, ended, backendHash, standing } = island.parts;
     const { txnId, state, expiresAtUnix = 0 } = request;
@@ -170,10 +173,8 @@ export class SharedTxns {
       // These would make the client think that this server is a standby, or is stopping.
       if (["node_passive", "shutdown_draining"].includes(error.code))
         throw notLeader(leader, error);
-      if (state === "pending") throw error;
-      if (error.code === "txn_fanout_failed") return { state, error };
-      if (error.code !== "txn_conflict") throw error;
-      return { state: state === "commit" ? "rollback" : "commit", error: undefined };
+      if (state === "pending" || error.code !== "txn_fanout_failed") throw error;
+      return { state, error };
     }
   }
 
