@@ -23,5 +23,10 @@ export interface Credentials {
   /** The namespaces that the claims name and allow to read; undefined if every one may be read. */
   readonly readable: readonly string[] | undefined;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
-  readonly tls: { readonly ca: string[]; readonly cert: string; readonly key: string };
+  readonly tls: {
+    readonly ca: string[];
+    readonly cert: string;
+    readonly key: string;
+    readonly allowPartialTrustChain?: boolean;
+  };
 }

@@ -11,6 +11,7 @@ export default class Serve extends BaseCommand {
   static override examples = [
     "lockd serve --store disk:///var/lib/lockd",
     "lockd serve --bootstrap /etc/lockd --store disk:///var/lib/lockd",
+    "lockd serve --self https://a:9341 --join https://a:9341,https://b:9341",
     "lockd serve --store mem:// --listen 127.0.0.1:0",
     "lockd serve --store disk:///srv/l --listen /run/lockd.sock --listen-proto unix",
   ];
@@ -19,6 +20,11 @@ export default class Serve extends BaseCommand {
       description:
         "first make the certificates and the config file that this directory lacks; then print " +
         "how to connect another machine",
+    }),
+    restored: Flags.boolean({
+      description:
+        "the store was set back to an older copy: among islands it has no vote until the others " +
+        "admit it anew",
     }),
     ...serveFlags,
   };
@@ -30,6 +36,7 @@ export default class Serve extends BaseCommand {
       bootstrap: flags.bootstrap,
       config: flags.config,
       typed: typedSettings(flags),
+      isRestored: flags.restored === true,
       version: this.context.version,
     });
   }

@@ -4,6 +4,13 @@ import type { Credentials } from "../api/credentials.ts";
 /** A refusal that neither a retry nor another endpoint can mend. */
 export class TlsRefusal extends Error {
   override readonly name = "TlsRefusal";
+  /** The side that does not trust the other, if that is the reason. */
+  readonly by: "us" | "them" | undefined;
+
+  constructor(message: string, options: ErrorOptions & { by?: TlsRefusal["by"] } = {}) {
+    super(message, options);
+    this.by = options.by;
+  }
 }
 
 /** The server's certificate does not lead to a CA that we trust. */
@@ -44,7 +51,13 @@ export function tlsRefusal(error: unknown, held: Credentials | string): TlsRefus
   const text = refusalText(error, held);
   return text === undefined
     ? tlsRefusal(error.cause, held)
-    : new TlsRefusal(text, { cause: error });
+    : new TlsRefusal(text, { cause: error, by: distrustIn(error) });
+}
+
+function distrustIn(error: Error): TlsRefusal["by"] {
+  const code = "code" in error ? String(error.code) : "";
+  if (untrustedCodes.has(code)) return "us";
+  return alertCode.test(code) ? "them" : undefined;
 }
 
 function refusalText(error: Error, held: Credentials | string): string | undefined {
@@ -73,7 +86,8 @@ function named({ identity, source }: Credentials): string {
 /** The server completes the handshake and then hangs up, without an alert. */
 export function closedOnUs(credentials: Credentials): TlsRefusal {
   const why = "it is revoked, or not trusted there";
-  return new TlsRefusal(`the server hangs up on ${named(credentials)}: ${why}; ${askForAnother}`);
+  const message = `the server hangs up on ${named(credentials)}: ${why}; ${askForAnother}`;
+  return new TlsRefusal(message, { by: "them" });
 }
 
 /** Our own certificate is expired or not yet valid, which needs no server to find out. */

@@ -92,9 +92,9 @@ function spread<Request>(
     }
     json ??= {};
     // A flag that is given as text can be sent only in a header, not in the JSON.
-    const isText = typeof member === "string";
-    if (field.orHeader !== undefined && isText) addHeader(headers, field.orHeader, member);
-    json[wire] = field.kind === "boolean" && isText ? undefined : member;
+    const inHeader = typeof member === "string" || field.headerOnly === true;
+    if (field.orHeader !== undefined && inHeader) addHeader(headers, field.orHeader, member);
+    json[wire] = field.kind === "boolean" && inHeader ? undefined : member;
   }
   return { headers, query, json };
 }

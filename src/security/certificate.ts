@@ -54,6 +54,11 @@ export function rolesOf(uris: readonly string[]): readonly { role: Role; name: s
   });
 }
 
+/** The name of a server among others. */
+export function nodeIdIn(uris: readonly string[]): string | undefined {
+  return rolesOf(uris).find(({ role }) => role === "server")?.name;
+}
+
 export interface AltNames {
   readonly dns: readonly string[];
   readonly ips: readonly string[];

@@ -3,7 +3,7 @@
 import type { BundleOptions, Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
+import { type ClientBundle, parseClientBundle, parseServerBundle, tlsOptionsOf } from "./bundle.ts";
 import { expandPath, readBundleFile } from "./bundle-file.ts";
 import { altNamesOf, identityOf } from "./certificate.ts";
 import { type Claims, grants, readClaims, wildcard } from "./claims.ts";
@@ -11,7 +11,10 @@ import { formatPem } from "./pem.ts";
 
 /** @throws invalid_bundle */
 export function credentialsIn(content: string | Uint8Array, source: string): Credentials {
-  const bundle = parseClientBundle(content, source);
+  return credentialsOf(parseClientBundle(content, source), source);
+}
+
+export function credentialsOf(bundle: ClientBundle, source: string): Credentials {
   const { leaf } = bundle;
   const { uris } = altNamesOf(leaf);
   // Malformed claims grant nothing; the server says what is wrong with them.

@@ -10,7 +10,13 @@ import {
   type Permission,
   somewhere,
 } from "../api/operations/operation.ts";
-import { altNamesOf, identityOf, mayBeUsedFor, rolesOf } from "../security/certificate.ts";
+import {
+  altNamesOf,
+  identityOf,
+  mayBeUsedFor,
+  nodeIdIn,
+  rolesOf,
+} from "../security/certificate.ts";
 import { type Claims, grants, permIn, readClaims, wildcard } from "../security/claims.ts";
 
 /** Where a certificate's chain ends; it may be in both. */
@@ -56,7 +62,7 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
     const lack = lackOfAccess(claims, access, namespace);
     if (lack !== undefined) refuse(lack);
   };
-  return { identity, require: (needed) => needed.forEach(check) };
+  return { identity, nodeId: nodeIdIn(uris), require: (needed) => needed.forEach(check) };
 }
 
 function lackOfAccess(

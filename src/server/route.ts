@@ -11,7 +11,7 @@ export interface Route {
 }
 
 /** A path of the server: exact, no prefix, no trailing slash. */
-export interface Endpoint {
+export interface Endpoint extends Pick<AnyOperation, "standby" | "routine"> {
   /** The name in logs, metrics and traces; the calls of one path share it. */
   readonly name: string;
   readonly run: Route["run"];
@@ -27,17 +27,18 @@ export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpo
 
 function endpointOf(routes: readonly Route[]): Endpoint {
   const [{ operation, run } = noRoute()] = routes;
-  const { name } = operation;
+  const { name, standby, routine = false } = operation;
+  const facts = { name, routine, ...(standby && { standby }) };
   if (routes.some((route) => route.operation.access === undefined)) {
     throw new RangeError(`${operation.path} has no access rule`);
   }
-  if (operation.methods === undefined) return { name, run, changes: () => operation.changes };
+  if (operation.methods === undefined) return { ...facts, run, changes: () => operation.changes };
   const byMethod = new Map(
     routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),
   );
   const allow = [...byMethod.keys()].join(", ");
   return {
-    name,
+    ...facts,
     changes: (method) => byMethod.get(method)?.operation.changes === true,
     run: async (exchange) => {
       const route = byMethod.get(exchange.request.method ?? "");

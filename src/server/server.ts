@@ -50,6 +50,8 @@ export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward">
   readonly shutdownTimeoutMs: number;
   /** Milliseconds a request body may stall; 0: for ever. */
   readonly bodyIdleTimeoutMs: number;
+  /** Awaited after the drain, in which holders still need the cluster; the listeners are open. */
+  readonly leaveCluster?: (() => Promise<void>) | undefined;
   readonly onDrained?: ((drain: DrainSummary) => void) | undefined;
 }
 
@@ -205,6 +207,7 @@ async function stopServer(
     };
     await within(clock, Math.min(handOverMsMax, budgetMs), handOver(quiet));
   }
+  await options.leaveCluster?.();
   const leftMs = Math.max(closeMsMin, budgetMs - (clock.monotonicMs() - startedAt));
   const closed = Promise.all(listeners.map((one) => one.close())).then(() => true);
   const inTime = await Promise.race([

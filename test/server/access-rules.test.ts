@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { ServedLockd } from "../../src/api/lockd.ts";
 import { everywhere, type Permission, somewhere } from "../../src/api/operations/operation.ts";
+import { noCluster } from "../../src/engine/island/no-island.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { Exchange } from "../../src/server/exchange.ts";
@@ -79,6 +80,7 @@ test("answering without checking the access rule is a bug, and nothing is sent",
       ...{ request, response, correlationId: "c", search: "" },
       server: {
         draining: false,
+        cluster: noCluster,
         lockd: undefined as unknown as ServedLockd,
         callerOf: () => undefined,
       },

@@ -9,6 +9,12 @@ const form = {
     '--b\r\nContent-Disposition: form-data; name="payload"\r\n\r\nx\r\n--b--\r\n',
 };
 
+const operator = "coordinator, read and write in all";
+
+function each(method: string, needs: string, paths: string): [string, string][] {
+  return paths.split(" ").map((path) => [`${method} /v1/${path}`, needs]);
+}
+
 /** The permissions that each call needs, for each request variant that matters. */
 export const rules: readonly [route: string, needs: string, asking?: Call & { search?: string }][] =
   [
@@ -61,6 +67,16 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["POST /v1/txn/commit", "coordinator, read and write in all"],
     ["POST /v1/txn/rollback", "coordinator, read and write in all"],
     ["POST /v1/txn/replay", "read and write somewhere"],
+    ...each(
+      "POST",
+      "server",
+      "tc/cluster/announce tc/cluster/leave tc/rm/register tc/rm/unregister",
+    ),
+    ...each("GET", "coordinator", "tc/cluster/list tc/leader tc/rm/list"),
+    ...each("POST", "coordinator", "tc/lease/acquire tc/lease/renew tc/lease/release"),
+    ...each("POST", "coordinator", "tc/vote tc/book tc/standing tc/admit txn/close"),
+    ...each("POST", operator, "txn/resolve tc/cluster/vote tc/cluster/remove tc/cluster/recover"),
+    ["GET /v1/x/islands", "any somewhere"],
     ["GET /v1/x/txn/list", "read in all"],
     ["GET /v1/x/txn/explain", "read in all"],
     ["GET /v1/x/backup", "read in all"],

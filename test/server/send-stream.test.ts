@@ -4,6 +4,7 @@ import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 import type { BodyOutStream, ServedLockd } from "../../src/api/lockd.ts";
+import { noCluster } from "../../src/engine/island/no-island.ts";
 import { Exchange } from "../../src/server/exchange.ts";
 import { sendBody } from "../../src/server/send-stream.ts";
 import { call, RawConnection } from "./raw-http.ts";
@@ -39,7 +40,7 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 }
 
 const lockd = {} as ServedLockd;
-const calm = { draining: false, lockd, callerOf: () => undefined };
+const calm = { draining: false, cluster: noCluster, lockd, callerOf: () => undefined };
 
 test("the answer ends with the last byte, whatever its source still has to do", async () => {
   async function* source(): AsyncGenerator<Uint8Array> {

@@ -11,7 +11,7 @@ import { SystemClock } from "../../src/host/clock.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
 
-type Settings = Partial<Record<SettingName, string>>;
+export type Settings = Partial<Record<SettingName, string>>;
 
 /** No machine is slow enough to lose such a lease by accident. */
 export const leaseMs = 10 * 60_000;
@@ -24,9 +24,16 @@ const usual: Settings = {
   "storage-retry-attempts": "1",
 };
 
-export function planOf(flags: Settings) {
-  const env = { LOCKD_CONFIG_DIR: "/nonexistent" };
-  return servePlan(readSettings({ flags, env, config: { path: undefined, values: {} } }), env);
+/** What `lockd serve` is told besides its settings. */
+export interface Launch {
+  readonly env?: NodeJS.ProcessEnv;
+  readonly isRestored?: boolean;
+}
+
+export function planOf(flags: Settings, { env: given, isRestored = false }: Launch = {}) {
+  const env = { LOCKD_CONFIG_DIR: "/nonexistent", ...given };
+  const settings = readSettings({ flags, env, config: { path: undefined, values: {} } });
+  return servePlan(settings, env, { isRestored });
 }
 
 /** Real time that can jump without any timer noticing, as for a process that was frozen. */
@@ -60,8 +67,8 @@ export class Fleet {
     this.#real.aheadMs += ms;
   }
 
-  async start(settings: Settings = {}) {
-    const plan = planOf({ ...usual, ...settings });
+  async start(settings: Settings = {}, launch: Launch = {}) {
+    const plan = planOf({ ...usual, ...settings }, launch);
     const logs: Record<string, unknown>[] = [];
     const telemetry = telemetryOf((level) => (_sys, event, fields) => {
       logs.push({ level, event, ...fields });

@@ -14,6 +14,7 @@ const reading = {
   access: toCoordinate,
   changes: false,
   standby: true,
+  routine: true,
   request: {},
 } as const;
 

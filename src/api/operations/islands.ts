@@ -71,7 +71,7 @@ export const sightings = {
   witnesses: is.listOf<api.WitnessSighting>({ store: is.text, ...sighting }),
 };
 
-const changing = { ...betweenServers, access: toOperate };
+const changing = { ...betweenServers, routine: false, access: toOperate };
 const changed = { config: is.objectOf(configFields) };
 
 export const islandCalls = {

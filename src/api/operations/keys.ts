@@ -124,7 +124,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     blockSeconds: is.seconds,
     ifNotExists: is.optionalFlag,
     txnId: { ...is.optionalText, orHeader: "X-Txn-ID" },
-    txnLocal: is.optionalFlag,
+    txnLocal: is.txnLocal,
     idempotencyKey: is.inHeader("X-Idempotency-Key"),
     returnState: { kind: "boolean", header: "X-Lockd-Return-State", words: ["1"] },
   },

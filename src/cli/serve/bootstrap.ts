@@ -142,9 +142,8 @@ async function makersOf(files: BootstrapFiles, { given, nowMs }: BootstrapInput)
     ...(existsSync(files.config) ? {} : addressOf(given)),
     bundle: files.server,
     "denylist-path": files.denylist,
+    "tc-client-bundle": files.tcClient,
   };
-  // For the coordinator; this version accepts the key and has no use for it.
-  const tcClient = `\ntc-client-bundle: ${JSON.stringify(files.tcClient)}\n`;
   return {
     ca: (file: string) => writeCa(file, terms("lockd-root", 10)),
     server: (file: string) =>
@@ -154,7 +153,7 @@ async function makersOf(files: BootstrapFiles, { given, nowMs }: BootstrapInput)
     denylist: (file: string) => replaceFile(file, "", { durable: true }),
     async config(file: string) {
       await writing(file, () => makeDirectory(path.dirname(file), 0o700));
-      await replaceFile(file, configText(settings) + tcClient, { durable: true });
+      await replaceFile(file, configText(settings), { durable: true });
     },
   };
 }

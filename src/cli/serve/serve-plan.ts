@@ -8,6 +8,7 @@ import { UsageError } from "../usage-error.ts";
 import { parseSize } from "../values.ts";
 import { encryptionPlan } from "./encryption-plan.ts";
 import { haPlan } from "./ha-plan.ts";
+import { islandPlan } from "./island-plan.ts";
 import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
 import { serverBundlePath, tlsPlan, usualListen } from "./tls-plan.ts";
@@ -22,7 +23,7 @@ export type ServePlan = ReturnType<typeof servePlan>;
 export function servePlan(
   settings: SettingValues,
   env: NodeJS.ProcessEnv,
-  { isPlain = false } = {},
+  { isPlain = false, isRestored = false } = {},
 ) {
   const { text, ms, whole, isOn } = readers(settings);
   const wholeSeconds = (name: SettingName): number => Math.max(1, Math.ceil(ms(name) / 1000));
@@ -46,6 +47,8 @@ export function servePlan(
     storeUrl,
     encryption: encryptionPlan(settings, env, serverBundlePath(settings, env)),
     ha: haPlan(settings),
+    /** Undefined: transactions stay on this store. */
+    island: islandPlan(settings, env, { hasTls: tls !== undefined, isRestored }),
     blobs: blobSettingsOf(settings, env),
     listen,
     /** Undefined: plain HTTP. */

@@ -12,6 +12,7 @@ export interface ServeInput {
   readonly bootstrap: string | undefined;
   readonly config: string | undefined;
   readonly typed: Partial<Record<SettingName, string>>;
+  readonly isRestored: boolean;
   readonly version: string;
 }
 
@@ -26,7 +27,7 @@ export async function serve(input: ServeInput): Promise<number> {
     files === undefined || given.bundle.text !== ""
       ? given
       : { ...given, bundle: { text: files.server, source: "file" as const } };
-  const plan = servePlan(settings, env);
+  const plan = servePlan(settings, env, { isRestored: input.isRestored });
   const overrides = await overridesOf(settings, config, env);
   for (const override of overrides) {
     logAt(plan.logLevel).warn("cli.root", "config.overridden", { ...override });

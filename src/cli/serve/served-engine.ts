@@ -7,6 +7,7 @@ import { failure } from "../../api/errors.ts";
 import type { LockdCall, ServedLockd } from "../../api/lockd.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { MachineClock } from "../../engine/ports/clock.ts";
+import type { IslandOptions } from "../../engine/ports/peers.ts";
 import type { Random } from "../../engine/ports/random.ts";
 import type { Store } from "../../engine/ports/store.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
@@ -25,11 +26,13 @@ export interface EngineParts {
   readonly random: Random;
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
+  /** Makes each engine an island among others. */
+  readonly island?: { options(): IslandOptions; started(): void } | undefined;
 }
 
 export type ServedEngine = Awaited<ReturnType<typeof openServedEngine>>;
 
-function noticesTo(telemetry: Telemetry) {
+export function noticesTo(telemetry: Telemetry) {
   return (event: string, fields: Readonly<Record<string, string | number>>): void =>
     telemetry.warn("storage.backend.core", event, fields);
 }
@@ -59,8 +62,8 @@ async function openPlace({ plan, observers, clock: machine, random }: EnginePart
     telemetry.warn("server.lifecycle.core", "clock.step", { ahead_ms: ms });
   const clock = await openClock({ store, machine, onStep });
   const onNotice = noticesTo(telemetry);
-  const island = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
-  return { store, clock, island };
+  const hash = await backendHash({ store, storeUrl: plan.storeUrl, random, onNotice });
+  return { store, clock, hash };
 }
 
 /** @throws invalid_bundle for a bundle without a storage key, unless encryption is off */
@@ -82,8 +85,8 @@ function logEncryption({ label, encryption }: Store, hasKey: boolean, telemetry:
 }
 
 async function newEngine(
-  { plan, version, defaultNamespace, observers, random }: EngineParts,
-  { store, clock, island }: Awaited<ReturnType<typeof openPlace>>,
+  { plan, version, defaultNamespace, observers, random, island }: EngineParts,
+  { store, clock, hash }: Awaited<ReturnType<typeof openPlace>>,
   restore: (source: AsyncIterable<Uint8Array>, call: LockdCall) => Promise<RestoreResult>,
 ) {
   const { telemetry, measures } = observers;
@@ -102,7 +105,8 @@ async function newEngine(
     ...ports,
     version,
     qrfState: observers.qrfState,
-    transactions: { ...plan.transactions, backendHash: island },
+    transactions: { ...plan.transactions, backendHash: hash },
+    island: island?.options(),
     index: () => index,
     queryEngineDefault: engineDefault,
     defaultNamespace,
@@ -112,12 +116,16 @@ async function newEngine(
 }
 
 /** The target of requests: the engine, or a stub that refuses them if a restore is unfinished. */
-async function targetOf(engine: Engine, store: Store, observers: Observers): Promise<ServedLockd> {
+async function targetOf(engine: Engine, store: Store, parts: EngineParts): Promise<ServedLockd> {
+  const { observers, island } = parts;
   const { onlyRestorable, readRestoreMark, unfinished } = await import(
     "../../engine/backup/restore-mark.ts"
   );
   const mark = await readRestoreMark(store);
-  if (mark === undefined || mark.isWhole) return await observers.lockd(engine);
+  if (mark === undefined || mark.isWhole) {
+    if (island !== undefined) await engine.startIsland().then(island.started);
+    return await observers.lockd(engine);
+  }
   const reason = (): Error => unfinished(store.label, mark);
   const fields = { error: reason().message };
   observers.telemetry.error("server.lifecycle.core", "restore.unfinished", fields);
@@ -126,14 +134,14 @@ async function targetOf(engine: Engine, store: Store, observers: Observers): Pro
 
 /** Closing the result closes the store. @throws store errors */
 export async function openServedEngine(parts: EngineParts, taken: Store) {
-  const { observers, random } = parts;
+  const { random } = parts;
   const place = await openPlace(parts, taken);
   const { store, clock } = place;
   const { onlyRestorable } = await import("../../engine/backup/restore-mark.ts");
   let isRestoring = false;
   let isClosed = false;
   let open = await newEngine(parts, place, restore);
-  let lockd = await targetOf(open.engine, store, observers).catch(async (error: unknown) => {
+  let lockd = await targetOf(open.engine, store, parts).catch(async (error: unknown) => {
     await open.engine.close();
     throw error;
   });
@@ -160,7 +168,7 @@ export async function openServedEngine(parts: EngineParts, taken: Store) {
         // The ownership may have ended meanwhile, and nobody would close a new engine.
         if (!isClosed) {
           open = await newEngine(parts, place, restore);
-          lockd = await targetOf(open.engine, store, observers);
+          lockd = await targetOf(open.engine, store, parts);
         }
       }
     } finally {

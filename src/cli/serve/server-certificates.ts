@@ -31,6 +31,7 @@ export class ServerCertificates {
   #listed: readonly string[];
   #trustFiles: readonly TrustFile[] = [];
   #server: Pick<RunningServer, "useTls"> | undefined;
+  #onReload: (() => void) | undefined;
 
   /** @throws invalid_bundle */
   constructor(plan: TlsPlan, telemetry: Telemetry) {
@@ -43,23 +44,36 @@ export class ServerCertificates {
 
   tlsOptions(defaultNamespace: string): TlsOptions {
     const { streamsMax, rules } = this.#plan;
-    return { material: this.#material, streamsMax, rules: { ...rules, defaultNamespace } };
+    return { material: this.material, streamsMax, rules: { ...rules, defaultNamespace } };
   }
 
   /** From now on, reloads reach this server and expiring certificates are logged. */
   serve(server: Pick<RunningServer, "useTls">, clock: Clock, ended: AbortSignal): void {
     this.#server = server;
     // There may have been a reload while the server was starting.
-    server.useTls(this.#material);
+    server.useTls(this.material);
     void this.#warnOfExpiry(clock, ended);
   }
 
-  get #material(): TlsMaterial {
+  get material(): TlsMaterial {
     return {
       bundle: this.#bundle,
       trusted: this.#trustFiles.flatMap(({ certificates }) => certificates),
       denied: new Set([...this.#bundle.denylist, ...this.#listed]),
     };
+  }
+
+  get bundlePath(): string {
+    return this.#plan.bundlePath;
+  }
+
+  /** False if every certificate may coordinate. */
+  get checksPeers(): boolean {
+    return !this.#plan.rules.tcDisableAuth;
+  }
+
+  onReload(listener: () => void): void {
+    this.#onReload = listener;
   }
 
   caFingerprints(): readonly string[] {
@@ -73,7 +87,7 @@ export class ServerCertificates {
     return {
       serverEndsAtMs: leaf.validToDate.getTime(),
       caEndsAtMs: ca.validToDate.getTime(),
-      deniedSerials: this.#material.denied.size,
+      deniedSerials: this.material.denied.size,
     };
   }
 
@@ -90,8 +104,9 @@ export class ServerCertificates {
     this.#bundle = orKept(() => this.#readBundle(), this.#bundle);
     this.#listed = orKept(() => this.#readDenylist(this.#listed), this.#listed);
     this.#trustFiles = orKept(() => this.#readTrust(), this.#trustFiles);
-    const material = this.#material;
+    const material = this.material;
     this.#server?.useTls(material);
+    this.#onReload?.();
     const { bundle, trusted, denied } = material;
     this.#telemetry.info(sys, "mtls.reloaded", {
       certificate: identityOf(bundle.leaf),

@@ -2,7 +2,8 @@
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
-import { type Clock, type MachineClock, pause } from "../../engine/ports/clock.ts";
+import { noCluster } from "../../engine/island/no-island.ts";
+import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
@@ -22,6 +23,7 @@ import {
   openServedEngine,
   openServedStandby,
 } from "./served-engine.ts";
+import type { ServedIsland } from "./served-island.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
 
 /** Name of the socket inside the store directory which inline commands look for. */
@@ -29,6 +31,9 @@ const ownerSocketName = "lockd.sock";
 
 /** Longest unix socket path, including the terminating zero: 104 on macOS, 108 on Linux. */
 const socketPathBytesMax = 104;
+
+/** How long a handover waits for the other islands to hear that this server leaves. */
+const leaveBeforeHandOverMs = 250;
 
 export interface NodeOptions extends Pick<EngineParts, "plan" | "version" | "blobs"> {
   readonly certificates?: ServerCertificates | undefined;
@@ -70,6 +75,7 @@ class Node {
   readonly #ending = new AbortController();
   #ownership: Ownership | undefined;
   #server: RunningServer | undefined;
+  #island: ServedIsland | undefined;
   #drains = true;
 
   constructor(parts: NodeOptions & EngineParts) {
@@ -80,8 +86,12 @@ class Node {
     const parts = this.#parts;
     const { plan, clock, random, observers, certificates, signal } = parts;
     const { telemetry, measures } = observers;
+    const served = plan.island && (await import("./served-island.ts"));
+    const tied = plan.island && served && new served.ServedIsland(parts, plan.island);
+    this.#island = tied;
     const standby = await openServedStandby(parts);
     const { place } = standby;
+    const island = tied && { options: () => tied.options(place), started: () => tied.started() };
     // Leases live on in a log, so a drain would only keep a standby waiting.
     this.#drains = place.kind !== "log" || plan.ha.mode === "single";
     const ownership = new Ownership({
@@ -92,7 +102,7 @@ class Node {
       // Process ids repeat in containers, and only `--self` may name a predecessor.
       node: plan.ha.self ?? `${hostname()}/${process.pid}-${random.uuid().slice(-6)}`,
       cas: () => certificates?.caFingerprints() ?? [],
-      openEngine: (store) => openServedEngine(parts, store),
+      openEngine: (store) => openServedEngine({ ...parts, island }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
         if (isActive) this.#listenInside(place);
@@ -106,6 +116,8 @@ class Node {
     this.#server = server;
     const { signal: ended } = this.#ending;
     certificates?.serve(server, clock, ended);
+    // Before the claim: a server that cannot join must not push its predecessor out.
+    await tied?.start();
     await ownership.start([plan.ha.self ?? reachableAt(server.endpoints[0] ?? "")]);
     void idleSweep({ plan, clock, telemetry, ownership, idleMs: server.idleMs }, ended);
     return {
@@ -123,14 +135,21 @@ class Node {
     try {
       const drains = this.#drains && ownership?.served !== undefined;
       // A failure is thrown below, once the listeners are closed.
-      const handOver: HandOver = async (quiet) => ownership?.stop(quiet).catch(() => {});
+      const handOver: HandOver = async (quiet) =>
+        ownership?.stop(() => quiet().then(() => this.#leaveBriefly())).catch(() => {});
       if (ownership?.makeWay() === true) await this.#server?.stop(async () => {});
       else await this.#server?.stop(drains ? undefined : handOver);
     } finally {
       await observers.unlisten();
-      await ownership?.stop();
+      await ownership?.stop().finally(() => this.#island?.close());
       await observers.stop();
     }
+  }
+
+  /** Leaving needs the store, for which a successor is waiting. */
+  async #leaveBriefly(): Promise<void> {
+    const left = this.#island?.leave();
+    if (left !== undefined) await within(this.#parts.clock, leaveBeforeHandOverMs, left);
   }
 
   async #listen(ownership: Ownership, { place, writer }: Standby): Promise<RunningServer> {
@@ -150,6 +169,8 @@ class Node {
       ...plan,
       lockd: () => ownership.owned().lockd(),
       gate: ownership,
+      cluster: this.#island?.node ?? noCluster,
+      leaveCluster: async () => this.#island?.leave(),
       forwards: ownership.status().mode === "concurrent",
       ...(writer && { writer }),
       tls: certificates?.tlsOptions(defaultNamespace),

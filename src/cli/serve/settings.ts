@@ -53,6 +53,7 @@ const settings = {
   ],
   "ha-single-presence-ttl": ["5m", "the same with ha single; 0 for the default, 30m at most"],
   self: ["", "URL at which other servers and commands reach this server"],
+  "tc-join": ["", "URLs of the servers of all islands, separated by commas; needs self"],
   listen: [
     "",
     "address, or socket path with listen-proto unix; default :9341 with mTLS, else 127.0.0.1:9341",
@@ -72,6 +73,15 @@ const settings = {
     "only TC client and server certificates may coordinate transactions",
   ],
   "tc-disable-auth": [false, "every certificate may coordinate transactions, within its claims"],
+  "tc-client-bundle": [
+    "",
+    "what this server presents to other islands; default <config-dir>/tc-client*.pem",
+  ],
+  "tc-fanout-timeout": ["5s", "time of one call to another server"],
+  "tc-fanout-attempts": [4, "attempts to tell another island an outcome"],
+  "tc-fanout-base-delay": ["100ms", "pause after the first of them"],
+  "tc-fanout-max-delay": ["2s", "longest pause between them"],
+  "tc-fanout-multiplier": [2, "growth of that pause from one attempt to the next"],
   "disable-storage-encryption": [
     false,
     "create a new store in plaintext although there is a bundle",
@@ -180,6 +190,17 @@ export type SettingName = keyof typeof settings;
 
 export const serverSettings = Object.entries(settings) as [SettingName, ServerSetting][];
 
+export function defaultOf(name: SettingName): string {
+  return String(settings[name][0]);
+}
+
+/** The one setting whose flag has another name; its variable may have either. */
+const joinFlag = { setting: "tc-join", flag: "join" } as const;
+
+function flagNameOf(name: SettingName): string {
+  return name === joinFlag.setting ? joinFlag.flag : name;
+}
+
 /** Switches that also go by the opposite name, in the environment and the file; that one wins. */
 const opposites: Readonly<Partial<Record<SettingName, string>>> = {
   "disable-mtls": "mtls",
@@ -204,7 +225,8 @@ export function readSettings(parts: {
   const read = (name: SettingName, value: ServerSetting[0]): SettingValue => {
     const flag = flags[name];
     if (flag !== undefined) return { text: flag, source: "flag" };
-    const fromEnv = valueIn((key) => env[variableOf(key)] || undefined, name);
+    const inEnv = (key: string) => env[variableOf(key)] || undefined;
+    const fromEnv = valueIn(inEnv, name) ?? inEnv(flagNameOf(name));
     if (fromEnv !== undefined) return { text: fromEnv, source: "env" };
     const fromFile = valueIn((key) => serverValue(config, key), name);
     if (fromFile !== undefined) return { text: fromFile, source: "file" };
@@ -267,6 +289,9 @@ function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   const shown = value === "" ? "" : `; default ${value}`;
   const description = `${help}${shown} [env: ${variableOf(name)}]`;
   if (typeof value === "boolean") return Flags.boolean({ description, allowNo: true });
+  if (name === joinFlag.setting) {
+    return Flags.string({ description, multiple: true, multipleNonGreedy: true, aliases: [name] });
+  }
   const short = shortFlags[name];
   const char = short === undefined ? {} : { char: short };
   return Flags.string({ ...char, ...(options && { options: [...options] }), description });
@@ -286,8 +311,8 @@ export function shownSettings(given: SettingValues): SettingValues {
 }
 
 export const serveFlags = Object.fromEntries(
-  serverSettings.map(([name, setting]) => [name, flagOf(name, setting)]),
-) as Record<SettingName, Interfaces.Flag<unknown>>;
+  serverSettings.map(([name, setting]) => [flagNameOf(name), flagOf(name, setting)]),
+) as Record<Exclude<SettingName, "tc-join"> | "join", Interfaces.Flag<unknown>>;
 
 /** Those of `serve` that say how to reach a shared store. */
 export const sharedStoreFlags = Object.fromEntries(
@@ -298,8 +323,8 @@ export const sharedStoreFlags = Object.fromEntries(
 export function typedSettings(
   flags: Readonly<Record<string, unknown>>,
 ): Partial<Record<SettingName, string>> {
-  const given = serverSettings.filter(([name]) => flags[name] !== undefined);
-  return Object.fromEntries(given.map(([name]) => [name, String(flags[name])]));
+  const given = serverSettings.filter(([name]) => flags[flagNameOf(name)] !== undefined);
+  return Object.fromEntries(given.map(([name]) => [name, String(flags[flagNameOf(name)])]));
 }
 
 type GivenSettings = Readonly<Partial<Record<SettingName, string>>>;

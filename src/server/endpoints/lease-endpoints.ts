@@ -3,7 +3,7 @@ import { failure } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../exchange.ts";
-import { bodyReader, jsonOf, sendResult } from "../operation-endpoint.ts";
+import { bodyReader, headerFlag, jsonOf, sendResult } from "../operation-endpoint.ts";
 import { nonBlank } from "../query-string.ts";
 import { collectText } from "../request-body.ts";
 import type { Route } from "../route.ts";
@@ -20,6 +20,7 @@ async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
   return {
     ...request,
     txnId: nonBlank(request.txnId) ?? exchange.header("x-txn-id"),
+    txnLocal: request.txnLocal ?? headerFlag(exchange, keyCalls.acquire.request.txnLocal),
     returnState: exchange.header("x-lockd-return-state") === "1",
   };
 }

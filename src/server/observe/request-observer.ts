@@ -5,6 +5,8 @@ export interface ObservedRequest {
   readonly method: string;
   /** Without the query. */
   readonly path: string;
+  /** True for what servers send to each other all the time. */
+  readonly routine: boolean;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly correlationId: string;
   /** True over mutual TLS, where every request has one and its rights are checked. */

@@ -7,6 +7,7 @@ import type { RequestObserver } from "./request-observer.ts";
 export function tracedRequests(tracing: Tracing): RequestObserver {
   return {
     request(request, run) {
+      if (request.routine) return run();
       const { operation, method, path, headers, correlationId } = request;
       const attributes = { "http.request.method": method, "url.path": path, "http.route": path };
       const start = { name: `lockd.http.${operation}`, kind: "server", attributes } as const;
@@ -17,7 +18,8 @@ export function tracedRequests(tracing: Tracing): RequestObserver {
         if (status >= 500) span.fail();
       });
     },
-    operation({ operation, path, correlationId, hasIdentity }, run) {
+    operation({ operation, path, correlationId, hasIdentity, routine }, run) {
+      if (routine) return run();
       const attributes = {
         "lockd.enforce_identity": hasIdentity,
         "lockd.has_client_identity": hasIdentity,

@@ -1,0 +1,139 @@
+/** A server's ties to other islands. They outlive its engines, each of which gets `options`. */
+import { existsSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import path from "node:path";
+import { failure } from "../../api/errors.ts";
+import { leaderLeaseMsDefault, leaderLeaseMsMin } from "../../engine/cluster/node-parts.ts";
+import { ServerNode } from "../../engine/cluster/server-node.ts";
+import { pause } from "../../engine/ports/clock.ts";
+import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
+import { HttpPeers } from "../../http/http-peers.ts";
+import { nodeIdIn } from "../../security/certificate.ts";
+import type { StorePlace } from "../../storage/store-place.ts";
+import { votingPlace } from "../../storage/voting-place.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
+import type { IslandPlan } from "./island-plan.ts";
+import { PeerCertificates } from "./peer-certificates.ts";
+import { type EngineParts, noticesTo } from "./served-engine.ts";
+import type { ServerCertificates } from "./server-certificates.ts";
+
+const gatePollMs = 20;
+
+type IslandParts = EngineParts & { readonly certificates?: ServerCertificates | undefined };
+
+export class ServedIsland {
+  readonly node: ServerNode;
+  readonly #parts: IslandParts;
+  readonly #plan: IslandPlan;
+  readonly #http: HttpPeers;
+  readonly #ending = new AbortController();
+  /** Why the last call to an endpoint was turned away, or got no answer. */
+  readonly #failures = new Map<string, string>();
+  /** Refusals that were logged; each is said once. */
+  readonly #said = new Set<string>();
+  #isRestored: boolean;
+
+  /** Calls nobody yet. @throws UsageError, invalid_bundle */
+  constructor(parts: IslandParts, plan: IslandPlan) {
+    const { certificates, clock, random, observers } = parts;
+    const { telemetry } = observers;
+    this.#parts = parts;
+    this.#plan = plan;
+    this.#isRestored = plan.isRestored;
+    this.#http = new HttpPeers({ connectTimeoutMs: plan.fanOut.timeoutMs });
+    const own = certificates && new PeerCertificates(plan, certificates, telemetry);
+    const nodeId = own && nodeIdIn(own.credentials().server.uris);
+    if (plan.joinsOthers && nodeId === undefined) {
+      const advice = "make one with 'lockd auth new server'";
+      throw new UsageError(`--join needs a server certificate with a node id; ${advice}`);
+    }
+    own?.watch((credentials) => this.#http.use(credentials));
+    const leaseMs = Math.max(leaderLeaseMsMin, plan.leaseMs ?? leaderLeaseMsDefault);
+    const ports = { clock, random, telemetry, peers: this.#peers };
+    this.node = new ServerNode({ ...plan, ...ports, nodeId, leaseMs });
+  }
+
+  /** Once the server listens. @throws tc_unavailable if it has to join, and nobody lets it */
+  async start(): Promise<void> {
+    const { self, join, joinsOthers } = this.#plan;
+    const started = this.node.start();
+    if (!joinsOthers || join.includes(self) || (await started).hasJoined) return;
+    const reasons = join.map((one) => this.#failures.get(one) ?? `${one} does not answer`);
+    const advice = "to start without them, name this server's --self in --join too";
+    throw failure("tc_unavailable", `tc join preflight failed: ${reasons.join("; ")}; ${advice}`);
+  }
+
+  /** For an engine on the store, which is open. */
+  options(place: StorePlace): IslandOptions {
+    const { plan, observers } = this.#parts;
+    const { fanOut, fanOutGate } = this.#plan;
+    const witnesses = { settings: plan.blobs, onNotice: noticesTo(observers.telemetry) };
+    return {
+      node: this.node,
+      peers: this.#peers,
+      openWitness: async (url) =>
+        (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
+      place: votingPlace(place, plan.blobs),
+      isRestored: this.#isRestored,
+      fanOut,
+      forgetIntervalMs: plan.sweepIntervalMs,
+      beforeFanOut: fanOutGate === undefined ? undefined : (id) => this.#waitAt(fanOutGate, id),
+    };
+  }
+
+  /** An engine has started. The store has its new id, which later ownerships keep. */
+  started(): void {
+    this.#isRestored = false;
+  }
+
+  /** Tells the others, for two seconds at most. Idempotent; never rejects. */
+  leave(): Promise<void> {
+    this.#ending.abort();
+    return this.node.stop();
+  }
+
+  /** After the last engine has closed. */
+  async close(): Promise<void> {
+    await this.leave();
+    await this.#http.close();
+  }
+
+  /** Loops only know that a call failed; a fault in the trust between servers is logged here. */
+  readonly #peers: Peers = {
+    call: async (endpoint, operation, request, call) => {
+      try {
+        const answer = await this.#http.call(endpoint, operation, request, call);
+        this.#failures.delete(endpoint);
+        return answer;
+      } catch (error) {
+        this.#failed(endpoint, error);
+        throw error;
+      }
+    },
+  };
+
+  #failed(endpoint: string, error: unknown): void {
+    const { code } = error as { readonly code?: string };
+    const advice =
+      "that server needs --tc-allow-default-ca if both have one CA, and else this one's CA " +
+      "from 'lockd tc trust add'";
+    const refused = `${endpoint} refuses this server: ${reasonOf(error)}; ${advice}`;
+    const reason = code === "tc_forbidden" ? refused : reasonOf(error);
+    const isDistrust = code === "tc_forbidden" || code === "tls_fatal";
+    const said = `${endpoint} ${reason}`;
+    if (isDistrust && !this.#said.has(said)) {
+      this.#said.add(said);
+      const { telemetry } = this.#parts.observers;
+      telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
+    }
+    if (this.#plan.join.includes(endpoint)) this.#failures.set(endpoint, reason);
+  }
+
+  async #waitAt(directory: string, txnId: string): Promise<void> {
+    const { signal } = this.#ending;
+    await writeFile(path.join(directory, `${txnId}.reached`), "");
+    while (!signal.aborted && existsSync(path.join(directory, `${txnId}.hold`))) {
+      await pause(this.#parts.clock, gatePollMs, signal);
+    }
+  }
+}

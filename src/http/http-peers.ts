@@ -1,0 +1,163 @@
+/** The other servers of a cluster, over HTTP. */
+import type { Credentials } from "../api/credentials.ts";
+import { LockdApiError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
+import { type PlainOperation, permissionsFor } from "../api/operations/operation.ts";
+import type { PeerCall, Peers } from "../engine/ports/peers.ts";
+import { pause, untilAborted } from "../host/pause.ts";
+import { HttpCarrier } from "./http-carrier.ts";
+import { TlsRefusal } from "./tls-refusal.ts";
+
+/** What a server presents to others; each also names the CAs that it trusts in them. */
+export interface PeerCredentials {
+  readonly server: Credentials;
+  readonly coordinator: Credentials;
+}
+
+/** A server blocks an address after five failed handshakes in this time, its clients included. */
+const refusedMs = 30_000;
+
+/** Endpoints come from other servers; the one that was first called longest ago is dropped. */
+const endpointsMax = 256;
+
+export class HttpPeers implements Peers {
+  readonly #connectTimeoutMs: number;
+  readonly #links = new Map<string, Link>();
+  readonly #closing = new Set<Promise<void>>();
+  #credentials: PeerCredentials | undefined;
+  #isClosed = false;
+
+  constructor(options: { readonly connectTimeoutMs: number }) {
+    this.#connectTimeoutMs = options.connectTimeoutMs;
+  }
+
+  /** Calls that are under way finish on their old connections. */
+  use(credentials: PeerCredentials): void {
+    this.#credentials = credentials;
+    for (const endpoint of this.#links.keys()) this.#drop(endpoint);
+  }
+
+  async call<Request, Answer>(
+    endpoint: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+    call: PeerCall,
+  ): Promise<Answer> {
+    if (this.#isClosed) throw new LockdTransportError("transport", "this server has stopped");
+    const needed = permissionsFor(operation, request);
+    const isServers = needed.some((one) => "role" in one && one.role === "server");
+    return await this.#linkTo(endpoint).call(isServers ? "server" : "coordinator", call, (to, at) =>
+      to.call(operation, request, at, { persistent: false }),
+    );
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const endpoint of this.#links.keys()) this.#drop(endpoint);
+    await Promise.all(this.#closing);
+  }
+
+  #linkTo(endpoint: string): Link {
+    let link = this.#links.get(endpoint);
+    if (link !== undefined) return link;
+    const [oldest = ""] = this.#links.keys();
+    if (this.#links.size >= endpointsMax) this.#drop(oldest);
+    link = new Link(endpoint, this.#credentials, this.#connectTimeoutMs);
+    this.#links.set(endpoint, link);
+    return link;
+  }
+
+  #drop(endpoint: string): void {
+    const closed = this.#links.get(endpoint)?.close() ?? Promise.resolve();
+    this.#links.delete(endpoint);
+    this.#closing.add(closed);
+    void closed.then(() => this.#closing.delete(closed));
+  }
+}
+
+/**
+ * The connections to one server, for both certificates. Until it has answered, calls go one at a
+ * time, and a refusal holds for both: two certificates that fail at once, from two servers on one
+ * machine, would get that machine blocked.
+ */
+class Link {
+  readonly #endpoint: string;
+  readonly #credentials: PeerCredentials | undefined;
+  readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpCarrier>>;
+  #hasAnswered = false;
+  #trial: Promise<void> | undefined;
+  #refused: { readonly error: Error; readonly untilMs: number } | undefined;
+
+  constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
+    const carrier = (role: keyof PeerCredentials) =>
+      new HttpCarrier({
+        endpoints: endpoint,
+        credentials: credentials?.[role],
+        httpTimeoutMs,
+        bundleAdvice: "this server needs mTLS to call others",
+      });
+    this.#endpoint = endpoint;
+    this.#credentials = credentials;
+    this.#carriers = { server: carrier("server"), coordinator: carrier("coordinator") };
+  }
+
+  async call<Answer>(
+    role: keyof PeerCredentials,
+    { timeoutMs, signal }: PeerCall,
+    send: (carrier: HttpCarrier, call: PeerCall) => Promise<Answer>,
+  ): Promise<Answer> {
+    const carrier = this.#carriers[role];
+    const { clock } = carrier.options;
+    const endMs = clock.monotonicMs() + timeoutMs;
+    const leftMs = (): number => Math.max(1, Math.ceil(endMs - clock.monotonicMs()));
+    while (this.#trial !== undefined && clock.monotonicMs() < endMs) {
+      const over = new AbortController();
+      const late = pause(clock, leftMs(), over.signal).catch(() => {});
+      await untilAborted(Promise.race([this.#trial, late]), signal).finally(() => over.abort());
+    }
+    if (this.#trial !== undefined) {
+      throw new LockdTimeoutError("timeout", `${this.#endpoint} does not answer`);
+    }
+    if (clock.monotonicMs() < (this.#refused?.untilMs ?? 0)) throw this.#refused?.error;
+    const trial = this.#hasAnswered ? undefined : Promise.withResolvers<void>();
+    this.#trial = trial?.promise;
+    try {
+      const answer = await send(carrier, { timeoutMs: leftMs(), signal });
+      this.#hasAnswered = true;
+      return answer;
+    } catch (error) {
+      throw this.#failed(error, role);
+    } finally {
+      if (trial !== undefined) this.#trial = undefined;
+      trial?.resolve();
+    }
+  }
+
+  /** Never rejects. */
+  async close(): Promise<void> {
+    await Promise.allSettled(Object.values(this.#carriers).map((carrier) => carrier.close()));
+  }
+
+  #failed(error: unknown, role: keyof PeerCredentials): unknown {
+    const wasTrial = !this.#hasAnswered;
+    this.#hasAnswered = error instanceof LockdApiError;
+    const held = this.#credentials?.[role];
+    const refusal = error instanceof LockdTransportError ? error.cause : undefined;
+    if (!(refusal instanceof TlsRefusal) || held === undefined) return error;
+    const message = `no TLS connection to ${this.#endpoint}: ${inServersWords(refusal, held)}`;
+    const explained = new LockdTransportError("tls_fatal", message, { cause: refusal });
+    const untilMs = this.#carriers[role].options.clock.monotonicMs() + refusedMs;
+    if (wasTrial && refusal.by !== undefined) this.#refused = { error: explained, untilMs };
+    return explained;
+  }
+}
+
+/** The advice for clients, to get another bundle, is wrong between islands. */
+function inServersWords({ by, message }: TlsRefusal, { identity, source }: Credentials): string {
+  const trust = (from: string, to: string): string =>
+    `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}, then send SIGHUP ${to}`;
+  if (by === undefined) return message;
+  return by === "us"
+    ? `this server does not trust that server's CA; ${trust("there", "here")}`
+    : `that server does not trust the CA of ${identity} in ${source}, or has revoked the ` +
+        `certificate; ${trust("here", "there")}`;
+}

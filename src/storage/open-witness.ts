@@ -1,0 +1,80 @@
+/** Opens a store that votes without a server. Every island writes to it, so none claims it. */
+import { failure } from "../api/errors.ts";
+import type { Witness } from "../engine/ports/peers.ts";
+import { azureAccess } from "./blobs/azure-access.ts";
+import type { BlobSettings } from "./blobs/blob-settings.ts";
+import { type OpenStoreOptions, openStore } from "./open.ts";
+import { placeOf } from "./store-place.ts";
+import { type LogUrl, parseStoreUrl } from "./store-url.ts";
+import { votingPlace } from "./voting-place.ts";
+
+/**
+ * A new one is plaintext: islands share no storage key, and votes hold only ids and outcomes.
+ * @throws invalid_voters, and as `openStore`
+ */
+export async function openWitness(
+  given: string,
+  { settings, onNotice }: Pick<OpenStoreOptions, "onNotice"> & { readonly settings: BlobSettings },
+): Promise<Witness> {
+  const url = witnessUrl(given, settings);
+  const parsed = parseStoreUrl(url);
+  // The region and KMS key of the server's own bucket would win over those in the URL.
+  const awsRegion = "region" in parsed ? parsed.region : undefined;
+  const elsewhere = { awsRegion, s3KmsKeyId: undefined, awsKmsKeyId: undefined };
+  const store = await openStore(url, {
+    gear: "shared",
+    encryption: { disabled: true },
+    log: { settings: { ...settings, ...elsewhere }, catchesUp: true },
+    ...(onNotice && { onNotice }),
+  });
+  try {
+    return { store, url, place: votingPlace(await placeOf(url), settings) };
+  } catch (error) {
+    await store.close();
+    throw error;
+  }
+}
+
+/**
+ * One spelling for each store, with what this server's settings add to it, so that all islands
+ * reach the same. @throws invalid_store, invalid_voters
+ */
+export function witnessUrl(given: string, settings: BlobSettings): string {
+  const url = parseStoreUrl(given);
+  const refuse = (why: string): Error => failure("invalid_voters", why);
+  if (url.kind === "memory") throw refuse("a witness must outlive the servers; mem:// does not");
+  if (url.kind === "azure" && url.sas !== undefined) {
+    throw refuse("a witness's URL is stored and shown; give each server --azure-sas-token instead");
+  }
+  const { names, options } = partsOf(url, settings);
+  const query = Object.entries(options).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${name}=${escaped(String(value))}`],
+  );
+  return `${url.kind}://${escaped(names)}${query.length === 0 ? "" : "?"}${query.join("&")}`;
+}
+
+function partsOf(url: LogUrl, settings: BlobSettings) {
+  if (url.kind === "disk") return { names: url.directory, options: { shared: url.isShared } };
+  const inside = `/${url.prefix}`.slice(0, -1);
+  if (url.kind === "azure") {
+    const { account, endpoint } = azureAccess(url, settings).access;
+    return { names: `${account}/${url.container}${inside}`, options: { endpoint } };
+  }
+  const isAws = url.kind === "aws";
+  const options = {
+    endpoint: isAws ? url.host : undefined,
+    insecure: url.isSecure ? undefined : true,
+    "path-style": url.pathStyle,
+    region: url.region ?? (isAws ? awsRegionOf(settings) : undefined),
+    "kms-key-id": url.kmsKeyId,
+  };
+  return { names: `${isAws ? "" : `${url.host}/`}${url.bucket}${inside}`, options };
+}
+
+function awsRegionOf({ awsRegion, env = process.env }: BlobSettings): string | undefined {
+  return awsRegion || env.AWS_REGION || env.AWS_DEFAULT_REGION || undefined;
+}
+
+function escaped(text: string): string {
+  return text.replace(/[%?#&+\s]/g, encodeURIComponent);
+}

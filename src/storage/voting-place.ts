@@ -1,0 +1,37 @@
+/** Where a store stands, so that a copy of it is not taken for the store that has a vote. */
+import { randomUUID } from "node:crypto";
+import { realpathSync, statSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../api/or-undefined.ts";
+import { azureAccess } from "./blobs/azure-access.ts";
+import type { BlobSettings } from "./blobs/blob-settings.ts";
+import type { StorePlace } from "./store-place.ts";
+
+/** Of a store that exists. @throws invalid_store, errors of the file system */
+export function votingPlace(place: StorePlace, settings: BlobSettings): string {
+  if (place.kind === "memory") return `mem|${randomUUID()}`;
+  if (place.kind === "sqlite") {
+    const directory = realpathSync(place.directory);
+    const database = path.join(directory, "lockd.db");
+    const { ino, birthtimeNs } = statSync(database, { bigint: true });
+    return `disk|${directory}|inode=${ino}|born=${knowsBirths(database) ? birthtimeNs : 0}`;
+  }
+  const { url } = place;
+  if (url.kind === "disk") return `disk|${url.directory}`;
+  const prefix = `prefix=${url.prefix.slice(0, -1)}`;
+  if (url.kind !== "azure") {
+    return `${url.kind}|endpoint=${url.host ?? ""}|bucket=${url.bucket}|${prefix}`;
+  }
+  const { endpoint } = azureAccess(url, settings).access;
+  return `azure|endpoint=${endpoint}|container=${url.container}|${prefix}`;
+}
+
+/**
+ * Where Node may not call `statx`, it reports every file's last change as its birth. That would
+ * cost the store its vote at each restart.
+ */
+function knowsBirths(file: string): boolean {
+  const times = orUndefined(() => statSync(file, { bigint: true }));
+  if (times !== undefined && times.birthtimeNs !== times.ctimeNs) return true;
+  return path.dirname(file) !== file && knowsBirths(path.dirname(file));
+}
