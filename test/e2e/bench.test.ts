@@ -1,5 +1,7 @@
 /** The bench measures and leaves nothing behind, also when it is interrupted. */
+import { once } from "node:events";
 import { readdirSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
@@ -104,7 +106,12 @@ test("an interrupt during messages and transactions leaves nothing behind", asyn
 
 test("a remote server needs --yes", async () => {
   const place = new Place();
-  const { code, stderr } = await place.run(["bench", "-s", "http://192.0.2.1:9341"]);
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  // This is no loopback address, yet a bench that went ahead would reach only the test's listener.
+  const url = `http://0.0.0.0:${(server.address() as AddressInfo).port}`;
+  const { code, stderr } = await place.run(["bench", "-s", url]);
+  server.close();
   expect([code, stderr]).toEqual([2, expect.stringContaining("say --yes if that is meant")]);
   place.remove();
 });
