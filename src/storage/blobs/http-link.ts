@@ -1,11 +1,6 @@
-/**
- * Requests to one host over kept connections, each within a time limit. They are written to the
- * socket directly: `node:http` takes twice the CPU, a quarter of an owner's work for a frame.
- */
-import type { Socket } from "node:net";
-import { AnswerReader, type HttpAnswer } from "./answer-reader.ts";
+/** Requests to one host over kept connections, each within a time limit. */
+import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { type BlobBody, sizeOfBody } from "./blobs.ts";
-import { KeptConnections, type LinkPlace } from "./kept-connections.ts";
 
 /** Shorter than the lease time of a log, so that an owner can try twice. */
 export const stallMsDefault = 4_000;
@@ -17,14 +12,22 @@ const requestMsMax = 10 * 60_000;
 const uploadBytesPerMs = 256;
 const uploadGraceMsMax = 60_000;
 
+/** Address translation forgets idle connections without telling either end. */
+const idleMsMax = 30_000;
+
 /** Large buffers are written in pieces, so that progress shows. */
 const pieceBytes = 256 * 1024;
+
+export interface LinkPlace {
+  /** With the port, unless it is the default. */
+  readonly host: string;
+  readonly isSecure: boolean;
+}
 
 export interface LinkRequest {
   readonly method: string;
   /** Escaped, with the query. */
   readonly path: string;
-  /** By their names in lower case. */
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: BlobBody | undefined;
   /** How long nothing may move. */
@@ -32,7 +35,10 @@ export interface LinkRequest {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface LinkAnswer extends HttpAnswer {
+export interface LinkAnswer {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  readonly body: Buffer;
   /** The request was sent twice. The first may have landed, whatever this answer says. */
   readonly wasRepeated: boolean;
 }
@@ -52,15 +58,24 @@ export class NoAnswer extends Error {
 /** A kept connection turned out to be closed. */
 class StaleConnection extends NoAnswer {}
 
+type Transport = Pick<typeof import("node:http"), "request">;
+
 export class HttpLink {
-  readonly #host: string;
-  readonly #connections: KeptConnections;
+  readonly #target: { readonly hostname: string; readonly port: string };
+  readonly #transport: Transport;
+  readonly #agent: Agent;
   #hasAnswered = false;
   #isClosed = false;
 
-  constructor(place: LinkPlace) {
-    this.#host = place.host;
-    this.#connections = new KeptConnections(place);
+  constructor({ host, isSecure }: LinkPlace) {
+    const { hostname, port } = new URL(`${isSecure ? "https" : "http"}://${host}`);
+    this.#target = { hostname: hostname.replace(/^\[|\]$/g, ""), port };
+    const transport = isSecure
+      ? process.getBuiltinModule("node:https")
+      : process.getBuiltinModule("node:http");
+    this.#transport = transport;
+    // The agent unrefs the connections that it keeps.
+    this.#agent = new transport.Agent({ keepAlive: true, timeout: idleMsMax, noDelay: true });
   }
 
   /** @throws NoAnswer, the signal's reason, or what reading the body threw */
@@ -70,7 +85,9 @@ export class HttpLink {
     } catch (error) {
       if (!(error instanceof NoAnswer)) throw error;
       // The other kept connections are older, and would fail one after the other.
-      this.#connections.dropIdle();
+      for (const kept of Object.values(this.#agent.freeSockets)) {
+        for (const socket of [...(kept ?? [])]) socket.destroy();
+      }
       // Closing cuts the requests that are under way, which must not go out again.
       if (!(error instanceof StaleConnection) || this.#isClosed) throw error;
       return this.#attempt(request, true);
@@ -79,80 +96,65 @@ export class HttpLink {
 
   close(): void {
     this.#isClosed = true;
-    this.#connections.dropAll();
+    this.#agent.destroy();
   }
 
   #attempt(request: LinkRequest, wasRepeated: boolean): Promise<LinkAnswer> {
-    const { body, signal } = request;
+    const { method, path, headers, body, signal } = request;
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      const head = headOf(request, this.#host);
-      const reader = new AnswerReader();
-      let [isSent, isHeard] = [false, false];
-      const finish = (isKept: boolean): void => {
+      const size = body === undefined ? 0 : sizeOfBody(body);
+      const sent = this.#transport.request({
+        ...this.#target,
+        method,
+        path,
+        headers: body === undefined ? headers : { ...headers, "content-length": size },
+        agent: this.#agent,
+      });
+      const end = (): void => {
         watch.stop();
         signal?.removeEventListener("abort", abort);
-        connection.user = undefined;
-        if (isKept) this.#connections.keep(connection);
-        else socket.destroy();
       };
       const fail = (error: unknown): void => {
-        finish(false);
+        end();
         reject(error);
+        sent.destroy();
       };
-      const succeed = (answer: HttpAnswer): void => {
-        this.#hasAnswered = true;
-        // MinIO closes the connection after it has refused a body, and does not say so.
-        const isRefused = body !== undefined && answer.status >= 300;
-        finish(answer.isReusable && !isRefused && isSent && socket.writableLength === 0);
-        resolve({ ...answer, wasRepeated });
-      };
-      const connection = this.#connections.take({
-        data: (bytes) => {
-          isHeard = true;
-          try {
-            const answer = reader.take(bytes);
-            if (answer === undefined) watch.moved();
-            else succeed(answer);
-          } catch (error) {
-            fail(new NoAnswer((error as Error).message));
-          }
-        },
-        ended: (error) => {
-          const answer = error === undefined ? reader.end() : undefined;
-          if (answer !== undefined) succeed(answer);
-          else if (isHeard) fail(new NoAnswer("the connection broke during the answer"));
-          else fail(this.#noAnswer(error, connection.keptMs !== undefined));
-        },
-      });
-      const { socket } = connection;
       const abort = (): void => fail(signal?.reason);
-      const size = body === undefined ? 0 : sizeOfBody(body);
       const graceMs = Math.min(size / uploadBytesPerMs, uploadGraceMsMax);
       const watch = watchProgress((request.stallMs ?? stallMsDefault) + graceMs, fail);
       signal?.addEventListener("abort", abort);
-      const sendLast = (bytes: Uint8Array): void => {
-        isSent = true;
-        socket.write(bytes);
-      };
-      if (body === undefined) sendLast(head);
-      else if (body instanceof Uint8Array && size <= pieceBytes) {
-        sendLast(Buffer.concat([head, body]));
-      } else {
-        socket.write(head);
-        upload(socket, body, watch.moved).then((last) => last && sendLast(last), fail);
-      }
+      let isAnswered = false;
+      sent.on("error", (error) => fail(this.#noAnswer(error, sent.reusedSocket && !isAnswered)));
+      sent.on("response", (answer: IncomingMessage) => {
+        isAnswered = true;
+        this.#hasAnswered = true;
+        watch.moved();
+        const { statusCode: status = 0, socket } = answer;
+        const chunks: Buffer[] = [];
+        answer.on("data", (chunk: Buffer) => {
+          chunks.push(chunk);
+          watch.moved();
+        });
+        answer.on("error", () => fail(new NoAnswer("the connection broke during the answer")));
+        answer.on("end", () => {
+          end();
+          // MinIO closes the connection after it has refused a body, and does not say so.
+          if (body !== undefined && (status >= 300 || !sent.writableEnded)) socket.destroy();
+          resolve({ status, headers: answer.headers, body: Buffer.concat(chunks), wasRepeated });
+        });
+      });
+      if (body === undefined || (body instanceof Uint8Array && size <= pieceBytes)) sent.end(body);
+      else upload(sent, body, watch.moved).catch(fail);
     });
   }
 
-  #noAnswer(error: NodeJS.ErrnoException | undefined, wasKept: boolean): NoAnswer {
-    const closed = "the connection was closed without an answer";
-    if (wasKept) return new StaleConnection(closed);
-    if (error === undefined) return new NoAnswer(closed);
+  #noAnswer(error: NodeJS.ErrnoException, wasKept: boolean): NoAnswer {
     const { code = "" } = error;
+    if (wasKept) return new StaleConnection(`the connection was closed (${code})`);
     // Once the host has answered, its name and certificate were right, and may be so again.
     const isLasting = !this.#hasAnswered;
-    const { hostname } = this.#connections;
+    const { hostname } = this.#target;
     if (code === "ENOTFOUND") return new NoAnswer(`the host ${hostname} is unknown`, isLasting);
     if (/wrong version number|packet length too long/.test(error.message)) {
       return new NoAnswer(`${hostname} does not speak TLS on this port`, isLasting);
@@ -163,16 +165,6 @@ export class HttpLink {
     }
     return new NoAnswer(error.message || code);
   }
-}
-
-function headOf({ method, path, headers, body }: LinkRequest, host: string): Buffer {
-  // Azure wants a length also for a PUT without a body.
-  const length = (body || method === "PUT") && { "content-length": body ? sizeOfBody(body) : 0 };
-  const fields = Object.entries({ host, ...headers, ...length });
-  const lines = [`${method} ${path} HTTP/1.1`, ...fields.map(([name, is]) => `${name}: ${is}`)];
-  // A line break would begin another header. The message leaves out the line, which may be secret.
-  if (/[^ -~]/.test(lines.join(""))) throw new Error("a request's head is not printable ASCII");
-  return Buffer.from(`${lines.join("\r\n")}\r\n\r\n`);
 }
 
 function watchProgress(stallMs: number, fail: (error: NoAnswer) => void) {
@@ -196,15 +188,8 @@ function watchProgress(stallMs: number, fail: (error: NoAnswer) => void) {
   };
 }
 
-/**
- * Writes all but the last piece, and returns that once the length has proved right: a wrong body
- * must not land. Undefined if the connection has ended.
- */
-async function upload(
-  socket: Socket,
-  body: BlobBody,
-  moved: () => void,
-): Promise<Uint8Array | undefined> {
+/** Holds the last piece back until the length has proved right: a wrong body must not land. */
+async function upload(sent: ClientRequest, body: BlobBody, moved: () => void): Promise<void> {
   const size = sizeOfBody(body);
   let count = 0;
   let last: Uint8Array | undefined;
@@ -214,11 +199,23 @@ async function upload(
       count += piece.length;
       if (count > size) throw new Error(`a body of ${size} bytes has more`);
       if (count === size) last = Buffer.from(piece);
-      else await new Promise((written) => socket.write(piece, written));
-      if (socket.destroyed) return undefined;
+      else await written(sent, piece);
+      if (sent.destroyed) return;
       moved();
     }
   }
   if (count < size) throw new Error(`a body of ${size} bytes ended after ${count}`);
-  return last;
+  sent.end(last);
+}
+
+/** A request that is destroyed before it has a connection never calls back. */
+function written(sent: ClientRequest, piece: Uint8Array): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      sent.off("close", done);
+      resolve();
+    };
+    sent.once("close", done).write(piece, done);
+    if (sent.destroyed) done();
+  });
 }

@@ -220,7 +220,7 @@ export class S3Blobs implements Blobs {
   async #send(request: S3Request): Promise<LinkAnswer> {
     const region = this.#region;
     const answer = await this.#sendFor(region, request);
-    this.#serverName = answer.headers.server;
+    this.#serverName = answer.headers.server?.toString();
     const right = this.place.region === undefined ? rightRegionOf(answer) : undefined;
     if (right === undefined || right === region || answer.wasRepeated) return answer;
     this.#region = right;

@@ -2,7 +2,7 @@
 import { failure } from "../../api/errors.ts";
 import type { S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
-import type { LinkPlace } from "./kept-connections.ts";
+import type { LinkPlace } from "./http-link.ts";
 
 export interface S3Place extends LinkPlace {
   readonly kind: S3Url["kind"];

@@ -40,7 +40,7 @@ export function rightRegionOf(answer: LinkAnswer): string | undefined {
   if (answer.status !== 301 && answer.status !== 400) return undefined;
   if (!/Redirect|AuthorizationHeader|Region|Location/.test(codeOf(answer) ?? "")) return undefined;
   const region = answer.headers["x-amz-bucket-region"] ?? textOf(answer.body.toString(), "Region");
-  return region !== undefined && /^[\w-]+$/.test(region) ? region : undefined;
+  return typeof region === "string" && /^[\w-]+$/.test(region) ? region : undefined;
 }
 
 /** Only the code and the message are quoted: the rest of an answer may repeat the session token. */
