@@ -516,7 +516,7 @@ export const errorRegistry = {
     "use pending, commit or rollback",
   ),
   invalid_backend_hash: rejected(
-    "a participant's backend hash is blank",
+    "a backend hash is blank or too long",
     "omit it for this store, or pass another store's hash",
   ),
   invalid_idempotency_key: rejected(

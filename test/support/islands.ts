@@ -8,26 +8,25 @@
  * store. Time stands still except in `run`, `until` and `clock.advance`.
  */
 import { failure } from "../../src/api/errors.ts";
-import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
-import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
-import type { PlainOperation } from "../../src/api/operations/operation.ts";
 import type { ClusterHooks } from "../../src/engine/cluster/node-parts.ts";
 import { ServerNode } from "../../src/engine/cluster/server-node.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
-import { type Clock, pause } from "../../src/engine/ports/clock.ts";
-import type { IslandOptions, PeerCall, Peers } from "../../src/engine/ports/peers.ts";
+import type { Clock } from "../../src/engine/ports/clock.ts";
+import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../../src/engine/ports/telemetry.ts";
-import { readMembers } from "../../src/http/read-answer.ts";
 import { XidSource } from "../../src/ids/xid.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { Rng } from "../sim/rng.ts";
 import { simRandom } from "../sim/sim-random.ts";
-import { ManualClock, settled } from "./manual-clock.ts";
+import { endpointOf, IslandNetwork, type Listener, nameOf } from "./island-network.ts";
+import { settled } from "./manual-clock.ts";
 import { ScriptedStore } from "./scripted-store.ts";
+
+export { asServer, endpointOf, nameOf, type SentCall } from "./island-network.ts";
 
 export const witnessUrl = "mem://witness";
 
@@ -53,15 +52,6 @@ export interface LogLine {
   readonly fields: LogFields;
 }
 
-export interface SentCall {
-  readonly from: string;
-  readonly to: string;
-  /** The operation's name. */
-  readonly name: string;
-  readonly atMs: number;
-  readonly request: unknown;
-}
-
 /** One run of a server's process. */
 interface Life {
   readonly node: ServerNode;
@@ -78,35 +68,22 @@ const fanOut = {
   maxDelayMs: 2_000,
 };
 
-export const endpointOf = (name: string): string => `https://${name}.test`;
-export const nameOf = (endpoint: string): string => new URL(endpoint).hostname.replace(".test", "");
 /** Of a server's island. */
 export const hashOf = (name: string): string => `island-${name.charAt(0)}`;
 
-/** A call that is made with the server's certificate. */
-export function asServer(name: string): LockdCall {
-  return { caller: { identity: `CN=${name}`, nodeId: `node-${name}`, require: () => {} } };
-}
-
-export class Islands {
-  readonly clock = new ManualClock();
+export class Islands extends IslandNetwork {
   readonly logs: LogLine[] = [];
-  readonly calls: SentCall[] = [];
   readonly witness = new MemoryBackend();
-  /** Called before each delivery; what it throws is the call's failure. */
-  intercept: ((call: SentCall) => void | Promise<void>) | undefined;
   readonly #options: IslandsOptions;
   readonly #rng: Rng;
   readonly #random: Random;
   readonly #stores = new Map<string, ScriptedStore>();
   readonly #lives = new Map<string, Life>();
-  readonly #down = new Set<string>();
-  readonly #delays = new Map<string, number>();
-  readonly #drops = new Map<string, number>();
   #births = 0;
 
   /** Starts nothing. */
   constructor(options: IslandsOptions) {
+    super();
     this.#options = options;
     this.#rng = new Rng(options.seed ?? 1);
     this.#random = this.#newRandom();
@@ -179,10 +156,10 @@ export class Islands {
       return inner.apply(plan);
     };
     const openWitness: IslandOptions["openWitness"] = async (url) => {
-      if (url !== witnessUrl || this.#down.has("witness")) throw new Error(`${url} does not open`);
+      if (url !== witnessUrl || this.isDown("witness")) throw new Error(`${url} does not open`);
       const store = new MemoryStore({ backend: this.witness });
       const reached = (): MemoryStore => {
-        if (!this.#down.has("witness") && !life.death.signal.aborted) return store;
+        if (!this.isDown("witness") && !life.death.signal.aborted) return store;
         throw new StoreFailure("closed", "the witness is down");
       };
       const calls = { apply: async (plan: Parameters<typeof apply>[0]) => reached().apply(plan) };
@@ -216,31 +193,6 @@ export class Islands {
     await this.node(name).stop();
     await this.#close(name);
     this.abort(name);
-  }
-
-  /** Calls from and to a server fail at once, until `heal`. "witness" names the witness. */
-  down(name: string): void {
-    this.#down.add(name);
-  }
-
-  /** Whatever these two send each other is lost. */
-  cut(a: string, b: string): void {
-    this.delay(a, b, Infinity);
-    this.delay(b, a, Infinity);
-  }
-
-  /** Requests and answers from one to the other take this long. */
-  delay(from: string, to: string, ms: number): void {
-    this.#delays.set(`${from} ${to}`, ms);
-  }
-
-  /** The next `count` calls take effect, and their answers are lost. */
-  dropResponse(from: string, to: string, count = 1): void {
-    this.#drops.set(`${from} ${to}`, count);
-  }
-
-  heal(): void {
-    for (const faults of [this.#down, this.#delays, this.#drops]) faults.clear();
   }
 
   /** Lets time pass until `work` has settled. */
@@ -304,6 +256,13 @@ export class Islands {
     });
   }
 
+  protected listener(name: string): Listener | undefined {
+    const life = this.#lives.get(name);
+    return (
+      life && { cluster: life.node, death: life.death.signal, engine: () => this.engine(name) }
+    );
+  }
+
   #lastLogs(): string {
     const lines = this.logs.filter(({ level }) => level !== "trace").slice(-25);
     return lines
@@ -344,64 +303,6 @@ export class Islands {
     const telemetry = telemetryOf((level) => (_sys, event, fields = {}) => {
       if (!death.aborted) this.logs.push({ server, atMs: clock.wallMs(), level, event, fields });
     });
-    const peers: Peers = {
-      call: async (endpoint, operation, request, call) => {
-        death.throwIfAborted();
-        return this.#timed(this.#deliver(server, nameOf(endpoint), operation, request), call);
-      },
-    };
-    return { clock: own, random: this.#newRandom(), telemetry, peers };
+    return { clock: own, random: this.#newRandom(), telemetry, peers: this.peersOf(server, death) };
   }
-
-  #timed<Answer>(answer: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
-    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
-    const aborted = (): void => reject(new Error("aborted"));
-    const timer = this.clock.schedule(timeoutMs, () => reject(new Error("timed out")));
-    if (signal?.aborted) aborted();
-    signal?.addEventListener("abort", aborted);
-    answer.then(resolve, reject);
-    return promise.finally(() => {
-      timer.cancel();
-      signal?.removeEventListener("abort", aborted);
-    });
-  }
-
-  async #deliver<Request, Answer>(
-    from: string,
-    to: string,
-    operation: PlainOperation<Request, Answer>,
-    request: Request,
-  ): Promise<Answer> {
-    const sent = { from, to, name: operation.name, atMs: this.clock.wallMs(), request };
-    this.calls.push(sent);
-    await this.#travel(from, to);
-    await this.intercept?.(sent);
-    const life = this.#lives.get(to);
-    if (life === undefined) throw new Error("connection refused");
-    const isDropped = (this.#drops.get(`${from} ${to}`) ?? 0) > 0;
-    if (isDropped) this.#drops.set(`${from} ${to}`, (this.#drops.get(`${from} ${to}`) ?? 0) - 1);
-    const lockd = operation.standby
-      ? ({ cluster: life.node } as unknown as Lockd)
-      : this.engine(to);
-    try {
-      return overWire(operation.answer, await operation.run(lockd, request, asServer(from)));
-    } finally {
-      await (isDropped ? never() : this.#travel(to, from));
-      await (life.death.signal.aborted ? Promise.reject(new Error("connection reset")) : undefined);
-    }
-  }
-
-  async #travel(from: string, to: string): Promise<void> {
-    if (this.#down.has(from) || this.#down.has(to)) throw new Error("host unreachable");
-    const ms = this.#delays.get(`${from} ${to}`) ?? 0;
-    if (ms > 0) await (ms === Infinity ? never() : pause(this.clock, ms));
-  }
-}
-
-function never(): Promise<never> {
-  return new Promise(() => {});
-}
-
-function overWire<T>(fields: Fields<T>, value: T): T {
-  return readMembers(fields, JSON.parse(JSON.stringify(writeMembers(fields, value))));
 }

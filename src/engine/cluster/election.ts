@@ -12,7 +12,7 @@ import { Grantor } from "./grantor.ts";
 import { Loop } from "./loop.ts";
 import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
 
-/** Spread of the first tries, so that servers which lose a leader together do not split the vote. */
+/** Spread of the first tries, so that servers do not split the vote after losing their leader. */
 const skewMsMax = 500;
 const backoffMs = { first: 500, most: 3_000 };
 /** Between looks of a server that cannot stand. */

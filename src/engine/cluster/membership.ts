@@ -40,7 +40,7 @@ export class Membership {
   readonly #leaves = new Turns();
   /** The other servers, by identity. */
   readonly #leases = new Map<string, Lease>();
-  /** The members that the store named when it was taken over, until they answer or their time ends. */
+  /** The members that the store named at the takeover, until they answer or their time ends. */
   readonly #former = new Map<string, Lease>();
   /** The members that each server named in its last answer. */
   readonly #answers = new Map<string, readonly string[]>();

@@ -13,6 +13,9 @@ import { callPeer, type NodeParts, reasonOf } from "./node-parts.ts";
 /** Milliseconds until an island registers with a member again: after a success, after a failure. */
 const registerMs = { again: 30_000, retry: 1_000 };
 
+/** Far above any real hash; the whole registry is one record. */
+const hashLengthMax = 256;
+
 type Verb = "register" | "unregister";
 
 interface Pair {
@@ -48,7 +51,7 @@ export class Registry {
     return this.#backends;
   }
 
-  /** Merges the registry in memory with that of the store, then calls `own`. @throws store errors */
+  /** Merges the registries in memory and in the store, then calls `own`. @throws store errors */
   begin(store: OwnedStore, own: () => void): Promise<void> {
     const { self, clock } = this.#parts;
     return this.#writes.take(async () => {
@@ -221,6 +224,9 @@ function changed(list: api.Registry, verb: Verb, pair: Pair, updatedAtMs: number
 function checkPair(request: api.RegisterRequest): Pair {
   const backendHash = request.backendHash?.trim() ?? "";
   if (backendHash === "") throw failure("missing_backend_hash", "backend_hash is required");
+  if (backendHash.length > hashLengthMax) {
+    throw failure("invalid_backend_hash", `backend_hash has over ${hashLengthMax} characters`);
+  }
   if (!request.endpoint?.trim()) throw failure("missing_endpoint", "endpoint is required");
   const endpoint = normalEndpoint(request.endpoint);
   if (endpoint === undefined) throw failure("invalid_endpoint", `endpoint must be ${endpointRule}`);

@@ -73,11 +73,12 @@ export class ServerNode implements ClusterNode {
     return this.#started;
   }
 
-  /** Gives up the lead and leaves, as far as the others answer within two seconds. Never rejects. */
+  /** Gives up the lead and leaves, as far as the others answer in two seconds. Never rejects. */
   stop(): Promise<void> {
     const { clock, ended } = this.#parts;
-    const farewell = () =>
-      Promise.all([this.#election.stepDown("the server stops"), this.#membership.depart()]);
+    // One that could not start may be the second of its identity, and must not remove the first.
+    const depart = () => this.#started && this.#membership.depart();
+    const farewell = () => Promise.all([this.#election.stepDown("the server stops"), depart()]);
     this.#stopped ??= within(clock, farewellMsMax, farewell(), ended).then(() => this.abort());
     return this.#stopped;
   }
@@ -103,7 +104,8 @@ export class ServerNode implements ClusterNode {
       ended.addEventListener("abort", giveUp, { once: true });
       kept.store = store;
       this.#listener = changed;
-      this.#membership.begin(members);
+      // A copy of a store that was alone must not turn up among the servers of its original.
+      this.#membership.begin(island.status().config?.islands.length === 1 ? [] : members);
       this.#election.begin(term);
     });
     if (this.#membership.isAlone) await this.#election.loop.once();

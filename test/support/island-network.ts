@@ -1,0 +1,135 @@
+/** The network between the servers of `islands.ts`, and its faults. */
+import type { Cluster } from "../../src/api/cluster.ts";
+import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
+import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
+import type { PlainOperation } from "../../src/api/operations/operation.ts";
+import { pause } from "../../src/engine/ports/clock.ts";
+import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
+import { readMembers } from "../../src/http/read-answer.ts";
+import { ManualClock } from "./manual-clock.ts";
+
+export interface SentCall {
+  readonly from: string;
+  readonly to: string;
+  /** The operation's name. */
+  readonly name: string;
+  readonly atMs: number;
+  readonly request: unknown;
+}
+
+export interface Listener {
+  readonly cluster: Cluster;
+  readonly death: AbortSignal;
+  /** @throws node_passive */
+  engine(): Lockd;
+}
+
+export const endpointOf = (name: string): string => `https://${name}.test`;
+export const nameOf = (endpoint: string): string => new URL(endpoint).hostname.replace(".test", "");
+
+/** A call that is made with the server's certificate. */
+export function asServer(name: string): LockdCall {
+  return { caller: { identity: `CN=${name}`, nodeId: `node-${name}`, require: () => {} } };
+}
+
+export abstract class IslandNetwork {
+  readonly clock = new ManualClock();
+  readonly calls: SentCall[] = [];
+  /** Called before each delivery; what it throws is the call's failure. */
+  intercept: ((call: SentCall) => void | Promise<void>) | undefined;
+  readonly #down = new Set<string>();
+  readonly #delays = new Map<string, number>();
+  readonly #drops = new Map<string, number>();
+
+  /** Calls from and to a server fail at once, until `heal`. "witness" names the witness. */
+  down(name: string): void {
+    this.#down.add(name);
+  }
+
+  /** Whatever these two send each other is lost. */
+  cut(a: string, b: string): void {
+    this.delay(a, b, Infinity);
+    this.delay(b, a, Infinity);
+  }
+
+  /** Requests and answers from one to the other take this long. */
+  delay(from: string, to: string, ms: number): void {
+    this.#delays.set(`${from} ${to}`, ms);
+  }
+
+  /** The next `count` calls take effect, and their answers are lost. */
+  dropResponse(from: string, to: string, count = 1): void {
+    this.#drops.set(`${from} ${to}`, count);
+  }
+
+  heal(): void {
+    for (const faults of [this.#down, this.#delays, this.#drops]) faults.clear();
+  }
+
+  protected abstract listener(name: string): Listener | undefined;
+
+  protected isDown(name: string): boolean {
+    return this.#down.has(name);
+  }
+
+  protected peersOf(server: string, death: AbortSignal): Peers {
+    return {
+      call: async (endpoint, operation, request, call) => {
+        death.throwIfAborted();
+        return this.#timed(this.#deliver(server, nameOf(endpoint), operation, request), call);
+      },
+    };
+  }
+
+  #timed<Answer>(answer: Promise<Answer>, { timeoutMs, signal }: PeerCall): Promise<Answer> {
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const aborted = (): void => reject(new Error("aborted"));
+    const timer = this.clock.schedule(timeoutMs, () => reject(new Error("timed out")));
+    if (signal?.aborted) aborted();
+    signal?.addEventListener("abort", aborted);
+    answer.then(resolve, reject);
+    return promise.finally(() => {
+      timer.cancel();
+      signal?.removeEventListener("abort", aborted);
+    });
+  }
+
+  async #deliver<Request, Answer>(
+    from: string,
+    to: string,
+    operation: PlainOperation<Request, Answer>,
+    request: Request,
+  ): Promise<Answer> {
+    const sent = { from, to, name: operation.name, atMs: this.clock.wallMs(), request };
+    this.calls.push(sent);
+    await this.#travel(from, to);
+    await this.intercept?.(sent);
+    const life = this.listener(to);
+    if (life === undefined) throw new Error("connection refused");
+    const isDropped = (this.#drops.get(`${from} ${to}`) ?? 0) > 0;
+    if (isDropped) this.#drops.set(`${from} ${to}`, (this.#drops.get(`${from} ${to}`) ?? 0) - 1);
+    const lockd = operation.standby
+      ? ({ cluster: life.cluster } as unknown as Lockd)
+      : life.engine();
+    try {
+      return overWire(operation.answer, await operation.run(lockd, request, asServer(from)));
+    } finally {
+      await (isDropped ? never() : this.#travel(to, from));
+      await (life.death.aborted ? Promise.reject(new Error("connection reset")) : undefined);
+    }
+  }
+
+  async #travel(from: string, to: string): Promise<void> {
+    if (this.#down.has(from) || this.#down.has(to)) throw new Error("host unreachable");
+    const ms = this.#delays.get(`${from} ${to}`) ?? 0;
+    if (ms > 0) await (ms === Infinity ? never() : pause(this.clock, ms));
+  }
+}
+
+function never(): Promise<never> {
+  return new Promise(() => {});
+}
+
+function overWire<T>(fields: Fields<T>, value: T): T {
+  return readMembers(fields, JSON.parse(JSON.stringify(writeMembers(fields, value))));
+}
