@@ -170,7 +170,7 @@ test("after the quorum was lost, a new leader commits what was pending", async (
   const rig = await Islands.founded({ servers: ["a1", "a2", "b1", "b2"], witness: true });
   const { txnId, commitOn } = await staged(rig, ["a1", "b1"]);
   const tcTerm = termOf(rig, "a1");
-  const apply = () => rig.run(rig.engine("b1").transactions.commit({ txnId, tcTerm }));
+  const apply = () => rig.run(rig.engine("b1").transactions.apply("commit", { txnId, tcTerm }));
   for (const name of ["a2", "b2"]) rig.abort(name);
   await rig.until(() => rig.running.every((name) => !rig.node(name).liveLeader()), 2_100);
   await expect(commitOn("a1")).rejects.toMatchObject({ code: "tc_unavailable" });
