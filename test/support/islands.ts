@@ -12,7 +12,7 @@ import type { ClusterHooks } from "../../src/engine/cluster/node-parts.ts";
 import { ServerNode } from "../../src/engine/cluster/server-node.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
-import type { Clock } from "../../src/engine/ports/clock.ts";
+import type { Clock, Instant } from "../../src/engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
@@ -39,6 +39,8 @@ export interface IslandsOptions {
   /** The leader's lease; default 2 s, so a membership lasts 6 s. */
   readonly leaseMs?: number;
   readonly seed?: number;
+  /** By how much a server's wall clock is ahead. */
+  readonly skewMs?: (name: string) => number;
   readonly hooks?: (name: string) => ClusterHooks;
   readonly island?: (name: string) => Partial<IslandOptions>;
   readonly engine?: Partial<EngineOptions>;
@@ -296,7 +298,7 @@ export class Islands extends IslandNetwork {
   #portsOf(server: string, death: AbortSignal): Life["ports"] {
     const { clock } = this;
     const own: Clock = {
-      wallMs: () => clock.wallMs(),
+      wallMs: () => (clock.wallMs() + (this.#options.skewMs?.(server) ?? 0)) as Instant,
       monotonicMs: () => clock.monotonicMs(),
       schedule: (ms, run) => clock.schedule(ms, () => death.aborted || run()),
     };

@@ -143,7 +143,7 @@ export class Election {
       const info = await this.#call(endpoint, clusterCalls.leader, {}).catch(() => undefined);
       if (info === undefined || isOver) return;
       highest = Math.max(highest, info.term ?? 0);
-      if (this.grantor.follow(info)) found.resolve();
+      if (this.grantor.follow(info, endpoint)) found.resolve();
     };
     await Promise.race([found.promise, Promise.all(this.#others(peers).map(ask))]);
     isOver = true;

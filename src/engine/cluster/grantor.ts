@@ -70,18 +70,16 @@ export class Grantor {
     return { released: true };
   }
 
-  /** Adopts the leader that another server names; true if there is a live one then. */
-  follow({
-    leaderId: id = "",
-    leaderEndpoint,
-    term = 0,
-    expiresAtMs = 0,
-  }: api.LeaderInfo): boolean {
+  /** Adopts the leader that the server at `source` names; true if there is a live one then. */
+  follow(info: api.LeaderInfo, source: string): boolean {
     const { clock, leaseMs } = this.#parts;
+    const { leaderId: id = "", term = 0, expiresAtMs = 0 } = info;
     if (id === this.#givenUp?.id && term === this.#givenUp.term) return false;
-    // The other's clock may be ahead.
-    const untilMs = this.#nowMs + Math.min(leaseMs, expiresAtMs - clock.wallMs());
-    const endpoint = normalEndpoint(leaderEndpoint ?? "") ?? "";
+    const endpoint = normalEndpoint(info.leaderEndpoint ?? "") ?? "";
+    // The two clocks may differ. A server names itself only while it leads, and renews soon.
+    const leastMs = endpoint === source ? leaseMs / 2 : 0;
+    const restMs = Math.max(leastMs, Math.min(leaseMs, expiresAtMs - clock.wallMs()));
+    const untilMs = this.#nowMs + restMs;
     this.#take(table.followed(this.#grant, { id, endpoint, term, untilMs }, this.#nowMs));
     return this.restMs > 0 && this.#grant.isObserved;
   }

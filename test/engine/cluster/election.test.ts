@@ -132,6 +132,18 @@ test("a restart of the leader or of its only peer needs no election", async () =
   }
 });
 
+test.each([3_600_000, -3_600_000])("a clock that is off by %i ms delays nothing", async (ms) => {
+  const rig = await Islands.founded({ servers: three, skewMs: (name) => (name === "c1" ? ms : 0) });
+  const [leader, term] = [await rig.elected(), termOf(rig, "a1")];
+  rig.abort("c1");
+  await rig.run(rig.start("c1"));
+  await rig.elected(three, 1_000);
+  await rig.clock.advance(5_000);
+  expect([rig.leader(), termOf(rig, "c1")]).toEqual([leader, term]);
+  rig.abort(leader);
+  await rig.elected(rig.running, 6_000);
+});
+
 test("a leader that loses its store steps down, and a standby never leads", async () => {
   const rig = await Islands.founded({ servers: ["a2", "a1"] });
   const term = termOf(rig, "a1");
