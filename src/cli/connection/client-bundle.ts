@@ -10,7 +10,7 @@ import { readCredentials } from "../../security/client-credentials.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { clientValue, expandHome, knownConfigDirectory, type LoadedConfig } from "./config-file.ts";
-import type { ConnectInput, Mode } from "./connect.ts";
+import { type ConnectInput, islandNames, type Mode } from "./connect.ts";
 import { addedNames } from "./hand-off.ts";
 
 type ClientRole = Exclude<Role, "server">;
@@ -72,7 +72,15 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
   const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
   const variable = "LOCKD_CLIENT_BUNDLE";
   // What an earlier `acquire` or an enclosing `run` exported is not meant for every island.
-  const isOfOtherServer = island !== undefined && addedNames(env).includes(variable);
+  const isOfOtherServer =
+    (island !== undefined || context?.typed === true) &&
+    mode.kind === "server" &&
+    mode.endpoints !== env.LOCKD_CLIENT_SERVER &&
+    (addedNames(env).includes(variable) ||
+      islandNames(config).some((name) => {
+        const own = configured(`islands.${name}.bundle`)?.file;
+        return own !== undefined && own === env[variable] && env.LOCKD_CLIENT_SERVER !== undefined;
+      }));
   return (
     given(flags.bundle, "--bundle") ??
     (mode.source === `${context?.source} ${context?.name}` ? ofContext : undefined) ??

@@ -1,0 +1,82 @@
+/** Islands by their names: those under `client.islands` in the config file, and contexts. */
+import { nearest } from "../suggestion.ts";
+import { UsageError } from "../usage-error.ts";
+import { clientValue, type LoadedConfig } from "./config-file.ts";
+import {
+  type ConnectInput,
+  type Connection,
+  clientConfig,
+  connect,
+  islandNames,
+} from "./connect.ts";
+import { readContexts } from "./contexts.ts";
+
+export interface NamedIsland {
+  readonly name: string;
+  /** The flag that selects it. */
+  readonly flag: "island" | "context";
+  /** Separated by commas; undefined for a context that names a store. */
+  readonly endpoints: string | undefined;
+  /** Only where the config file gives it. */
+  readonly backendHash: string | undefined;
+  readonly hasBundle: boolean;
+}
+
+/** The config file's first; a context of the same name, or without a place, is left out. */
+export function namedIslands(config: LoadedConfig, env: NodeJS.ProcessEnv): readonly NamedIsland[] {
+  const configured = (name: string) => ({
+    endpoints: clientValue(config, `islands.${name}.server`),
+    backendHash: clientValue(config, `islands.${name}.backend-hash`),
+    hasBundle: clientValue(config, `islands.${name}.bundle`) !== undefined,
+  });
+  const names = islandNames(config);
+  const all = names.map((name): NamedIsland => ({ name, flag: "island", ...configured(name) }));
+  for (const [name, { server, island, store, bundle }] of readContexts(env).contexts) {
+    if (names.includes(name) || (server ?? island ?? store) === undefined) continue;
+    const own = { endpoints: server, backendHash: undefined, hasBundle: false };
+    const place = island === undefined ? own : configured(island);
+    const hasBundle = place.hasBundle || bundle !== undefined;
+    all.push({ name, flag: "context", ...place, hasBundle });
+  }
+  return all;
+}
+
+/** @throws UsageError for an unknown name, suggesting the closest one */
+export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsland {
+  const found = all.find((one) => one.name === name);
+  if (found !== undefined) return found;
+  const near = nearest(
+    name,
+    all.map((one) => one.name),
+  );
+  const hint = near === undefined ? "" : `; did you mean "${near}"?`;
+  throw new UsageError(
+    `island "${name}" is not in the config file (client.islands.${name}.server), ` +
+      `and is no context${hint}`,
+  );
+}
+
+/** The flags that say where a command connects. */
+const placeFlags = ["server", "island", "context", "store", "inline"] as const;
+
+/** `input` with that island in place of its own. A typed bundle serves islands that name none. */
+export function islandInput(input: ConnectInput, island: NamedIsland): ConnectInput {
+  const { name, flag, hasBundle } = island;
+  const replaced: readonly string[] = hasBundle ? [...placeFlags, "bundle"] : placeFlags;
+  const flags = Object.entries(input.flags).filter(([given]) => !replaced.includes(given));
+  const typed = [...input.typed].filter((given) => !replaced.includes(given));
+  return {
+    ...input,
+    flags: { ...Object.fromEntries(flags), [flag]: name },
+    typed: new Set([...typed, flag]),
+  };
+}
+
+/**
+ * Connects to the island of that name, wherever the command itself connects. The caller closes it.
+ * @throws UsageError for an unknown name
+ */
+export async function connectIsland(input: ConnectInput, name: string): Promise<Connection> {
+  const all = namedIslands(await clientConfig(input), input.env);
+  return await connect(islandInput(input, knownIsland(all, name)));
+}
