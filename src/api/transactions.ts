@@ -46,6 +46,8 @@ export interface TxnResult {
   readonly txnId: string;
   /** The recorded state; differs from the requested one if an earlier decision stands. */
   readonly state: TxnState;
+  /** Between servers, while it is pending: the latest deadline that the leader knows. */
+  readonly expiresAtUnix?: number | undefined;
 }
 
 export interface TxnParticipantStatus {

@@ -14,6 +14,7 @@ import {
   checkProposals,
   checkVotes,
 } from "./checked-votes.ts";
+import { forgotten } from "./refusals.ts";
 import {
   begun,
   informed,
@@ -235,10 +236,6 @@ export class Book {
 
 function noStanding(): Error {
   return failure("tc_unavailable", "this store has no place among the voters");
-}
-
-export function forgotten(txnId: string): Error {
-  return failure("txn_not_found", `transaction ${txnId} is too old; its outcome is forgotten`);
 }
 
 function pageOf({ joinsFrom, votesFrom, pass, votedEpoch }: Standing) {

@@ -1,12 +1,8 @@
 /** What an engine answers about cluster and islands when no server with `--self` runs it. */
 import type { Cluster } from "../../api/cluster.ts";
-import { failure } from "../../api/errors.ts";
 import type { Islands } from "../../api/islands.ts";
+import { notAnIsland } from "./refusals.ts";
 import type { VoteRecords } from "./vote-records.ts";
-
-export function notAnIsland(): Error {
-  return failure("tc_unavailable", "this is no server with --self, so it reaches no other island");
-}
 
 const refuse = (): Promise<never> => Promise.reject(notAnIsland());
 

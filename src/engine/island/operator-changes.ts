@@ -5,7 +5,7 @@ import { highest } from "./ballots.ts";
 import { checkOutcomes } from "./checked-votes.ts";
 import { pagesOf } from "./handover.ts";
 import type { IslandParts } from "./island-parts.ts";
-import { notFounded } from "./proposer.ts";
+import { noLeader, notFounded, notLeader } from "./refusals.ts";
 import { informed, isOlder } from "./standing.ts";
 import type { Steward, StewardParts } from "./steward.ts";
 import { votesPerPlanMax } from "./vote-records.ts";
@@ -199,20 +199,4 @@ export class OperatorChanges {
       return change(this.#parts.standing().config ?? config).finally(() => this.#steward.wake());
     });
   }
-}
-
-export function noLeader(): Error {
-  return failure("tc_unavailable", "no leader is elected at the moment", { retryAfterMs: 1_000 });
-}
-
-export function notLeader(leaderEndpoint: string, cause?: unknown): Error {
-  const detail =
-    cause === undefined
-      ? `${leaderEndpoint} leads`
-      : `the leader ${leaderEndpoint} does not answer`;
-  return failure("tc_not_leader", detail, {
-    leaderEndpoint,
-    cause,
-    outcomeUnknown: cause !== undefined,
-  });
 }

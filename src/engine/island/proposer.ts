@@ -3,9 +3,9 @@ import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { pause } from "../ports/clock.ts";
 import { ballotAbove, firstBallot, highest, isYes } from "./ballots.ts";
-import { forgotten } from "./book.ts";
 import type { Directory } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";
+import { forgotten, notFounded } from "./refusals.ts";
 import { patienceMs, VoteLine } from "./vote-line.ts";
 import { majorityOf, nameOf } from "./voters.ts";
 
@@ -235,11 +235,6 @@ export class Proposer {
     if (config !== undefined) return config;
     throw notFounded();
   }
-}
-
-export function notFounded(): LockdError {
-  const detail = "this island belongs to no cluster yet; every server of --join has to answer once";
-  return failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
 }
 
 function isVotersChanged(error: unknown): boolean {

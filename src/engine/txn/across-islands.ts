@@ -6,7 +6,7 @@ import { toOperate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
 import { Island } from "../island/island.ts";
 import { noIslands } from "../island/no-island.ts";
-import { noLeader } from "../island/operator-changes.ts";
+import { noLeader } from "../island/refusals.ts";
 import { Chaser } from "./chaser.ts";
 import { checkDecide } from "./checked-txn.ts";
 import type { Coordinator, Settled } from "./coordinator.ts";
@@ -149,7 +149,7 @@ export class AcrossIslands {
   }
 }
 
-function resultOf(txnId: string, { state, error }: Settled): api.TxnResult {
+function resultOf(txnId: string, { state, error, expiresAtUnix }: Settled): api.TxnResult {
   if (error !== undefined) throw error;
-  return { txnId, state };
+  return expiresAtUnix === undefined ? { txnId, state } : { txnId, state, expiresAtUnix };
 }

@@ -8,6 +8,7 @@ import { isOlder } from "../island/standing.ts";
 import { isAlone } from "../island/voters.ts";
 import type { View } from "../records/decision.ts";
 import { conflict } from "./decide-txn.ts";
+import { forward, routeOf } from "./to-leader.ts";
 import type { TxnParts } from "./txn-parts.ts";
 import type { Participant, TxnView } from "./txn-record.ts";
 
@@ -90,13 +91,13 @@ export class SharedJoins {
    */
   joining(view: View, announcement: Announcement, isRenewal: boolean): () => void {
     const { txnId, expiresAtUnix } = announcement;
-    const { island, shared, meter } = this.#parts();
+    const { island, meter } = this.#parts();
     const here = island();
     if (!isRenewal) this.refuseClosed(view, txnId);
     if (here === undefined) return () => {};
     const said = this.#announced.get(txnId);
     if (!isRenewal) {
-      const { term, leader } = shared().route(here);
+      const { term, leader } = routeOf(here);
       if (leader !== undefined && said?.term !== term) throw new Unannounced(announcement);
     }
     return () => {
@@ -124,12 +125,11 @@ export class SharedJoins {
 
   async #announce(announcement: Announcement): Promise<void> {
     const { txnId, participants, expiresAtUnix } = announcement;
-    const { island, shared } = this.#parts();
-    const here = island();
+    const here = this.#parts().island();
     if (here === undefined) return;
-    const { term, leader } = shared().route(here);
+    const { term, leader } = routeOf(here);
     if (leader === undefined) return;
-    await shared().forward(here, leader, { txnId, participants, expiresAtUnix, state: "pending" });
+    await forward(here, leader, { txnId, participants, expiresAtUnix, state: "pending" });
     if (this.#announced.size >= announcedMax) this.#announced.clear();
     this.#announced.set(txnId, { term, expiresAtUnix });
   }

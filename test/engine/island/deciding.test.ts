@@ -279,6 +279,27 @@ describe("leases and messages", () => {
     },
   );
 
+  test.each(["leader", "other"] as const)(
+    "a message sent at the %s waits as long as a lease elsewhere lasts",
+    async (who) => {
+      const rig = await Islands.founded({
+        servers: ["a1", "b1"],
+        engine: { defaultTtlSeconds: 5 },
+      });
+      const { leader, other } = await roles(rig);
+      const [sender, holder] = who === "leader" ? [leader, other] : [other, leader];
+      const [txnId, abandoned] = [rig.txnId(), rig.txnId()];
+      const { queues, transactions } = rig.engine(sender);
+      await stage(rig, holder, txnId, { ttlSeconds: 40 });
+      for (const id of [txnId, abandoned])
+        await rig.run(queues.enqueue({ queue: "out", txnId: id }, Buffer.from("x")));
+      await rig.clock.advance(30_000);
+      expect((await transactions.list({})).transactions).toMatchObject([{ txnId, inDoubt: false }]);
+      expect(await decide(rig, holder, txnId, "commit")).toBe("commit");
+      expect((await queues.stats({ queue: "out" })).available).toBe(true);
+    },
+  );
+
   test("a bound delivery goes to nobody else until the outcome is known", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"] });
     const { queues } = rig.engine("b1");
