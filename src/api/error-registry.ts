@@ -238,6 +238,11 @@ export const errorRegistry = {
   // Never on the wire: client, command line, embedding.
   usage: local(exitCodes.usage, "the command line is wrong", "see --help"),
   invalid_option: local(exitCodes.usage, "an option has an impossible value", "see the docs"),
+  not_one_cluster: local(
+    exitCodes.usage,
+    "the stores of a transaction over islands are not servers of one cluster",
+    "serve each with --self and a common --join list; see `lockd tc list`",
+  ),
   invalid_store: local(
     exitCodes.usage,
     "the store URL is wrong",

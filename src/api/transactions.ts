@@ -33,7 +33,7 @@ export interface DecideRequest {
   readonly txnLocal?: boolean | undefined;
   /** "1" from a server to its leader, which does not pass the request on. */
   readonly forwarded?: string | undefined;
-  /** Between servers: the request is refused by an island of another cluster. */
+  /** The request is refused by any store but an island of this cluster. */
   readonly clusterId?: string | undefined;
 }
 

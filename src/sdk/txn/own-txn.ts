@@ -4,13 +4,22 @@
  * the decision is recorded but not yet applied everywhere.
  */
 import type { CarrierCall } from "../../api/carrier-call.ts";
-import { LockdApiError, LockdTransportError } from "../../api/errors.ts";
+import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import type { KeyAddress } from "../../api/lockd.ts";
 import type { DecideRequest, Transactions, TxnState } from "../../api/transactions.ts";
 import { updatePauseMs } from "../../host/backoff.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
 import { encodeXid } from "../../ids/xid.ts";
 import { isTransient } from "../call-options.ts";
+import type { ClusterMember } from "./one-cluster.ts";
+
+/** Milliseconds for a commit over islands, which may have to wait for a new leader. */
+export const islandsCommitMsMax = 90_000;
+
+/** Milliseconds without an answer after which the other islands are asked too. */
+const askOthersMs = 2_000;
 
 export interface SureDecision {
   readonly transactions: Transactions;
@@ -35,13 +44,101 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
       const { state } = await transactions.decide(request, limited);
       if (state !== "pending") return state;
     } catch (error) {
-      const isOpen = error instanceof LockdApiError && openCodes.has(error.code);
-      if (!isOpen && !isTransient(error)) throw error;
+      if (!mayPass(error)) throw error;
       const pauseMs = updatePauseMs(retry);
       if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
       await pause(clock, pauseMs, undefined);
     }
   }
+}
+
+/** What one island holds of a transaction. */
+export interface IslandPart {
+  readonly transactions: Transactions;
+  /** From `OneCluster.admit`. */
+  readonly member: ClusterMember;
+  /** At least one of those that have something staged, and all keys that are to be released. */
+  readonly participants: readonly KeyAddress[];
+}
+
+export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "msMax"> {
+  readonly txnId: string;
+  readonly state: Outcome;
+  /** The first one is asked first. */
+  readonly parts: readonly IslandPart[];
+}
+
+/**
+ * As `decideSurely`, for a transaction over islands. A request that has no answer yet is left open
+ * while other islands are asked: it may be waiting for a participant that is away.
+ * @throws LockdTransportError with `outcomeUnknown`; any other error means that all refused to ask
+ */
+export async function decideOverIslands(decision: IslandsDecision): Promise<Outcome> {
+  const { clock, parts, txnId, state } = decision;
+  const [over, first] = [new AbortController(), new AbortController()];
+  const asking: Asking = { ...decision, signal: over.signal, failures: [], first };
+  const timer = clock.schedule(decision.msMax, () => over.abort());
+  const turn = pause(clock, askOthersMs, AbortSignal.any([over.signal, first.signal]));
+  const othersTurn = turn.catch(() => {});
+  try {
+    return await Promise.any(
+      parts.map(async (part, index) => {
+        if (index > 0) await othersTurn;
+        return await askIsland(part, asking);
+      }),
+    );
+  } catch {
+    const { failures } = asking;
+    if (!over.signal.aborted && failures.every(isRefusal)) throw failures[0];
+    throw outcomeUnknownError({ txnId, state }, failures.at(-1));
+  } finally {
+    timer.cancel();
+    over.abort();
+  }
+}
+
+interface Asking extends IslandsDecision {
+  /** Aborts when the time is up, or another island has answered. */
+  readonly signal: AbortSignal;
+  /** Aborted by the first failure. */
+  readonly first: AbortController;
+  readonly failures: unknown[];
+}
+
+async function askIsland({ transactions, member }: IslandPart, asking: Asking): Promise<Outcome> {
+  const { txnId, state, parts, clock, call, signal, msMax } = asking;
+  // A new leader knows of no participant that the request does not name.
+  const participants = parts.flatMap(({ participants, member: { backendHash } }) =>
+    participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
+  );
+  // The cluster's id keeps a store that was emptied or replaced meanwhile from answering alone.
+  const request = { txnId, state, participants, txnLocal: false, clusterId: member.clusterId };
+  for (let retry = 1; ; retry += 1) {
+    signal.throwIfAborted();
+    try {
+      const answer = await transactions.decide(request, { ...call, signal, timeoutMs: msMax });
+      if (answer.state !== "pending") return answer.state;
+    } catch (error) {
+      const code = error instanceof LockdApiError ? error.code : undefined;
+      if (code === "txn_fanout_failed") return state;
+      if (code === "txn_conflict") return state === "commit" ? "rollback" : "commit";
+      signal.throwIfAborted();
+      asking.failures.push(error);
+      asking.first.abort();
+      if (!mayPass(error)) throw error;
+    }
+    await pause(clock, updatePauseMs(retry), signal);
+  }
+}
+
+/** True if the request surely did not reach the voters. */
+function isRefusal(error: unknown): boolean {
+  if (!(error instanceof LockdError) || error.outcomeUnknown) return false;
+  return error instanceof LockdApiError && [400, 401, 403].includes(error.status);
+}
+
+function mayPass(error: unknown): boolean {
+  return isTransient(error) || (error instanceof LockdApiError && openCodes.has(error.code));
 }
 
 /** Codes that leave the outcome open, although their status is not 5xx. */
