@@ -70,7 +70,7 @@ test("nothing changes while a member is down; it does once that is back, or out"
   expect(having(rig)).toEqual(["a1", "b1"]);
 });
 
-test("a failure after the checks is undone where something was changed, and only there", async () => {
+test("a failure after the checks is undone, only where something was changed", async () => {
   const rig = await Islands.founded({ servers: [...three, "d1"] });
   await rig.node("d1").register({ ...pair, replicate: "1" });
   rig.intercept = ({ name, to }) => {
