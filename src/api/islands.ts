@@ -65,7 +65,7 @@ export interface TxnOutcome {
 export interface VoteRequest {
   readonly storeId?: string | undefined;
   readonly epoch?: number | undefined;
-  /** With it, `told` counts on every island of that cluster, whatever its store id. */
+  /** With it, no other cluster's store votes, and `told` counts whatever the store's id is. */
   readonly clusterId?: string | undefined;
   readonly votes?: readonly TxnProposal[] | undefined;
   readonly told?: readonly TxnOutcome[] | undefined;

@@ -88,7 +88,7 @@ export class Proposer {
       isFirst: false,
       config: () => config,
       asking: (_, next) => async (voter) => {
-        const request = { storeId: voter.storeId, epoch: config.epoch, next };
+        const request = { ...addressed(voter, config), next };
         const { next: vote } = await this.#directory.storeOf(voter).vote(request);
         if (vote === undefined) throw failure("tc_unavailable", "it ignored the question");
         return vote;
@@ -99,9 +99,7 @@ export class Proposer {
   /** Resolves once a majority of `config` has accepted the mark. @throws tc_unavailable */
   async acceptMark(config: api.VoterConfig, votesFrom: number): Promise<void> {
     const ask: Ask<never> = async (voter) => {
-      await this.#directory
-        .storeOf(voter)
-        .vote({ storeId: voter.storeId, epoch: config.epoch, votesFrom });
+      await this.#directory.storeOf(voter).vote({ ...addressed(voter, config), votesFrom });
       return { promised: firstBallot };
     };
     const round = await this.#round(config, ask, () => true);
@@ -235,6 +233,10 @@ export class Proposer {
     if (config !== undefined) return config;
     throw notFounded();
   }
+}
+
+function addressed({ storeId }: api.Voter, { clusterId, epoch }: api.VoterConfig): api.VoteRequest {
+  return { storeId, clusterId, epoch };
 }
 
 function isVotersChanged(error: unknown): boolean {

@@ -1,6 +1,6 @@
 /** A store's place among the voters, and every way in which it changes. Pure. */
 import { failure, type LockdError } from "../../api/errors.ts";
-import type { Marks, Vote, VoterConfig } from "../../api/islands.ts";
+import type { Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts";
 import { noVote } from "./ballots.ts";
 import { founding, isAlone, isAmong, isVoting } from "./voters.ts";
 
@@ -145,12 +145,13 @@ export function unfounded(standing: Standing, newId: string): Standing {
 /** Why the store must not vote on this request; undefined if it may. */
 export function refusal(
   standing: Standing,
-  {
-    storeId,
-    epoch,
-  }: { readonly storeId?: string | undefined; readonly epoch?: number | undefined },
+  { storeId, clusterId, epoch }: Pick<VoteRequest, "storeId" | "clusterId" | "epoch">,
 ): LockdError | undefined {
   if (storeId !== standing.storeId) return notHere(standing, `is not store ${storeId}`);
+  // Rival founders name the same store in the same epoch.
+  if (clusterId !== undefined && clusterId !== standing.config?.clusterId) {
+    return notHere(standing, "belongs to another cluster");
+  }
   if (epoch === standing.config?.epoch && isVoting(standing)) return undefined;
   return notHere(standing, `does not vote in epoch ${epoch}`);
 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import type { TxnVote, Voter } from "../../../src/api/islands.ts";
 import { Book } from "../../../src/engine/island/book.ts";
-import { admitted, begun, informed, opened } from "../../../src/engine/island/standing.ts";
+import { admitted, begun, informed, opened, refusal } from "../../../src/engine/island/standing.ts";
 import { VoteRecords } from "../../../src/engine/island/vote-records.ts";
 import { founding, recovered, successor } from "../../../src/engine/island/voters.ts";
 import { Records } from "../../../src/engine/records/records.ts";
@@ -17,6 +17,12 @@ function voting({ storeId, backendHash }: Voter) {
   const opening = { place: "", backendHash, isRestored: false, isOnly: false, newId: storeId };
   return begun(informed(opened(undefined, opening), first), first);
 }
+
+it("a voter refuses a rival founder that names it in the same epoch", () => {
+  const request = { storeId: "b", epoch: 1, clusterId: first.clusterId };
+  expect(refusal(voting(b), request)).toBeUndefined();
+  expect(refusal(voting(b), { ...request, clusterId: "c" })?.message).toMatch(/another cluster/);
+});
 
 describe("after a recovery", () => {
   const anew = recovered(first, [c]);
