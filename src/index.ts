@@ -17,9 +17,11 @@ import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts"
 import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
 import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
+export type * as clusterWire from "./api/cluster.ts";
 export { isValidCorrelationId } from "./api/correlation-id.ts";
 export type { BundleOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
+export type * as islandsWire from "./api/islands.ts";
 export type * as wire from "./api/lockd.ts";
 export type { Lockd } from "./api/lockd.ts";
 export type * as queueWire from "./api/queues.ts";
@@ -45,6 +47,7 @@ export type * from "./sdk/observation/observation-types.ts";
 export type * from "./sdk/query/query-types.ts";
 export { runConsumers, startConsumers } from "./sdk/queue/consumer-group.ts";
 export type * from "./sdk/queue/queue-types.ts";
+export type { TcApi } from "./sdk/txn/tc-calls.ts";
 export type * from "./sdk/txn/txn-types.ts";
 export type * from "./sdk/types.ts";
 export { loadBundle } from "./security/client-credentials.ts";

@@ -30,14 +30,14 @@ export async function acquireLease(
   const call = { ...noting, backoff: given.backoff };
   const ttlSeconds = wireSeconds("ttlMs", given.ttlMs);
   checkOwner(given.owner, "acquire");
-  const { key, namespace = client.namespace, owner, ifNotExists, txnId } = given;
+  const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = given;
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
   const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
   const startedMs = clock.monotonicMs();
   try {
-    const asked = { ...request, blockSeconds: wait, returnState };
+    const asked = { ...request, txnLocal, blockSeconds: wait, returnState };
     const { state, ...result } = await lockd.acquire(asked, call);
     const sentAt = Math.max(startedMs, clock.monotonicMs() - answerMsMax);
     const hold = heldSince(sentAt, ttlSeconds * 1_000);

@@ -123,6 +123,7 @@ export function txnInfo(txn: TxnSummary): TxnInfo {
     updatedAt: dateOf(txn.updatedAtUnix),
     expiresAt: dateOf(txn.expiresAtUnix),
     inDoubt: txn.inDoubt,
+    shared: txn.shared === true,
   };
 }
 

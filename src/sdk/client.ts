@@ -16,6 +16,7 @@ import type { ExtendingCarrier } from "./queue/extending-thread.ts";
 import { Session } from "./session.ts";
 import { documentOf } from "./state-calls.ts";
 import { runTransaction } from "./txn/run-transaction.ts";
+import { tcCalls } from "./txn/tc-calls.ts";
 import { txnCalls } from "./txn/txn-calls.ts";
 import type {
   AcquireRequest,
@@ -44,6 +45,7 @@ export function clientOver(
 class Client extends QueryCalls implements LockdClient {
   readonly observation = observationOf(this);
   readonly txn = txnCalls(this);
+  readonly tc = tcCalls(this);
   readonly transaction: LockdClient["transaction"] = (work, o) => runTransaction(this, work, o);
 
   useNamespace(ns: string): void {

@@ -5,6 +5,7 @@ import type { CommonOptions, ServerOptions } from "../host/client-ports.ts";
 import type { ObservationMethods } from "./observation/observation-types.ts";
 import type { QueryMethods } from "./query/query-types.ts";
 import type { QueueClient } from "./queue/queue-types.ts";
+import type { TcApi } from "./txn/tc-calls.ts";
 import type { TransactionMethods } from "./txn/txn-types.ts";
 
 /** Common to every call. A plain AbortSignal may be passed instead. */
@@ -58,6 +59,11 @@ export interface AcquireRequest {
   waitMs?: number | "forever" | "none" | undefined;
   ifNotExists?: boolean | undefined;
   txnId?: string | undefined;
+  /**
+   * With `txnId`. True: the transaction concerns this island alone, and never waits for another.
+   * False: it may span islands. Default: as the island knows the id; a new one may span islands.
+   */
+  txnLocal?: boolean | undefined;
   /**
    * 16 to 128 unguessable, visible ASCII characters. Repeating the request within 30 s returns the
    * same lease, even in another process. Default: generated per call, so that the call's own
@@ -284,6 +290,7 @@ export interface LockdClient
     TransactionMethods,
     ObservationMethods,
     AsyncDisposable {
+  readonly tc: TcApi;
   readonly namespace: string;
   useNamespace(ns: string): void;
   useLeaseId(id: string): void;

@@ -120,6 +120,7 @@ function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
     priority: o.priority,
     group: o.group,
     txnId: o.txnId,
+    txnLocal: o.txnLocal,
     delaySeconds: secondsOf("delayMs", o.delayMs),
     visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
     ttlSeconds: secondsOf("ttlMs", o.ttlMs),

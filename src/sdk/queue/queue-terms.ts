@@ -15,6 +15,7 @@ export function consumerTerms(queue: string, o: DequeueOptions) {
     queue,
     owner: o.owner,
     txnId: o.txnId,
+    txnLocal: o.txnLocal,
     txnBound: o.txnBound === true ? true : undefined,
     visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
     waitSeconds: blockSeconds(o.waitMs),

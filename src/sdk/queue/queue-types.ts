@@ -39,6 +39,8 @@ export interface EnqueueOptions {
   dedupeWindowMs?: number | undefined;
   /** The message appears when this transaction commits, and never when it is rolled back. */
   txnId?: string | undefined;
+  /** As in `AcquireRequest`. */
+  txnLocal?: boolean | undefined;
 }
 
 /** Members that are the same as on the wire. */
@@ -68,6 +70,8 @@ export interface DequeueOptions {
   startAfter?: string | undefined;
   /** Transaction the delivery is to take part in. */
   txnId?: string | undefined;
+  /** As in `AcquireRequest`. */
+  txnLocal?: boolean | undefined;
   /**
    * With `txnId`: roll the transaction back before anybody else can get the message. Otherwise a
    * late commit applies to everything except the message. Servers without this extension refuse it
@@ -81,7 +85,8 @@ export interface DequeueOptions {
   onCloseDelayMs?: number | undefined;
 }
 
-export interface SubscribeOptions extends Omit<DequeueOptions, "pageSize" | "txnId" | "txnBound"> {
+export interface SubscribeOptions
+  extends Omit<DequeueOptions, "pageSize" | "txnId" | "txnLocal" | "txnBound"> {
   /** Messages the server may send ahead, 1 to 64. */
   prefetch?: number | undefined;
   withState?: boolean | undefined;

@@ -24,7 +24,8 @@ export async function runTransaction<T>(
   const { retries = 0, waitMs = transactionWaitMsDefault, correlationId } = options;
   const { owner = defaultOwner(), ttlMs = transactionTtlMsDefault } = options;
   if (!(retries >= 0)) throw new LockdConfigError("invalid_option", "retries must be 0 or more");
-  const terms = { owner, ttlMs: positiveMs("ttlMs", ttlMs), waitMs, correlationId };
+  const islands = options.islands === true;
+  const terms = { owner, ttlMs: positiveMs("ttlMs", ttlMs), waitMs, islands, correlationId };
   const { clock, backoff, random } = client.options;
   const limit = limitedSignal(clock, options, "transaction");
   const { signal } = limit;
@@ -64,7 +65,7 @@ async function runOnce<T>(
       await tx.rollBack();
     }
     // A commit of unknown outcome may have happened: a retry could apply it twice.
-    const isOpen = isCommitting && isOutcomeUnknown(error);
+    const isOpen = tx.mayHaveCommitted || (isCommitting && isOutcomeUnknown(error));
     if (isOpen || !isWorthRerun(error)) return { kind: "failed", error, again: false };
     if (starved === undefined) return { kind: "failed", error, again: true };
     // A body that blocked the event loop until its leases expired would do so again.

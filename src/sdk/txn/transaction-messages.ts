@@ -1,3 +1,4 @@
+import type { CarrierCall } from "../../api/carrier-call.ts";
 import {
   failure,
   LockdApiError,
@@ -27,6 +28,10 @@ interface MessageTerms {
   readonly signal: AbortSignal;
   /** How far each renewal moves the transaction's deadline. */
   readonly ttlMs: number;
+  /** True once the body has ended. */
+  readonly isOver: () => boolean;
+  /** Of a transaction over islands: refuses a store that is not of their cluster. */
+  readonly admit: ((call: CarrierCall) => Promise<void>) | undefined;
 }
 
 type DequeueTerms = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
@@ -47,6 +52,8 @@ export class TransactionMessages {
   readonly #sending = new Set<Promise<unknown>>();
   readonly #taking = new Set<{ readonly queue: string; readonly cause: unknown }>();
   #sent = 0;
+  /** Over islands: an enqueued message, by which the leader knows to wait for this island. */
+  #named: EnqueuedInTransaction | undefined;
   /** A server refused to bind the transaction to a delivery. */
   #isUnbound = false;
 
@@ -75,17 +82,20 @@ export class TransactionMessages {
     payload: BodyInput | null,
     o: Call<TransactionEnqueue> = {},
   ): Promise<EnqueuedInTransaction> {
-    const { txnId, signal } = this.#terms;
-    // Count it first: an enqueue of unknown outcome needs a decision too.
-    this.#sent += 1;
-    const options = { ...callOptions(o), txnId };
-    const sending = this.#client.enqueue(queue, payload, {
-      ...options,
-      signal: anySignal(options.signal, signal),
-    });
+    const { txnId, admit } = this.#terms;
+    const given = callOptions(o);
+    const signal = anySignal(given.signal, this.#terms.signal);
+    const options = { ...given, txnId, txnLocal: admit === undefined, signal };
+    const send = (): Promise<EnqueuedInTransaction> => {
+      // Count it first: an enqueue of unknown outcome needs a decision too.
+      this.#sent += 1;
+      return this.#client.enqueue(queue, payload, options);
+    };
+    const sending = admit ? this.#admitted("enqueue", options).then(send) : send();
     this.#sending.add(sending);
     try {
       const sent = await sending;
+      if (admit && sent.txnId === txnId) this.#named ??= sent;
       if (!sent.duplicate && !this.#isOver) this.#keepOpen();
       return sent;
     } finally {
@@ -114,13 +124,18 @@ export class TransactionMessages {
   }
 
   participants(): readonly { readonly namespace: string; readonly key: string }[] {
-    return this.#held.flatMap((message) => {
+    const sent = this.#named && {
+      namespace: this.#named.namespace,
+      key: messageKeyOf(this.#named),
+    };
+    const held = this.#held.flatMap((message) => {
       const { namespace, state } = message;
       return [
         { namespace, key: messageKeyOf(message) },
         ...(state === undefined ? [] : [{ namespace, key: stateKeyOf(message) }]),
       ];
     });
+    return sent === undefined ? held : [...held, sent];
   }
 
   /** Await this before deciding: a renewal after the decision would reopen the transaction. */
@@ -139,6 +154,11 @@ export class TransactionMessages {
     }
   }
 
+  async #admitted(operation: string, options: CallOptions): Promise<void> {
+    await this.#terms.admit?.(this.#client.carrierCall(options));
+    if (this.#isOver) throw transactionOver(this.#terms.txnId, operation);
+  }
+
   /**
    * If the answer is lost, a message may have joined the transaction, and a commit would ack it
    * unseen. So the transaction can no longer commit, even if the body catches the error.
@@ -148,14 +168,18 @@ export class TransactionMessages {
     given: Call<TransactionDequeue> | undefined,
     dequeue: (options: DequeueTerms) => Promise<M | null>,
   ): Promise<M | null> {
-    const { txnId, owner, signal: over } = this.#terms;
+    const { txnId, owner, signal: over, admit, isOver } = this.#terms;
     const o = callOptions(given);
     const signal = anySignal(o.signal, over);
+    if (admit) await this.#admitted("dequeue", { ...o, signal });
+    // A message that came after the checks of a commit would be acknowledged unseen.
+    if (isOver()) throw transactionOver(txnId, "dequeue");
+    const joining = { txnId, txnLocal: admit === undefined, signal };
     const taking = { queue, cause: undefined };
     this.#taking.add(taking);
     let message: M | null;
     try {
-      message = await this.#bound({ ...o, owner: o.owner ?? owner, txnId, signal }, dequeue);
+      message = await this.#bound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
     } catch (cause) {
       if (signal.aborted || !tookNothing(cause)) {
         this.#unheard = { queue, cause };
@@ -166,10 +190,13 @@ export class TransactionMessages {
       this.#taking.delete(taking);
     }
     if (!(message instanceof Message)) return message;
-    if (this.#isOver) {
+    const isAstray = (message.txnId ?? txnId) !== txnId;
+    if (this.#isOver || isAstray) {
       // Nobody would settle it, or stop extending it. If this fails, its lease expires anyway.
       await message.giveBack({ failed: false }).catch(() => {});
-      throw transactionOver(txnId, "dequeue");
+      if (this.#isOver) throw transactionOver(txnId, "dequeue");
+      const detail = `transaction ${txnId} is over: a message of ${queue} cannot join it`;
+      throw failure("txn_conflict", detail, { operation: "dequeue" });
     }
     this.#held.push(message);
     message.extender = loopExtender(message, this.#client.options.clock, this.#lost);
@@ -225,13 +252,13 @@ export class TransactionMessages {
   /** Moves the deadline of the transaction. @throws txn_conflict when it is decided already */
   async #postpone(keptMs: number, limitMs: number): Promise<Hold> {
     const { lockd, options } = this.#client;
-    const { txnId, ttlMs } = this.#terms;
+    const { txnId, ttlMs, admit } = this.#terms;
     const sentAt = options.clock.monotonicMs();
     const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
     const call = this.#client.carrierCall({
       timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
     });
-    const request = { txnId, state: "pending", expiresAtUnix };
+    const request = { txnId, state: "pending", expiresAtUnix, txnLocal: admit === undefined };
     const { state } = await lockd.transactions.decide(request, call);
     if (state === "pending") return heldSince(sentAt, keptMs);
     throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);

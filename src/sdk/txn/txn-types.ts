@@ -1,5 +1,6 @@
 import type {
   DamagedTxn,
+  ResolveResult,
   TxnExplanation,
   TxnResult,
   TxnState,
@@ -12,7 +13,7 @@ import type {
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
-import type { AcquireRequest, BodyInput, Call, LeaseSession } from "../types.ts";
+import type { AcquireRequest, BodyInput, Call, LeaseSession, LockdClient } from "../types.ts";
 
 export type { DamagedTxn as TxnDamage, TxnResult as TxnOutcome } from "../../api/transactions.ts";
 export type { TxnState };
@@ -31,10 +32,12 @@ export interface TxnDecision {
   /** Postpones the deadline of a pending transaction; never shortens it. */
   expiresAt?: Date | undefined;
   tcTerm?: number | undefined;
+  /** As in `AcquireRequest`. */
+  txnLocal?: boolean | undefined;
 }
 
 /** A decision that was made elsewhere. */
-export interface TxnApplied extends TxnDecision {
+export interface TxnApplied extends Omit<TxnDecision, "txnLocal"> {
   targetBackendHash?: string | undefined;
 }
 
@@ -46,6 +49,8 @@ export interface TxnParticipantInfo {
 }
 
 export interface TxnInfo extends Pick<TxnSummary, "txnId" | "state" | "inDoubt"> {
+  /** True if it may span islands, so that their votes decide it. */
+  readonly shared: boolean;
   readonly participants: readonly TxnParticipantInfo[];
   readonly createdAt: Date;
   readonly updatedAt: Date;
@@ -84,6 +89,15 @@ export interface TxnApi {
   applyRollback(r: TxnApplied, o?: Call): Promise<TxnResult>;
   /** Finishes a transaction that is decided or expired, and returns its state. */
   replay(txnId: string, o?: Call): Promise<TxnResult>;
+  /**
+   * Asks for the outcome of a transaction over islands, and follows it. If nobody can tell, `force`
+   * applies `state` on this island alone, whatever the others do; the result is then `heuristic`.
+   * @throws txn_pending; tc_unavailable unless forced
+   */
+  resolve(
+    r: { txnId: string; state: "commit" | "rollback"; force?: boolean | undefined },
+    o?: Call,
+  ): Promise<ResolveResult>;
   /** Recorded transactions in the order of their ids. */
   list(
     r?: {
@@ -114,6 +128,11 @@ export interface TransactionOptions {
    * a body with side effects. A body that blocked the event loop past its leases is never rerun.
    */
   retries?: number | undefined;
+  /**
+   * The transaction may span the islands of one cluster (`tx.on`), whose votes decide it. Default:
+   * false; it then never waits for another island.
+   */
+  islands?: boolean | undefined;
 }
 
 /** A key with options for its acquire. */
@@ -144,13 +163,25 @@ export type TransactionMessage = Omit<QueueMessage, OwnEnd>;
 export type TransactionStatefulMessage = Omit<StatefulMessage, OwnEnd>;
 
 /** What the body of a transaction works with. */
-export interface Transaction {
+export interface Transaction extends TransactionCalls {
   /** Names the transaction to other programs that are to take part. */
   readonly txnId: string;
   /** Counts from 1. */
   readonly attempt: number;
   /** Aborts when a key or message is lost, `timeoutMs` is over, or the caller's signal aborts. */
   readonly signal: AbortSignal;
+  /**
+   * The same transaction on the island of another client; needs `islands: true`. To avoid
+   * deadlocks, go through the islands in the same order everywhere. Its calls fail with
+   * `not_one_cluster`, before anything is sent, unless all are servers of one cluster.
+   *
+   * @example await tx.on(west).enqueue("invoices", JSON.stringify(invoice));
+   */
+  on(client: LockdClient): TransactionCalls;
+}
+
+/** What a transaction does on one island. */
+export interface TransactionCalls {
   /**
    * Acquires a key, or returns it if the transaction holds it already. To avoid deadlocks, acquire
    * keys in the same order everywhere, or use `acquireAll`.
