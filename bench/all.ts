@@ -12,6 +12,7 @@ for (const name of [
   "mutate",
   "txn",
   "txn-http",
+  "islands",
   "many",
   "journal",
   "start",
