@@ -22,6 +22,8 @@ export interface Credentials {
   readonly claims: ReadonlyMap<string, "r" | "w" | "rw">;
   /** The namespaces that the claims name and allow to read; undefined if every one may be read. */
   readonly readable: readonly string[] | undefined;
+  /** The other side must name itself a server, by its only `spiffe://lockd/` URI. */
+  readonly wantsServerRole?: boolean;
   /** PEM texts as `node:tls` takes them. `key` is the private key: keep it out of logs. */
   readonly tls: {
     readonly ca: string[];

@@ -17,7 +17,11 @@ export function normalEndpoint(text: string): string | undefined {
   const isPlain = /^https?:\/\/[^/@]+(\/|$)/i.test(trimmed) && !/[\s?#\\]/.test(trimmed);
   if (!isPlain || trimmed.length > endpointLengthMax) return undefined;
   const url = URL.parse(trimmed.replace(/(?<!^https?:)\/{2,}/gi, "/"));
-  return url === null ? undefined : url.origin + url.pathname.replace(/\/$/, "");
+  if (url === null) return undefined;
+  // URL drops the ports 80 and 443, but without a port lockd means its own.
+  const port = /^\w+:\/\/[^/]+:(\d+)(\/|$)/.exec(trimmed)?.[1];
+  const origin = `${url.protocol}//${url.hostname}${port === undefined ? "" : `:${Number(port)}`}`;
+  return origin + url.pathname.replace(/\/$/, "");
 }
 
 /** The valid ones, normalised, each once, sorted. */

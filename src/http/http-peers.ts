@@ -1,6 +1,6 @@
 /** The other servers of a cluster, over HTTP. */
 import type { Credentials } from "../api/credentials.ts";
-import { LockdApiError, LockdTimeoutError, LockdTransportError } from "../api/errors.ts";
+import { apiErrorOf, LockdApiError, LockdTransportError } from "../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../api/operations/operation.ts";
 import type { PeerCall, Peers } from "../engine/ports/peers.ts";
 import { pause, untilAborted } from "../host/pause.ts";
@@ -16,6 +16,12 @@ export interface PeerCredentials {
 /** A server blocks an address after five failed handshakes in this time, its clients included. */
 const refusedMs = 30_000;
 
+/** How long calls wait for a first one, which may be slow for other reasons than its handshake. */
+const trialMsMax = 1_000;
+
+/** Calls that are under way get this long when their connections are closed. */
+const closeTimeoutMs = 1_000;
+
 /** Endpoints come from other servers; the one that was first called longest ago is dropped. */
 const endpointsMax = 256;
 
@@ -30,7 +36,7 @@ export class HttpPeers implements Peers {
     this.#connectTimeoutMs = options.connectTimeoutMs;
   }
 
-  /** Calls that are under way finish on their old connections. */
+  /** New calls get new connections, also to servers that have refused the old ones. */
   use(credentials: PeerCredentials): void {
     this.#credentials = credentials;
     for (const endpoint of this.#links.keys()) this.#drop(endpoint);
@@ -93,6 +99,7 @@ class Link {
         endpoints: endpoint,
         credentials: credentials?.[role],
         httpTimeoutMs,
+        closeTimeoutMs,
         bundleAdvice: "this server needs mTLS to call others",
       });
     this.#endpoint = endpoint;
@@ -107,21 +114,20 @@ class Link {
   ): Promise<Answer> {
     const carrier = this.#carriers[role];
     const { clock } = carrier.options;
-    const endMs = clock.monotonicMs() + timeoutMs;
-    const leftMs = (): number => Math.max(1, Math.ceil(endMs - clock.monotonicMs()));
-    while (this.#trial !== undefined && clock.monotonicMs() < endMs) {
+    const startedMs = clock.monotonicMs();
+    const leftOf = (ms: number): number => Math.ceil(startedMs + ms - clock.monotonicMs());
+    const patienceMs = Math.min(trialMsMax, timeoutMs / 2);
+    while (this.#trial !== undefined && leftOf(patienceMs) > 0) {
       const over = new AbortController();
-      const late = pause(clock, leftMs(), over.signal).catch(() => {});
+      const late = pause(clock, leftOf(patienceMs), over.signal).catch(() => {});
       await untilAborted(Promise.race([this.#trial, late]), signal).finally(() => over.abort());
     }
-    if (this.#trial !== undefined) {
-      throw new LockdTimeoutError("timeout", `${this.#endpoint} does not answer`);
-    }
-    if (clock.monotonicMs() < (this.#refused?.untilMs ?? 0)) throw this.#refused?.error;
-    const trial = this.#hasAnswered ? undefined : Promise.withResolvers<void>();
-    this.#trial = trial?.promise;
+    if (clock.monotonicMs() < (this.#refused?.untilMs ?? -Infinity)) throw this.#refused?.error;
+    const isTrial = !this.#hasAnswered && this.#trial === undefined;
+    const trial = isTrial ? Promise.withResolvers<void>() : undefined;
+    this.#trial ??= trial?.promise;
     try {
-      const answer = await send(carrier, { timeoutMs: leftMs(), signal });
+      const answer = await send(carrier, { timeoutMs: Math.max(1, leftOf(timeoutMs)), signal });
       this.#hasAnswered = true;
       return answer;
     } catch (error) {
@@ -139,7 +145,14 @@ class Link {
 
   #failed(error: unknown, role: keyof PeerCredentials): unknown {
     const wasTrial = !this.#hasAnswered;
-    this.#hasAnswered = error instanceof LockdApiError;
+    if (error instanceof LockdApiError) {
+      this.#hasAnswered = true;
+      // Passed on to a client, it must not bring the correlation id of this call along.
+      const { code, detail, status, leaderEndpoint, retryAfterMs, endpoint, operation } = error;
+      const details = { status, leaderEndpoint, retryAfterMs, endpoint, operation };
+      return apiErrorOf(code, detail, details);
+    }
+    if (error instanceof LockdTransportError) this.#hasAnswered = false;
     const held = this.#credentials?.[role];
     const refusal = error instanceof LockdTransportError ? error.cause : undefined;
     if (!(refusal instanceof TlsRefusal) || held === undefined) return error;

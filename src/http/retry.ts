@@ -15,6 +15,10 @@
  * persist. The operation table (`src/api/operations`) says which calls are `repeatable` and
  * `persistent`, and `src/host/backoff.ts` how long the pauses are.
  *
+ * `tc_unavailable`, `tc_not_leader` and `txn_fanout_failed` go to the caller too. Another endpoint
+ * of the island would say the same, and an election outlasts these retries, so callers repeat a
+ * decision at their own pace.
+ *
  * The library repeats larger steps: `src/sdk/acquire-for-update.ts` its function, `src/sdk/txn`
  * transactions, `src/sdk/queue` subscriptions. For a store on this machine,
  * `src/local/local-carrier.ts` repeats calls when a server takes or gives up the store.
@@ -94,7 +98,8 @@ export async function acquireWaiting<T>(
 
 /** A held key, throttling and server errors are transient; all other errors are final. */
 function worthWaiting(error: LockdApiError): boolean {
-  if (error instanceof AlreadyExistsError || error.code === "idempotency_conflict") return false;
+  if (error instanceof AlreadyExistsError) return false;
+  if (error.code === "idempotency_conflict" || error.code === "txn_conflict") return false;
   return error.status === 409 || error.status === 429 || error.status >= 500;
 }
 

@@ -12,6 +12,7 @@
 import type { SecureContext, TLSSocket } from "node:tls";
 import type { Credentials } from "../api/credentials.ts";
 import type { ClientClock } from "../host/client-ports.ts";
+import { altNamesOf, rolesOf } from "../security/certificate.ts";
 import type { Endpoint } from "./endpoints.ts";
 import { closedOnUs, outOfDate, TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 
@@ -170,7 +171,7 @@ export class TlsConnector {
   }
 
   #open(session: Buffer | undefined): TLSSocket {
-    const { endpoint, secureContext } = this.#options;
+    const { endpoint, secureContext, credentials } = this.#options;
     const { hostname, port } = new URL(endpoint.origin);
     const host = hostname.replace(/^\[|\]$/g, "");
     const { isIP } = process.getBuiltinModule("node:net");
@@ -184,7 +185,8 @@ export class TlsConnector {
       // Whatever NODE_TLS_REJECT_UNAUTHORIZED says.
       rejectUnauthorized: true,
       // The CA vouches for its servers under any name.
-      checkServerIdentity: () => undefined,
+      checkServerIdentity: (_host, { raw }) =>
+        credentials.wantsServerRole === true ? lackOfRole(raw) : undefined,
     });
     this.#own.add(socket);
     socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs);
@@ -223,4 +225,11 @@ export class TlsConnector {
     if (socket.getProtocol() !== "TLSv1.3") accept();
     return promise;
   }
+}
+
+function lackOfRole(raw: Buffer): TlsRefusal | undefined {
+  const roles = rolesOf(altNamesOf({ raw }).uris).map(({ role }) => role);
+  if (roles.join() === "server") return undefined;
+  const wanted = "a spiffe://lockd/server/ URI, which --tc-require-spiffe demands";
+  return new TlsRefusal(`the server's certificate lacks ${wanted}`);
 }

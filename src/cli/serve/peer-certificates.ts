@@ -1,4 +1,5 @@
 /** What a server presents to other servers, and whom it trusts among them. */
+import { X509Certificate } from "node:crypto";
 import type { Credentials } from "../../api/credentials.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
@@ -23,16 +24,17 @@ export class PeerCertificates {
     this.#own = own;
     this.#telemetry = telemetry;
     // A server that names nobody may have `--self` for failover alone, and needs none.
-    this.#tcClient = plan.joinsOthers && own.checksPeers ? this.#read() : this.#readOrKeep();
+    this.#tcClient = plan.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
   }
 
   credentials(): PeerCredentials {
     const { bundle, trusted } = this.#own.material;
-    const server = credentialsOf(bundle, this.#own.bundlePath);
+    const server = credentialsOf(bundle, bundle.source);
     const trusting = (held: Credentials): Credentials => {
       const ca = [...new Set([...held.tls.ca, ...server.tls.ca, ...trusted.map(String)])];
       // An entry of the trust directory may be a single server's certificate.
-      return { ...held, tls: { ...held.tls, ca, allowPartialTrustChain: true } };
+      const tls = { ...held.tls, ca, allowPartialTrustChain: true };
+      return { ...held, tls, wantsServerRole: this.#own.rules.tcRequireSpiffe };
     };
     return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
   }
@@ -40,9 +42,17 @@ export class PeerCertificates {
   /** Calls `use` now, and after each reload. */
   watch(use: (credentials: PeerCredentials) => void): void {
     use(this.credentials());
-    this.#own.onReload(() => {
-      this.#tcClient = this.#readOrKeep();
-      use(this.credentials());
+    this.#own.alsoKeep({
+      reload: () => {
+        this.#tcClient = this.#readOrKeep();
+        use(this.credentials());
+      },
+      files: () => {
+        const { source: file, tls } = this.#tcClient ?? {};
+        // Without others, its end does no harm.
+        if (file === undefined || tls === undefined || !this.#plan.joinsOthers) return [];
+        return [{ file, certificates: [new X509Certificate(tls.cert)] }];
+      },
     });
   }
 
@@ -52,7 +62,7 @@ export class PeerCertificates {
     } catch (error) {
       // Nothing is amiss if none was named and none is in use.
       const isMissed = this.#tcClient !== undefined || !(error instanceof UsageError);
-      const effect = `${(this.#tcClient ?? { source: this.#own.bundlePath }).source} is used`;
+      const effect = `${(this.#tcClient ?? this.#own.material.bundle).source} is used`;
       const fields = { error: reasonOf(error), effect };
       if (isMissed) this.#telemetry.warn("server.tctrust", "tc.client_bundle.unusable", fields);
       return this.#tcClient;

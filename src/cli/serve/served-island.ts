@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
-import { failure } from "../../api/errors.ts";
+import { failure, type LockdApiError } from "../../api/errors.ts";
 import { leaderLeaseMsDefault, leaderLeaseMsMin } from "../../engine/cluster/node-parts.ts";
 import { ServerNode } from "../../engine/cluster/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
@@ -17,6 +17,9 @@ import { PeerCertificates } from "./peer-certificates.ts";
 import { type EngineParts, noticesTo } from "./served-engine.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
 
+/** A refusal that lasts is logged this often. */
+const sayAgainMs = 10 * 60_000;
+
 const gatePollMs = 20;
 
 type IslandParts = EngineParts & { readonly certificates?: ServerCertificates | undefined };
@@ -27,10 +30,10 @@ export class ServedIsland {
   readonly #plan: IslandPlan;
   readonly #http: HttpPeers;
   readonly #ending = new AbortController();
-  /** Why the last call to an endpoint was turned away, or got no answer. */
+  /** Why the last call to a server of `--join` was turned away, or got no answer. */
   readonly #failures = new Map<string, string>();
-  /** Refusals that were logged; each is said once. */
-  readonly #said = new Set<string>();
+  /** The refusals that were logged in this period. */
+  #said = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
   /** Calls nobody yet. @throws UsageError, invalid_bundle */
@@ -113,20 +116,20 @@ export class ServedIsland {
   };
 
   #failed(endpoint: string, error: unknown): void {
-    const { code } = error as { readonly code?: string };
+    const { code, detail } = error as Partial<LockdApiError>;
     const advice =
       "that server needs --tc-allow-default-ca if both have one CA, and else this one's CA " +
       "from 'lockd tc trust add'";
-    const refused = `${endpoint} refuses this server: ${reasonOf(error)}; ${advice}`;
+    const refused = `${endpoint} refuses this server: ${detail}; ${advice}`;
     const reason = code === "tc_forbidden" ? refused : reasonOf(error);
-    const isDistrust = code === "tc_forbidden" || code === "tls_fatal";
-    const said = `${endpoint} ${reason}`;
-    if (isDistrust && !this.#said.has(said)) {
-      this.#said.add(said);
-      const { telemetry } = this.#parts.observers;
-      telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
-    }
     if (this.#plan.join.includes(endpoint)) this.#failures.set(endpoint, reason);
+    if (code !== "tc_forbidden" && code !== "tls_fatal") return;
+    const { clock, observers } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    if (nowMs > this.#said.untilMs) this.#said = { untilMs: nowMs + sayAgainMs, lines: new Set() };
+    if (this.#said.lines.has(reason)) return;
+    this.#said.lines.add(reason);
+    observers.telemetry.error("server.tctrust", "tc.peer.refused", { endpoint, error: reason });
   }
 
   async #waitAt(directory: string, txnId: string): Promise<void> {

@@ -24,6 +24,11 @@ const dayMs = 24 * 3_600_000;
 
 const sys = "server.lifecycle.core";
 
+export interface FurtherBundle {
+  reload(): void;
+  files(): readonly TrustFile[];
+}
+
 export class ServerCertificates {
   readonly #plan: TlsPlan;
   readonly #telemetry: Telemetry;
@@ -31,7 +36,7 @@ export class ServerCertificates {
   #listed: readonly string[];
   #trustFiles: readonly TrustFile[] = [];
   #server: Pick<RunningServer, "useTls"> | undefined;
-  #onReload: (() => void) | undefined;
+  #beside: FurtherBundle | undefined;
 
   /** @throws invalid_bundle */
   constructor(plan: TlsPlan, telemetry: Telemetry) {
@@ -63,17 +68,13 @@ export class ServerCertificates {
     };
   }
 
-  get bundlePath(): string {
-    return this.#plan.bundlePath;
+  get rules(): TlsPlan["rules"] {
+    return this.#plan.rules;
   }
 
-  /** False if every certificate may coordinate. */
-  get checksPeers(): boolean {
-    return !this.#plan.rules.tcDisableAuth;
-  }
-
-  onReload(listener: () => void): void {
-    this.#onReload = listener;
+  /** Reloads it with the others, and warns of its end too. */
+  alsoKeep(further: FurtherBundle): void {
+    this.#beside = further;
   }
 
   caFingerprints(): readonly string[] {
@@ -106,7 +107,7 @@ export class ServerCertificates {
     this.#trustFiles = orKept(() => this.#readTrust(), this.#trustFiles);
     const material = this.material;
     this.#server?.useTls(material);
-    this.#onReload?.();
+    this.#beside?.reload();
     const { bundle, trusted, denied } = material;
     this.#telemetry.info(sys, "mtls.reloaded", {
       certificate: identityOf(bundle.leaf),
@@ -119,7 +120,8 @@ export class ServerCertificates {
   async #warnOfExpiry(clock: Clock, ended: AbortSignal): Promise<void> {
     for (; !ended.aborted; await pause(clock, dayMs, ended)) {
       const { source: file, leaf, cas } = this.#bundle;
-      for (const one of [{ file, certificates: [leaf, ...cas] }, ...this.#trustFiles]) {
+      const others = [...this.#trustFiles, ...(this.#beside?.files() ?? [])];
+      for (const one of [{ file, certificates: [leaf, ...cas] }, ...others]) {
         for (const certificate of one.certificates) {
           const leftMs = certificate.validToDate.getTime() - clock.wallMs();
           if (leftMs > expiryWarningMs) continue;
