@@ -8,6 +8,8 @@ import { errorRegistry } from "../src/api/error-registry.ts";
 import { attachmentCalls } from "../src/api/operations/attachments.ts";
 import { backupCalls } from "../src/api/operations/backups.ts";
 import { type Field, rowsOf } from "../src/api/operations/fields.ts";
+import { clusterCalls } from "../src/api/operations/cluster.ts";
+import { islandCalls } from "../src/api/operations/islands.ts";
 import { keyCalls } from "../src/api/operations/keys.ts";
 import { observationCalls } from "../src/api/operations/observation.ts";
 import type { AnyOperation } from "../src/api/operations/operation.ts";
@@ -32,6 +34,8 @@ const faces: readonly CalledFace[] = [
   { table: "queryCalls", file: "queries", methods: "Queries", calls: queryCalls },
   { table: "backupCalls", file: "backups", methods: "Backups", calls: backupCalls },
   { table: "txnCalls", file: "transactions", methods: "Transactions", calls: txnCalls },
+  { table: "clusterCalls", file: "cluster", methods: "Cluster", calls: clusterCalls },
+  { table: "islandCalls", file: "islands", methods: "Islands", calls: islandCalls },
   {
     table: "observationCalls",
     file: "observation",

@@ -72,7 +72,7 @@ const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
  * The subject's alternative names, from the DER bytes. Node offers them only joined into one text,
  * in which a name could pass for two, and rights are read from them.
  */
-export function altNamesOf({ raw }: Pick<X509Certificate, "raw">): AltNames {
+export function altNamesOf({ raw }: { readonly raw: Buffer }): AltNames {
   const signed = inside(inside(elementsOf(raw)[0])[0]);
   const extensions = inside(inside(signed.find(({ tag }) => tag === tags.extensions))[0]);
   const own = extensions.map(inside).find(([id]) => id?.content.equals(altNamesId));

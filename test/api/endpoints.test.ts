@@ -4,7 +4,7 @@ import { endpointList, normalEndpoint } from "../../src/api/endpoints.ts";
 test.each([
   [" https://a:9341 ", "https://a:9341"],
   ["https://a:9341/", "https://a:9341"],
-  ["HTTPS://A.Example:443", "https://a.example"],
+  ["HTTPS://A.Example:443", "https://a.example:443"],
   ["http://[::1]:1//x/./y//../z/", "http://[::1]:1/x/z"],
   ["http://a/../..", "http://a"],
   ["http://a/x@y", "http://a/x@y"],

@@ -5,7 +5,7 @@ import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
 
-test("with a witness, a commit outlives the leader that was killed before telling", async (context) => {
+test("with a witness, a commit outlives a leader killed before telling", async (context) => {
   const place = new Place();
   context.onTestFinished(() => place.remove());
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });

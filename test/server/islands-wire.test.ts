@@ -1,4 +1,4 @@
-/** The calls between islands, from our client through a real server to a lockd that only listens. */
+/** The calls between islands, from our client through a real server to a stub. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import type { Lockd, ServedLockd } from "../../src/api/lockd.ts";
@@ -13,7 +13,7 @@ import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/host/clock.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
-import { HttpPeers } from "../../src/http/http-peers.ts";
+import { HttpPeers } from "../../src/cli/serve/http-peers.ts";
 import { wireCall } from "../../src/http/wire-call.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { call } from "./raw-http.ts";
@@ -141,14 +141,21 @@ test.each([true, false])("txnLocal %s travels in a header, and no wait is repeat
     expect(heard).toMatchObject({ txnLocal: is });
   }
   await client.close();
-  for (const { body } of [wireCall(keyCalls.acquire, request), wireCall(queueCalls.dequeue, request)]) {
+  for (const { body } of [
+    wireCall(keyCalls.acquire, request),
+    wireCall(queueCalls.dequeue, request),
+  ]) {
     expect(String(body?.open())).toMatch(/^\{(?!.*txn_local).*"txn_id"/);
   }
 });
 
 test("the flags of a transaction are read from the body first, then from headers", async () => {
   answer = () => Promise.reject(failure("waiting", "nothing"));
-  await post("queue/dequeue", { txn_local: false }, { "x-txn-local": "true", "x-txn-bound": "True" });
+  await post(
+    "queue/dequeue",
+    { txn_local: false },
+    { "x-txn-local": "true", "x-txn-bound": "True" },
+  );
   expect(heard).toMatchObject({ txnLocal: false, txnBound: true });
   await post("acquire", { txn_local: true });
   expect(heard).toMatchObject({ txnLocal: true });

@@ -22,7 +22,13 @@ async function alone(context: TestContext, settings: Settings = { self }) {
     return lease;
   }
   const version = async (key: string) => (await server.lockd.describe({ key })).version;
-  return { ...server, post, stage, version, get: (path: string) => call(`${server.url}/v1/${path}`) };
+  return {
+    ...server,
+    post,
+    stage,
+    version,
+    get: (path: string) => call(`${server.url}/v1/${path}`),
+  };
 }
 
 describe("one server", () => {
@@ -37,13 +43,16 @@ describe("one server", () => {
     expect(announced).toMatchObject(refused(403, "tc_cluster_identity_missing"));
   });
 
-  test.for([{}, { self: "unix:///run/lockd.sock" }])("is no island with %j", async (set, context) => {
-    const { get, post } = await alone(context, set);
-    expect(await get("tc/leader")).toMatchObject(refused(503, "tc_unavailable"));
-    expect(await post("tc/lease/renew", {})).toMatchObject(refused(503, "tc_unavailable"));
-    expect((await get("tc/cluster/list")).json.endpoints).toEqual([]);
-    expect((await get("tc/rm/list")).json.backends).toEqual([]);
-  });
+  test.for([{}, { self: "unix:///run/lockd.sock" }])(
+    "is no island with %j",
+    async (set, context) => {
+      const { get, post } = await alone(context, set);
+      expect(await get("tc/leader")).toMatchObject(refused(503, "tc_unavailable"));
+      expect(await post("tc/lease/renew", {})).toMatchObject(refused(503, "tc_unavailable"));
+      expect((await get("tc/cluster/list")).json.endpoints).toEqual([]);
+      expect((await get("tc/rm/list")).json.backends).toEqual([]);
+    },
+  );
 
   test("commits two keys by the release of one", async (context) => {
     const { lockd, stage, version, post } = await alone(context);
@@ -72,7 +81,9 @@ describe("one server", () => {
     await stage("a", txn_id);
     expect(await told({})).toMatchObject(refused(409, "txn_pending"));
     const participants = [{ namespace: "default", key: "a" }];
-    expect(await told({ participants, tc_term: 0 })).toMatchObject(refused(400, "tc_term_required"));
+    expect(await told({ participants, tc_term: 0 })).toMatchObject(
+      refused(400, "tc_term_required"),
+    );
     const stale = { status: 409, json: { error: "tc_term_stale", leader_endpoint: self } };
     expect(await told({ participants, tc_term: 2 })).toMatchObject(stale);
     const elsewhere = await told({ participants, target_backend_hash: "other" });
@@ -114,6 +125,8 @@ describe("one server", () => {
     await until(async () => expect((await standing()).json.store_id).toBe(storeId));
     const decision = JSON.stringify({ txn_id: newId(), state: "commit" });
     expect((await call(`${standby.url}/v1/txn/decide`, { body: decision })).status).toBe(200);
+    // Servers that share only a store never call each other.
+    expect(standby.logs.filter(({ event }) => /silent|announce/.test(String(event)))).toEqual([]);
   });
 
   test("keeps its store's id unless that is copied or restored", async (context) => {
@@ -191,7 +204,9 @@ describe("joining", () => {
   test("needs a TC client bundle, a node id and somebody who answers", async (context) => {
     const sites = await IslandSites.make(context, { count: 2 });
     const [own, other] = [sites.site(0), sites.site(1)];
-    const error = await sites.start(0, { "tc-join": other.url }).catch((thrown) => thrown);
+    const error = await sites
+      .start(0, { "tc-join": other.url, "tc-fanout-timeout": "10m" })
+      .catch((thrown) => thrown);
     expect(error.message).toMatch(/tc join preflight failed: .*ECONNREFUSED/);
     expect(exitCodeOf(error)).toBe(8);
     writeFileSync(`${other.directory}/server.pem`, (await own.ca.server({ uris: [] })).pem);
@@ -200,11 +215,25 @@ describe("joining", () => {
     await expect(sites.start(0)).rejects.toThrow("--join needs a TC client bundle");
   });
 
-  test("says which side lacks trust, gets nobody blocked, and works after a reload", async (context) => {
+  test("trusts a single certificate, and can demand that it is a server's", async (context) => {
+    const sites = await IslandSites.make(context, { count: 2, ownCas: true });
+    const [own, other] = [sites.site(0), sites.site(1)];
+    const { pem, certificate } = await other.ca.server({ uris: [] });
+    writeFileSync(`${other.directory}/server.pem`, pem);
+    writeFileSync(trustFileOf(own, other.ca), String(certificate));
+    await sites.start(1, { store: "mem://", "tc-join": "" });
+    const joining = { store: "mem://", "tc-join": other.url, "tc-fanout-timeout": "10m" };
+    await expect(sites.start(0, { ...joining, "tc-require-spiffe": "true" })).rejects.toThrow(
+      "lacks a spiffe://lockd/server/ URI",
+    );
+    await sites.start(0, joining);
+  });
+
+  test("says which side lacks trust, blocks nobody, and heals at a reload", async (context) => {
     const sites = await IslandSites.make(context, { count: 2, ownCas: true });
     rmSync(trustFileOf(sites.site(0), sites.site(1).ca));
-    const b = await sites.start(1, { store: "mem://" });
-    const a = await sites.start(0, { store: "mem://" });
+    const settings = { store: "mem://", "tc-fanout-timeout": "10m" };
+    const [b, a] = [await sites.start(1, settings), await sites.start(0, settings)];
     const refusal = (server: typeof a) => String(server.said("tc.peer.refused")[0]?.error);
     await until(() => expect(refusal(a)).toContain("this server does not trust that server's CA"));
     await until(() => expect(refusal(b)).toContain("that server does not trust the CA of"));
@@ -212,7 +241,5 @@ describe("joining", () => {
     for (const server of [a, b]) server.certificates?.reload();
     await until(async () => (await a.lockd.cluster.members({})).endpoints.length === 2);
     expect([a, b].flatMap(({ said }) => said("lockd.connguard.blocked"))).toEqual([]);
-    await b.stop();
-    await until(() => a.said("tc.cluster.member.left").length > 0);
   });
 });

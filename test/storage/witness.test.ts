@@ -28,17 +28,25 @@ test("a witness is not in memory, and its URL holds no token", () => {
   );
 });
 
-test.for(["", "?shared=true"])("two islands write to one disk witness%s", async (option, context) => {
-  const directory = mkdtempSync(path.join(tmpdir(), "lockd-witness-"));
-  context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const open = async () => {
-    const witness = await openWitness(`disk://${directory}/w${option}`, { settings });
-    context.onTestFinished(() => witness.store.close());
-    return witness;
-  };
-  const [one, other] = [await open(), await open()];
-  const put = { kind: "put", name: "v", bytes: Buffer.from("1"), when: { kind: "absent" } } as const;
-  expect((await one.store.apply([put])).kind).toBe("applied");
-  expect((await other.store.apply([put])).kind).not.toBe("applied");
-  expect([other.place, (await open()).place]).toEqual([one.place, one.place]);
-});
+test.for(["", "?shared=true"])(
+  "two islands write to one disk witness%s",
+  async (option, context) => {
+    const directory = mkdtempSync(path.join(tmpdir(), "lockd-witness-"));
+    context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+    const open = async () => {
+      const witness = await openWitness(`disk://${directory}/w${option}`, { settings });
+      context.onTestFinished(() => witness.store.close());
+      return witness;
+    };
+    const [one, other] = [await open(), await open()];
+    const put = {
+      kind: "put",
+      name: "v",
+      bytes: Buffer.from("1"),
+      when: { kind: "absent" },
+    } as const;
+    expect((await one.store.apply([put])).kind).toBe("applied");
+    expect((await other.store.apply([put])).kind).not.toBe("applied");
+    expect([other.place, (await open()).place]).toEqual([one.place, one.place]);
+  },
+);

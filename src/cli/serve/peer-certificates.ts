@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import type { Credentials } from "../../api/credentials.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { PeerCredentials } from "../../http/http-peers.ts";
+import type { PeerCredentials } from "./http-peers.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { rolesOf } from "../../security/certificate.ts";
 import { credentialsOf, readCredentials } from "../../security/client-credentials.ts";
@@ -24,7 +24,8 @@ export class PeerCertificates {
     this.#own = own;
     this.#telemetry = telemetry;
     // A server that names nobody may have `--self` for failover alone, and needs none.
-    this.#tcClient = plan.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
+    this.#tcClient =
+      plan.joinsOthers && !own.rules.tcDisableAuth ? this.#read() : this.#readOrKeep();
   }
 
   credentials(): PeerCredentials {

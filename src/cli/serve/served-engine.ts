@@ -27,7 +27,7 @@ export interface EngineParts {
   /** Replaces the bucket that the store's URL names. */
   readonly blobs?: Blobs | undefined;
   /** Makes each engine an island among others. */
-  readonly island?: { options(): IslandOptions; started(): void } | undefined;
+  readonly island?: { options(): Promise<IslandOptions>; started(): void } | undefined;
 }
 
 export type ServedEngine = Awaited<ReturnType<typeof openServedEngine>>;
@@ -95,6 +95,7 @@ async function newEngine(
     import("../../indexing/open-index.ts"),
     import("../../storage/decorators/store-with.ts"),
   ]);
+  const ties = await island?.options();
   const ports = { store: keptOpen(store), clock, random, telemetry };
   const { storeUrl } = plan;
   const index = openIndex({ ...ports, measures, storeUrl, publishes: true });
@@ -106,7 +107,7 @@ async function newEngine(
     version,
     qrfState: observers.qrfState,
     transactions: { ...plan.transactions, backendHash: hash },
-    island: island?.options(),
+    island: ties,
     index: () => index,
     queryEngineDefault: engineDefault,
     defaultNamespace,

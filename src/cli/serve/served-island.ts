@@ -3,14 +3,13 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdApiError } from "../../api/errors.ts";
-import { leaderLeaseMsDefault, leaderLeaseMsMin } from "../../engine/cluster/node-parts.ts";
-import { ServerNode } from "../../engine/cluster/server-node.ts";
+import type { ClusterOptions } from "../../engine/cluster/node-parts.ts";
+import type { ServerNode } from "../../engine/cluster/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
-import { HttpPeers } from "../../http/http-peers.ts";
+import { HttpPeers } from "./http-peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
 import type { StorePlace } from "../../storage/store-place.ts";
-import { votingPlace } from "../../storage/voting-place.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import type { IslandPlan } from "./island-plan.ts";
 import { PeerCertificates } from "./peer-certificates.ts";
@@ -24,6 +23,18 @@ const gatePollMs = 20;
 
 type IslandParts = EngineParts & { readonly certificates?: ServerCertificates | undefined };
 
+/** Calls nobody yet. @throws UsageError, invalid_bundle */
+export async function openIsland(parts: IslandParts, plan: IslandPlan): Promise<ServedIsland> {
+  const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
+    import("../../engine/cluster/server-node.ts"),
+    import("../../engine/cluster/node-parts.ts"),
+  ]);
+  const leaseMs = Math.max(leaderLeaseMsMin, plan.leaseMs ?? leaderLeaseMsDefault);
+  return new ServedIsland(parts, plan, (options) => new ServerNode({ ...options, leaseMs }));
+}
+
+type MakeNode = (options: Omit<ClusterOptions, "leaseMs">) => ServerNode;
+
 export class ServedIsland {
   readonly node: ServerNode;
   readonly #parts: IslandParts;
@@ -36,8 +47,7 @@ export class ServedIsland {
   #said = { untilMs: -Infinity, lines: new Set<string>() };
   #isRestored: boolean;
 
-  /** Calls nobody yet. @throws UsageError, invalid_bundle */
-  constructor(parts: IslandParts, plan: IslandPlan) {
+  constructor(parts: IslandParts, plan: IslandPlan, makeNode: MakeNode) {
     const { certificates, clock, random, observers } = parts;
     const { telemetry } = observers;
     this.#parts = parts;
@@ -51,9 +61,7 @@ export class ServedIsland {
       throw new UsageError(`--join needs a server certificate with a node id; ${advice}`);
     }
     own?.watch((credentials) => this.#http.use(credentials));
-    const leaseMs = Math.max(leaderLeaseMsMin, plan.leaseMs ?? leaderLeaseMsDefault);
-    const ports = { clock, random, telemetry, peers: this.#peers };
-    this.node = new ServerNode({ ...plan, ...ports, nodeId, leaseMs });
+    this.node = makeNode({ ...plan, clock, random, telemetry, peers: this.#peers, nodeId });
   }
 
   /** Once the server listens. @throws tc_unavailable if it has to join, and nobody lets it */
@@ -67,7 +75,8 @@ export class ServedIsland {
   }
 
   /** For an engine on the store, which is open. */
-  options(place: StorePlace): IslandOptions {
+  async options(place: StorePlace): Promise<IslandOptions> {
+    const { votingPlace } = await import("../../storage/voting-place.ts");
     const { plan, observers } = this.#parts;
     const { fanOut, fanOutGate } = this.#plan;
     const witnesses = { settings: plan.blobs, onNotice: noticesTo(observers.telemetry) };

@@ -2,7 +2,6 @@
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
-import { noCluster } from "../../engine/island/no-island.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
@@ -86,8 +85,8 @@ class Node {
     const parts = this.#parts;
     const { plan, clock, random, observers, certificates, signal } = parts;
     const { telemetry, measures } = observers;
-    const served = plan.island && (await import("./served-island.ts"));
-    const tied = plan.island && served && new served.ServedIsland(parts, plan.island);
+    const tied =
+      plan.island && (await (await import("./served-island.ts")).openIsland(parts, plan.island));
     this.#island = tied;
     const standby = await openServedStandby(parts);
     const { place } = standby;
@@ -165,6 +164,7 @@ class Node {
     });
     const inside = ownership.served === undefined ? [] : ownerSocket(place, telemetry);
     const { startServer } = await import("../../server/server.ts");
+    const { noCluster } = await import("../../engine/island/no-island.ts");
     return await startServer({
       ...plan,
       lockd: () => ownership.owned().lockd(),

@@ -1,11 +1,11 @@
 /** The other servers of a cluster, over HTTP. */
-import type { Credentials } from "../api/credentials.ts";
-import { apiErrorOf, LockdApiError, LockdTransportError } from "../api/errors.ts";
-import { type PlainOperation, permissionsFor } from "../api/operations/operation.ts";
-import type { PeerCall, Peers } from "../engine/ports/peers.ts";
-import { pause, untilAborted } from "../host/pause.ts";
-import { HttpCarrier } from "./http-carrier.ts";
-import { TlsRefusal } from "./tls-refusal.ts";
+import type { Credentials } from "../../api/credentials.ts";
+import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
+import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
+import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
+import { pause, untilAborted } from "../../host/pause.ts";
+import { HttpCarrier } from "../../http/http-carrier.ts";
+import { TlsRefusal } from "../../http/tls-refusal.ts";
 
 /** What a server presents to others; each also names the CAs that it trusts in them. */
 export interface PeerCredentials {
