@@ -88,18 +88,24 @@ export type NoRequest = Readonly<Record<never, never>>;
 
 /** Without `--self` the lists are empty, and all other calls fail with `tc_unavailable`. */
 export interface Cluster {
+  /** Makes the caller a member, for a limited time. */
   announce(request: AnnounceRequest, call?: LockdCall): Promise<AnnounceResult>;
   /** Removes the caller from the members. */
   leave(request: LeaveRequest, call?: LockdCall): Promise<Members>;
+  /** Lists the live servers, and the islands as this one sees them. */
   members(request: NoRequest, call?: LockdCall): Promise<MemberList>;
+  /** Names the present leader. */
   leader(request: NoRequest, call?: LockdCall): Promise<LeaderInfo>;
-  /** @throws tc_lease_active, tc_term_stale */
+  /** Grants a candidate the lead for a new term. @throws tc_lease_active, tc_term_stale */
   acquireLead(request: LeaderLeaseRequest, call?: LockdCall): Promise<LeaderGrant>;
-  /** @throws tc_lease_active, tc_term_stale */
+  /** Extends the leader's lease. @throws tc_lease_active, tc_term_stale */
   renewLead(request: LeaderRenewRequest, call?: LockdCall): Promise<LeaderGrant>;
+  /** Ends the leader's lease. */
   releaseLead(request: LeaderReleaseRequest, call?: LockdCall): Promise<{ released: true }>;
-  /** On all members or on none. @throws tc_rm_replication_failed */
+  /** Adds an endpoint of a backend, on all members or on none. @throws tc_rm_replication_failed */
   register(request: RegisterRequest, call?: LockdCall): Promise<Backend>;
+  /** Removes an endpoint of a backend, on all members or on none. */
   unregister(request: RegisterRequest, call?: LockdCall): Promise<Backend>;
+  /** Lists where each backend is told outcomes. */
   registry(request: NoRequest, call?: LockdCall): Promise<Registry>;
 }

@@ -216,15 +216,17 @@ export interface ConfigResult {
 
 /** The calls that a store's votes answer; a witness has only these. */
 export interface VotingStore {
-  /** @throws tc_voters_changed */
+  /** Promises, accepts or learns outcomes, all in one write. @throws tc_voters_changed */
   vote(request: VoteRequest, call?: LockdCall): Promise<VoteResult>;
-  /** @throws tc_voters_changed */
+  /** Reads a page of the store's votes, or hands votes to it. @throws tc_voters_changed */
   book(request: BookRequest, call?: LockdCall): Promise<BookPage>;
+  /** Says where the store stands among the voters. */
   standing(request: StandingRequest, call?: LockdCall): Promise<StoreStanding>;
 }
 
 /** Answered by the server that owns the store. Without `--self` only `status` succeeds. */
 export interface Islands extends VotingStore {
+  /** Shows islands, witnesses and leader as this server sees them. */
   status(request: NoRequest, call?: LockdCall): Promise<IslandsStatus>;
   /** Names the voters. @throws invalid_voters, tc_not_leader, tc_unavailable */
   nameVoters(request: VotersRequest, call?: LockdCall): Promise<ConfigResult>;

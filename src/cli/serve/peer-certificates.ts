@@ -3,11 +3,11 @@ import { X509Certificate } from "node:crypto";
 import type { Credentials } from "../../api/credentials.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import type { PeerCredentials } from "./http-peers.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { rolesOf } from "../../security/certificate.ts";
 import { credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
+import type { PeerCredentials } from "./http-peers.ts";
 import type { IslandPlan } from "./island-plan.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
 
