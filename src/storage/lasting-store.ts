@@ -42,6 +42,7 @@ export interface OpenLastingOptions {
   readonly erasesOldData?: boolean;
   /** Exclusive gear on a local disk: what its claim tells a standby, as `LogClaim.cas` does. */
   readonly cas?: readonly string[] | undefined;
+  readonly node?: string | undefined;
 }
 
 /**

@@ -11,7 +11,7 @@ import { parseStoreUrl, storeLabel } from "./store-url.ts";
 export type { Gear } from "./lasting-store.ts";
 
 export interface OpenStoreOptions
-  extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice" | "cas"> {
+  extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice" | "cas" | "node"> {
   readonly encryption?: EncryptionOptions | undefined;
 }
 

@@ -23,6 +23,8 @@ export interface Occupied {
   readonly detail: string;
   /** The owner's CAs when it took the store, if it has said. */
   readonly cas?: LogClaim["cas"];
+  /** The owner's name, if it has said. */
+  readonly node?: string | undefined;
   /** Only a shared log has these. */
   readonly owner?: LogOwner;
   readonly freeInMs?: number | undefined;
@@ -36,7 +38,7 @@ export interface Standby {
   check(leaseMs: number): Promise<void>;
   /**
    * Looks once, and takes the store if it is free; closing the store gives it up again. One call
-   * at a time. A local store records only the CAs of the claim.
+   * at a time. A local store records only the CAs and the node of the claim.
    * @throws as `openStore`
    */
   take(claim: LogClaim): Promise<{ readonly store: Store } | Occupied>;
@@ -83,19 +85,20 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
   return {
     place,
     check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
-    async take({ cas }) {
+    async take({ cas, node }) {
       if ((await placeOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }
       try {
-        const store = await openStore(url, { ...options, gear: "exclusive", cas });
+        const store = await openStore(url, { ...options, gear: "exclusive", cas, node });
         sign?.lower();
         return { store };
       } catch (error) {
         if (!isOwned(error)) throw error;
         sign?.raise();
-        return { detail: error.detail, cas: (error.cause as OwnerClaim | undefined)?.cas };
+        const claim = error.cause as OwnerClaim | undefined;
+        return { detail: error.detail, cas: claim?.cas, node: claim?.node };
       }
     },
     status: () => undefined,
@@ -136,7 +139,7 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
     const { message: detail, owner, seen } = taken;
-    return { detail, owner, cas: owner.cas, freeInMs: seen?.freeInMs };
+    return { detail, owner, node: owner.node, cas: owner.cas, freeInMs: seen?.freeInMs };
   }
 
   return {

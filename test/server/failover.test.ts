@@ -54,6 +54,15 @@ test("a standby names the owner and the rest of its lease, and stays healthy", a
   });
 });
 
+test.for(["log", "disk"])("a standby on a %s names the owner's --self", async (kind, context) => {
+  const fleet = new Fleet(context);
+  const store = kind === "disk" ? { store: `disk://${directoryOf(context)}` } : {};
+  await fleet.start({ ...store, self: "http://localhost:1" });
+  const second = await fleet.start({ ...store, self: "http://localhost:2" });
+  const json = { ...passive.json, leader_endpoint: "http://localhost:1" };
+  expect(await acquire(second, "k")).toMatchObject({ ...passive, json });
+});
+
 test("a clean stop hands over without a drain, and sends waiters on", async (context) => {
   const fleet = new Fleet(context);
   const first = await fleet.start({ "drain-grace": "20m", "shutdown-timeout": "0s" });

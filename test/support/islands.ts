@@ -116,8 +116,12 @@ export class Islands extends IslandNetwork {
   /** @throws node_passive */
   engine(name: string): Engine {
     const { engine } = this.#life(name);
-    if (engine === undefined) throw failure("node_passive", `${name} does not own its store`);
-    return engine;
+    if (engine !== undefined) return engine;
+    const owner = this.running.find(
+      (one) => hashOf(one) === hashOf(name) && this.#life(one).engine,
+    );
+    const leaderEndpoint = owner && endpointOf(owner);
+    throw failure("node_passive", `${name} does not own its store`, { leaderEndpoint });
   }
 
   /** The store of the server's island. */

@@ -4,6 +4,7 @@
  */
 import { AssertionError } from "node:assert";
 import { once, setMaxListeners } from "node:events";
+import { normalEndpoint } from "../../api/endpoints.ts";
 import { failure, LockdError } from "../../api/errors.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type Clock, pause, within } from "../../engine/ports/clock.ts";
@@ -329,13 +330,16 @@ export class Ownership implements Gate {
   }
 
   #refusal(): LockdError {
-    const { detail, freeInMs } = this.#seen;
+    const { detail, freeInMs, node = "" } = this.#seen;
     const log = this.#stopped === undefined ? this.#parts.standby.status() : undefined;
     const lag = log && `; this standby read up to frame ${log.frame} ${log.behindMs} ms ago`;
-    return passive(`${detail}${lag ?? ""}`, freeInMs);
+    // Tells other islands that this is a standby, and no island that has yet to start.
+    const owner = node === this.#parts.node ? undefined : normalEndpoint(node);
+    return passive(`${detail}${lag ?? ""}`, freeInMs, owner);
   }
 }
 
-function passive(detail: string, freeInMs = 0): LockdError {
-  return failure("node_passive", detail, { retryAfterMs: Math.max(1_000, freeInMs) });
+function passive(detail: string, freeInMs = 0, leaderEndpoint?: string): LockdError {
+  const retryAfterMs = Math.max(1_000, freeInMs);
+  return failure("node_passive", detail, { retryAfterMs, leaderEndpoint });
 }

@@ -57,6 +57,23 @@ export async function invite(
   }
 }
 
+/**
+ * An empty store does not know where it belongs, and an island that is alone would take it away
+ * from the others of its list. So it goes to the largest cluster around, and to a single island
+ * only if its list names that, and all of the list have been heard. @throws tc_unavailable
+ */
+export function checkChoice(directory: Directory, config: api.VoterConfig): void {
+  const seen = [...directory.islands.values()].flatMap(({ standing }) => standing.config ?? []);
+  const size = Math.max(1, directory.membersOf(config).length);
+  if (directory.isOutsider(config) || seen.some((one) => directory.membersOf(one).length > size)) {
+    throw failure("tc_unavailable", "this island waits for the others of its --join list");
+  }
+  const { unheard } = directory;
+  const hasWitness = config.voters.some(({ store }) => store !== undefined);
+  if (size > 1 || hasWitness || unheard.length === 0) return;
+  throw failure("tc_unavailable", `this island has yet to hear from ${unheard.join(", ")}`);
+}
+
 /** The newcomer's side. */
 export class Arrival {
   readonly #parts: IslandParts;

@@ -1,6 +1,6 @@
 /** Which islands and witnesses there are, how each was last seen, and the way to each. */
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { Islands, StoreStanding, Voter, VotingStore } from "../../api/islands.ts";
+import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { IslandParts, Sighted } from "./island-parts.ts";
@@ -17,7 +17,10 @@ export interface Sighting<Standing extends StoreStanding = StoreStanding> {
 export interface Poll {
   /** This one included, in the order of their endpoints. */
   readonly islands: readonly Sighted[];
-  /** The endpoints that answered, be it as standbys. */
+  /**
+   * The endpoints of these islands, standbys included. A passive server that names no owner is not
+   * among them: it may be one more island, about to start.
+   */
   readonly answered: ReadonlySet<string>;
 }
 
@@ -31,6 +34,9 @@ export class Directory {
   readonly #islands = new Map<string, Sighting<Sighted>>();
   /** By URL. */
   readonly #witnesses = new Map<string, Sighting>();
+  /** Of `--join`: the endpoints that have answered, and their backend hashes. */
+  readonly #heard = new Set<string>();
+  readonly #listed = new Set<string>();
 
   constructor(parts: IslandParts, own: RemoteIsland) {
     this.#parts = parts;
@@ -40,6 +46,23 @@ export class Directory {
 
   get islands(): ReadonlyMap<string, Sighting<Sighted>> {
     return this.#islands;
+  }
+
+  /** The servers of `--join` that have not answered since this one started. */
+  get unheard(): readonly string[] {
+    return this.#parts.node.join.filter((endpoint) => !this.#heard.has(endpoint));
+  }
+
+  /** The islands that were last seen in this cluster. */
+  membersOf({ clusterId }: VoterConfig): readonly string[] {
+    const isIn = ({ standing }: Sighting): boolean => standing.config?.clusterId === clusterId;
+    return [...this.#islands].filter(([, seen]) => isIn(seen)).map(([hash]) => hash);
+  }
+
+  /** True for a single island that `--join` does not name: it comes over to those that it does. */
+  isOutsider(config: VoterConfig): boolean {
+    const members = this.membersOf(config);
+    return members.length <= 1 && !members.some((hash) => this.#listed.has(hash));
   }
 
   sighting({ backendHash = "", store }: Omit<Voter, "storeId">): Sighting | undefined {
@@ -76,6 +99,7 @@ export class Directory {
       ...new Set([node.self, ...node.liveMembers(), ...node.join, ...known]),
     ].sort();
     const answered = new Set<string>();
+    const owners = new Map<string, string>();
     const ask = async (endpoint: string): Promise<readonly Sighted[]> => {
       try {
         const found = await (endpoint === node.self
@@ -84,12 +108,17 @@ export class Directory {
         answered.add(endpoint);
         return [this.noteIsland({ ...found, backendHash: found.backendHash ?? "", endpoint })];
       } catch (error) {
-        if (error instanceof LockdApiError && error.code === "node_passive") answered.add(endpoint);
+        const isPassive = error instanceof LockdApiError && error.code === "node_passive";
+        if (isPassive && error.leaderEndpoint) owners.set(endpoint, error.leaderEndpoint);
         else this.#parts.log("debug", "tc.island.silent", { endpoint, error: String(error) });
         return [];
       }
     };
     const found = (await Promise.all(endpoints.map(ask))).flat();
+    for (const [standby, owner] of owners) if (answered.has(owner)) answered.add(standby);
+    for (const endpoint of node.join) if (answered.has(endpoint)) this.#heard.add(endpoint);
+    const listed = node.join.map((endpoint) => owners.get(endpoint) ?? endpoint);
+    for (const one of found) if (listed.includes(one.endpoint)) this.#listed.add(one.backendHash);
     const byHash = Map.groupBy(found, (island) => island.backendHash);
     const islands = [...byHash.values()].flatMap((same) => this.#original(same));
     for (const [hash, seen] of this.#islands) {

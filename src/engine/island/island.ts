@@ -4,8 +4,9 @@ import type * as api from "../../api/islands.ts";
 import type { EngineOptions } from "../options.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { TxnSettings } from "../txn/txn-parts.ts";
-import { Arrival } from "./admission.ts";
+import { Arrival, checkChoice } from "./admission.ts";
 import { Book, standingOf } from "./book.ts";
+import { checkConfig } from "./checked-votes.ts";
 import { Directory } from "./directory.ts";
 import { latestMark } from "./forgetting.ts";
 import { Handover } from "./handover.ts";
@@ -127,6 +128,9 @@ export class Island implements api.Islands {
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
+    if (this.parts.standing().config === undefined) {
+      checkChoice(this.directory, checkConfig(request.config));
+    }
     const { config } = await this.#arrival.admit(request);
     this.parts.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });
     this.#steward.wake();

@@ -138,8 +138,9 @@ export class Steward {
     return false;
   }
 
-  async #found({ islands, answered }: Poll): Promise<boolean> {
+  async #found({ islands: all, answered }: Poll): Promise<boolean> {
     const { node, book } = this.#parts;
+    const islands = all.filter(({ config }) => !config || !this.#with.directory.isOutsider(config));
     const missing = node.join.filter((endpoint) => !answered.has(endpoint));
     if (missing.length > 0) this.#trouble("tc.founding.waiting", { missing: missing.join(" ") });
     const isFirst = islands[0]?.endpoint === node.self;

@@ -16,16 +16,16 @@ import { noVote } from "./ballots.ts";
 import { isOlder, type Standing } from "./standing.ts";
 
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
-const standingName = ".lockd/tc/store";
-const votePrefix = ".lockd/tc/votes/";
+export const standingName = ".lockd/tc/store";
+export const votePrefix = ".lockd/tc/votes/";
 
 export interface StoredVote extends TxnVote {
   /** See `Standing.pass`. */
   readonly pass: number;
 }
 
-const standingCodec = jsonCodec<Standing>({ letter: "I", noun: "standing" });
-const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
+export const standingCodec = jsonCodec<Standing>({ letter: "I", noun: "standing" });
+export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
 /** Votes in one plan, which leaves room for the standing. */
 export const votesPerPlanMax = planStepsMax - 1;

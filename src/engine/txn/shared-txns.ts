@@ -7,7 +7,7 @@ import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Island } from "../island/island.ts";
 import { notAnIsland, notLeader } from "../island/refusals.ts";
 import { isAlone } from "../island/voters.ts";
-import { type Monotonic, within } from "../ports/clock.ts";
+import { type Monotonic, pause, within } from "../ports/clock.ts";
 import type { Coordinator, Settled, SettleOptions } from "./coordinator.ts";
 import { conflict, type DecisionRequest } from "./decide-txn.ts";
 import { following, Leading, pendingPart, toldOutcome } from "./leading.ts";
@@ -189,8 +189,8 @@ export class SharedTxns {
     const question = { askedAt: clock.monotonicMs(), answer: this.#settle(request, options) };
     const forget = (): void => void this.#questions.delete(request.txnId);
     this.#questions.set(request.txnId, question);
-    const isServed = this.#parts.island()?.parts.ended.aborted === false;
-    question.answer.then(forget, () => (isServed ? clock.schedule(askPauseMs, forget) : forget()));
+    const ended = this.#parts.island()?.parts.ended;
+    void question.answer.catch(() => ended && pause(clock, askPauseMs, ended)).then(forget);
     return question;
   }
 

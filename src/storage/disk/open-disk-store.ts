@@ -126,10 +126,10 @@ async function recover(directory: string, rows: SqliteRows): Promise<void> {
 async function recoverAndClaim(
   directory: string,
   rows: SqliteRows,
-  cas?: readonly string[],
+  { cas, node }: Pick<OpenLastingOptions, "cas" | "node"> = {},
 ): Promise<void> {
   await whenFree(() => recover(directory, rows));
-  const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas };
+  const claim = { pid: process.pid, startedAtUnix: Math.floor(Date.now() / 1000), cas, node };
   await whenFree(() => writeClaim(rows, claim));
 }
 
@@ -166,7 +166,7 @@ async function openOwned(options: OpenDiskOptions, rows: SqliteRows): Promise<La
   try {
     const reason = whyNoDatabase(directory, await fileSystemOf(directory));
     if (reason !== undefined) options.onNotice?.("storage.disk.unreliable", { directory, reason });
-    await recoverAndClaim(directory, rows, options.cas);
+    await recoverAndClaim(directory, rows, options);
     rows.checkpoint();
     if (options.erasesOldData === true) {
       await (await import("./erase-old-data.ts")).eraseOldData(directory, rows);

@@ -22,6 +22,8 @@ export interface OwnerClaim {
   readonly pid: number;
   readonly startedAtUnix: number;
   readonly cas?: readonly string[] | undefined;
+  /** The owner's `--self`, or another name. */
+  readonly node?: string | undefined;
 }
 
 /** The lock that says a process is alive; held until `release` or the end of the process. */

@@ -111,7 +111,9 @@ describe("who votes", () => {
     const rig = new Islands({ servers: ["a1", "b1", "c1"] });
     // The first island looks like a standby to the others, and its own founding is slow.
     rig.intercept = async ({ from, to, name }) => {
-      if (to === "a1" && name === "tc.standing") throw failure("node_passive", "starting");
+      if (to === "a1" && name === "tc.standing") {
+        throw failure("node_passive", "b1 owns it", { leaderEndpoint: endpointOf("b1") });
+      }
       if (from === "a1" && name === "tc.book") throw new Error("lost");
       if (from === "b1" && name === "tc.standing") await pause(rig.clock, 300);
     };

@@ -1,0 +1,50 @@
+/** Islands with one list end up in one cluster, in whatever order they start and meet. */
+import { expect, test } from "vitest";
+import { hashOf, Islands } from "../../support/islands.ts";
+
+const configOf = async (rig: Islands, server: string) =>
+  (await rig.engine(server).islands.status({})).config;
+
+function logged(rig: Islands, server: string, event: string, text: string): Promise<true> {
+  return rig.until(() =>
+    rig.logs.some(
+      (line) =>
+        line.server === server && line.event === event && JSON.stringify(line).includes(text),
+    ),
+  );
+}
+
+test("a server that is still starting is not taken for a standby", async () => {
+  const rig = new Islands({ servers: ["a1", "b1"] });
+  await rig.run(rig.start("a1", { passive: true }));
+  await rig.run(rig.start("b1"));
+  await logged(rig, "b1", "tc.founding.waiting", "a1");
+  expect(await configOf(rig, "b1")).toBeUndefined();
+  await rig.run(rig.takeOver("a1"));
+  await rig.agreed();
+  expect((await configOf(rig, "b1"))?.islands).toEqual(["a1", "b1"].map(hashOf));
+});
+
+test("a lone island does not take an empty store away from those of its list", async () => {
+  const lists: Record<string, string[]> = { a1: ["a1"], b1: ["b1", "c1"], c1: ["b1", "c1"] };
+  const rig = new Islands({ servers: ["a1", "b1", "c1"], join: (name) => lists[name] ?? [] });
+  await rig.run(rig.start("a1"));
+  await rig.run(rig.stop("a1"));
+  lists.a1 = ["a1", "c1"];
+  await rig.run(Promise.all([rig.start("a1"), rig.start("c1")]));
+  await logged(rig, "a1", "tc.admission.waiting", "waits for the others");
+  await rig.run(rig.start("b1"));
+  await rig.agreed();
+  expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
+});
+
+test("an empty store joins a single island only after all of its list have answered", async () => {
+  const servers = ["a1", "b1", "c1"];
+  const rig = new Islands({ servers, join: (name) => (name === "a1" ? [name] : servers) });
+  await rig.run(Promise.all([rig.start("a1"), rig.start("b1")]));
+  await logged(rig, "a1", "tc.admission.waiting", "has yet to hear from");
+  expect(await configOf(rig, "b1")).toBeUndefined();
+  await rig.run(rig.start("c1"));
+  await rig.agreed();
+  expect((await configOf(rig, "b1"))?.islands).toHaveLength(3);
+});
