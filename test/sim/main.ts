@@ -7,6 +7,7 @@ import { bankCampaign, replayBank } from "./bank/main.ts";
 import { keptSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
 import { coreWorld } from "./core-main.ts";
+import { runIslandsSeed } from "./islands/world.ts";
 import { runEnginesSeed } from "./log/engine-worlds.ts";
 import { runLogSeed } from "./log/world.ts";
 import { plainWorld } from "./plain-world.ts";
@@ -38,6 +39,8 @@ const { values } = parseArgs({
     "log-seeds": { type: "string", default: "80" },
     "log-engines": { type: "boolean", default: false },
     "log-engines-seeds": { type: "string", default: "18" },
+    islands: { type: "boolean", default: false },
+    "islands-seeds": { type: "string", default: "60" },
     trace: { type: "boolean", default: false },
   },
 });
@@ -124,6 +127,12 @@ const others: readonly Listed[] = [
     }),
     isChosen: values["log-engines"],
     seeds: values["log-engines-seeds"],
+  },
+  {
+    flag: "islands",
+    world: plainWorld({ flag: "islands", run: runIslandsSeed, counts: ({ counts }) => counts }),
+    isChosen: values.islands,
+    seeds: values["islands-seeds"],
   },
 ];
 

@@ -92,7 +92,9 @@ export class SimClock implements Clock {
       pending = false;
       return was;
     };
-    const event = this.#scheduler.after(delayMs / this.#hardware.rate, () => {
+    // Whoever waits out the last fraction of a microsecond must see time pass.
+    const virtualMs = delayMs > 0 ? Math.max(0.001, delayMs / this.#hardware.rate) : 0;
+    const event = this.#scheduler.after(virtualMs, () => {
       this.#process.deliver(this.#life, () => {
         if (over()) run();
       });

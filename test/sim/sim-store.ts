@@ -37,6 +37,8 @@ export interface SimStoreParts {
   readonly rng: Rng;
   readonly trace: Trace;
   readonly exclusive: boolean;
+  /** No plan overtakes an earlier one on its way to the store. */
+  readonly inOrder?: boolean;
   /** The name of its user, for the trace. */
   readonly user: string;
   /** Called between the steps of a write; the crash enumeration kills the process here. */
@@ -69,11 +71,14 @@ const writeFates: readonly Exclude<WriteFate, "works">[] = [
 /** Milliseconds after which a caller of the store gives up on an answer. */
 const storeTimeoutMs = 3_000;
 
+const noop = (): void => {};
+
 export class SimStore implements Store {
   readonly label = "sim";
   readonly capabilities: StoreCapabilities;
   readonly #parts: SimStoreParts;
   readonly #life: number;
+  #arrived: Promise<unknown> | undefined;
   /** Calls so far, for the size of a run. */
   calls = 0;
 
@@ -127,7 +132,9 @@ export class SimStore implements Store {
     this.calls += 1;
     const fate = this.#drawFate();
     if (fate !== "works") this.#note(`${fate} ${plan[0]?.name ?? ""}`);
-    await this.#travel("store-write-slow", "write-sent");
+    const way = this.#travel("store-write-slow", "write-sent");
+    if (this.#parts.inOrder === true) this.#arrived = Promise.all([this.#arrived, way]).then(noop);
+    await (this.#arrived ?? way);
     switch (fate) {
       case "store-full":
         throw new StoreFailure("full", "no space left in the simulated store");

@@ -66,6 +66,16 @@ export class StoreTruth {
     return lost.size > 0;
   }
 
+  /** Another store with what is durable in this one. */
+  copy(): StoreTruth {
+    const copy = new StoreTruth();
+    for (const [name, object] of this.durable) copy.durable.set(name, object);
+    for (const [name, bytes] of this.streams) copy.streams.set(name, bytes);
+    copy.#sequence = this.#sequence;
+    copy.#landed = this.#landed;
+    return copy;
+  }
+
   /** Durable objects in the order of their names (those of the simulator are ASCII). */
   objects(prefix: string): readonly NamedObject[] {
     return [...this.durable]

@@ -1,5 +1,5 @@
 /** The rules of the shared log, each taken away, and some bugs that are easy to make besides. */
-import type { Patch } from "./log-code.ts";
+import type { Patch } from "../patched-source.ts";
 import type { Focus, Twist } from "./world.ts";
 
 export interface LogMutant {

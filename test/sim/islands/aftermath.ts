@@ -1,0 +1,147 @@
+/** When the faults have ended: everything comes to rest, the books are right, nothing is left. */
+import { votePrefix } from "../../../src/engine/island/vote-records.ts";
+import { isAlone } from "../../../src/engine/island/voters.ts";
+import { messagePrefix } from "../../../src/engine/queue/message.ts";
+import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";
+import { accounts, type Clients } from "./clients.ts";
+import type { Operator } from "./operator.ts";
+import { described } from "./oracle.ts";
+import type { Server } from "./server.ts";
+import type { Stage } from "./stage.ts";
+import { entriesOf, type Part, type Transfer } from "./transfer.ts";
+
+/** Milliseconds: more than leases, memberships, wrong clocks and a short retention add up to. */
+const restMsMax = 400_000;
+
+/** What an island holds: amounts by "<account> <transaction>" and by message id. */
+interface Holdings {
+  readonly amounts: Map<string, number>;
+  readonly receipts: Set<string>;
+}
+
+/** With `recovers`, the operator founds the voters anew if they cannot go on. */
+export async function comeToRest(stage: Stage, operator: Operator, recovers: boolean) {
+  const { scheduler, oracle } = stage;
+  const untilMs = scheduler.now + restMsMax;
+  const unrest = () => stage.living.flatMap((server) => unrestOf(stage, operator, server));
+  while (unrest().length > 0 && scheduler.now < untilMs) {
+    await scheduler.sleep(5_000);
+    const one = stage.rng.pick(stage.living);
+    if (recovers && operator.configOf(one)?.recoveredAt === undefined) await operator.recover(one);
+    await operator.removeGone(one);
+    for (const server of stage.living) await operator.resolveForgotten(server);
+  }
+  for (const text of unrest()) oracle.violate("progress", "", text);
+}
+
+function unrestOf(stage: Stage, operator: Operator, server: Server): readonly string[] {
+  const { name, disk } = server;
+  const isGone = (hash: string): boolean => !stage.living.some((one) => one.name === hash);
+  const config = disk.standing?.config;
+  if (config === undefined || !server.isServing) return [`${name} belongs to no cluster`];
+  const mates = stage.matesOf(server);
+  const troubles: string[] = [];
+  // Two clusters that have each taken an island in stay apart.
+  const isSettled =
+    (!isAlone(config) || stage.living.length === 1) &&
+    mates.map((mate) => mate.name).join() === config.islands.toSorted().join() &&
+    config.epoch === operator.configOf(server)?.epoch &&
+    config.voters.every((voter) => operator.diskOf(voter, config) !== undefined);
+  if (!isSettled) troubles.push(`${name} stays in ${described(config)}`);
+  for (const { txnId, state, participants } of disk.records.values()) {
+    const waitsFor = participants.filter(({ applied }) => !applied);
+    const isOver = waitsFor.length > 0 && waitsFor.every((one) => isGone(one.backendHash));
+    if (state === "pending" || !isOver) troubles.push(`${name} keeps ${txnId} as ${state}`);
+  }
+  const forgets = stage.layout.retentionSeconds * 1000 < restMsMax;
+  const [vote] = forgets ? disk.truth.objects(votePrefix) : [];
+  if (vote !== undefined) troubles.push(`${name} never forgets ${vote.name}`);
+  return troubles;
+}
+
+/** A transfer over all islands of each cluster commits. */
+export async function probe(stage: Stage, clients: Clients): Promise<void> {
+  const untilMs = stage.scheduler.now + restMsMax;
+  for (const server of stage.living.filter((one) => stage.matesOf(one)[0] === one)) {
+    const commits = async (): Promise<boolean> => {
+      const transfer = clients.begin();
+      for (const mate of stage.matesOf(server)) {
+        if (!(await transfer.enter(mate, `probe-${transfer.txnId}`, 0))) return false;
+      }
+      return (await transfer.decide(server, "commit")) === "commit";
+    };
+    while (!(await commits())) {
+      if (stage.scheduler.now > untilMs) {
+        stage.oracle.violate("progress", server.name, "nothing commits any more");
+        return;
+      }
+      await stage.scheduler.sleep(10_000);
+    }
+  }
+}
+
+/** Every part has followed its transaction's outcome, and so the sum is still zero. */
+export async function audit(stage: Stage, transfers: readonly Transfer[]): Promise<void> {
+  const { oracle } = stage;
+  const isCommitted = ({ txnId }: Transfer): boolean => oracle.outcomeOf(txnId) === "commit";
+  const taken = transfers.filter(isCommitted).flatMap(({ parts }) => parts);
+  const takings = (messageId: string): number =>
+    taken.filter((part) => part.kind === "taken" && part.messageId === messageId).length;
+  let sum = 0;
+  for (const server of stage.living) {
+    const { amounts, receipts } = await holdingsOf(server);
+    for (const amount of amounts.values()) sum += amount;
+    const follows = (transfer: Transfer, part: Part): boolean => {
+      const commits = isCommitted(transfer);
+      if (part.kind === "entry") {
+        const name = `${part.lease.key} ${transfer.txnId}`;
+        if (!accounts.includes(part.lease.key)) return true;
+        return amounts.has(name) === commits && receipts.has(name) === (commits && part.hasReceipt);
+      }
+      const [isThere, times] = [amounts.has(part.messageId), takings(part.messageId)];
+      if (part.kind === "sent") return times + Number(isThere) === Number(commits);
+      return !(commits && isThere);
+    };
+    for (const transfer of transfers) {
+      for (const part of transfer.parts) {
+        const counts = part.server === server && part.losses === server.losses;
+        if (!counts || follows(transfer, part)) continue;
+        const outcome = oracle.outcomeOf(transfer.txnId);
+        const text = `${outcome}, but not for the part "${part.kind}" on ${server.name}`;
+        oracle.violate("one outcome", transfer.txnId, text);
+      }
+    }
+  }
+  const isWhole = stage.servers.every(({ losses }) => losses === 0);
+  if (isWhole && sum !== 0) oracle.violate("the sum", "", `${sum} instead of 0`);
+}
+
+async function holdingsOf({ node, disk }: Server): Promise<Holdings> {
+  const holdings: Holdings = { amounts: new Map(), receipts: new Set() };
+  for (const key of accounts) {
+    const state = await node.engine.get({ key, public: true }).catch(() => undefined);
+    for (const [txnId, amount] of Object.entries(await entriesOf(state))) {
+      holdings.amounts.set(`${key} ${txnId}`, amount);
+    }
+    if (state?.exists !== true) continue;
+    const { attachments } = await node.engine.attachments.list({ key, public: true });
+    for (const { name } of attachments) holdings.receipts.add(`${key} ${name}`);
+  }
+  for (const { name, bytes } of disk.truth.objects(messagePrefix)) {
+    const { place } = decodeMessage(name, bytes).message.payload;
+    const amount = place.kind === "inline" ? Number(Buffer.from(place.bytes)) : Number.NaN;
+    holdings.amounts.set(name.slice(name.lastIndexOf("/") + 1), amount);
+  }
+  return holdings;
+}
+
+export async function closeAll(stage: Stage): Promise<void> {
+  const open = new Set(stage.living);
+  for (const server of open) void server.close().then(() => open.delete(server));
+  await stage.until(() => open.size === 0, 30_000);
+  for (const { name } of open) stage.oracle.violate("progress", name, "it does not close");
+  for (const { name, node } of stage.living) {
+    if (node.timers > 0)
+      stage.oracle.violate("no timer left", name, `${node.timers} after closing`);
+  }
+}

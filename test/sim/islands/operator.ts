@@ -1,0 +1,187 @@
+/** What people do to islands, well or badly: name voters, replace stores, join, remove, recover. */
+import type { Voter, VoterConfig } from "../../../src/api/islands.ts";
+import { isOlder } from "../../../src/engine/island/standing.ts";
+import { isVoting, majorityOf } from "../../../src/engine/island/voters.ts";
+import { Disk } from "./disk.ts";
+import { lateMsMax } from "./peer-network.ts";
+import type { Server } from "./server.ts";
+import type { Stage } from "./stage.ts";
+
+export class Operator {
+  readonly #stage: Stage;
+  /** Until then a change that was asked for may still be proposed. */
+  #busyUntilMs = 0;
+  #places = 0;
+
+  constructor(stage: Stage) {
+    this.#stage = stage;
+  }
+
+  /** The newest that any of the server's mates knows. */
+  configOf(server: Server): VoterConfig | undefined {
+    const known = this.#stage.matesOf(server).flatMap(({ disk }) => disk.standing?.config ?? []);
+    return known.sort((one, other) => other.epoch - one.epoch)[0];
+  }
+
+  /** The store that votes as `voter` in `config`, if it still exists and has begun. */
+  diskOf(voter: Voter, { epoch }: VoterConfig): Disk | undefined {
+    const { living, witnesses } = this.#stage;
+    const disks = [...living.map(({ disk }) => disk), ...witnesses.values()];
+    return disks.find(({ standing, place, name }) => {
+      const isSame = standing?.storeId === voter.storeId && standing.place === place;
+      const isRestored = living.some((server) => server.name === name && server.isRestored);
+      return isSame && !isRestored && isVoting(standing) && standing.votedEpoch === epoch;
+    });
+  }
+
+  /** True if a majority survives without this store, whichever change of voters is under way. */
+  canSpare(server: Server): boolean {
+    const config = this.configOf(server);
+    const mates = this.#stage.matesOf(server).filter((mate) => mate !== server);
+    if (config === undefined || this.#stage.scheduler.now < this.#busyUntilMs) return false;
+    // Without its memory, a store goes to the largest cluster that it hears of.
+    if (2 * mates.length < this.#stage.living.length) return false;
+    const disks = config.voters.map((voter) => this.diskOf(voter, config));
+    const isCalm = disks.every((disk) => disk && disk.standing?.next.accepted === undefined);
+    const left = disks.filter((disk) => disk !== server.disk);
+    const isKnown = mates.some(({ disk }) => disk.standing?.config?.epoch === config.epoch);
+    return isCalm && isKnown && left.length >= majorityOf(config.voters);
+  }
+
+  /** False while the server has a store that has yet to be admitted. */
+  canVote(server: Server): boolean {
+    const { standing, place } = server.disk;
+    return standing?.place === place && !server.isRestored;
+  }
+
+  /** `voters` has a letter for each island and witness. */
+  async nameVoters(at: Server, voters: string): Promise<boolean> {
+    const holders = [...voters].map((name) =>
+      this.#stage.witnesses.has(name) ? { store: name } : { backendHash: name },
+    );
+    const reply = await this.#stage.call(at, `tc vote ${voters}`, async ({ islands }) => {
+      this.#busyUntilMs = Number.POSITIVE_INFINITY;
+      await islands.nameVoters({ voters: holders }).finally(() => {
+        this.#busyUntilMs = this.#stage.scheduler.now + (this.#stage.layout.hasFaults ? 3_000 : 0);
+      });
+    });
+    return "answer" in reply;
+  }
+
+  leaderOf(server: Server): Server {
+    const leaders = this.#stage.matesOf(server).filter((mate) => mate.leads);
+    return leaders.length === 0 ? server : this.#stage.rng.pick(leaders);
+  }
+
+  /** Starts the server again with a list of all. */
+  join(server: Server, downMs = 100): void {
+    server.join = this.#stage.living.map(({ endpoint }) => endpoint);
+    this.#stage.note(`${server.name} is told of all others`);
+    server.reboot(downMs);
+  }
+
+  backUp({ disk }: Server): Disk {
+    this.#places += 1;
+    return disk.copy(`/${disk.name}/${this.#places}`);
+  }
+
+  empty(server: Server): void {
+    this.#replace(
+      server,
+      "emptied",
+      () => new Disk(server.name, server.disk.place, this.#stage.oracle),
+    );
+  }
+
+  /** Nothing is lost but the vote. */
+  move(server: Server): void {
+    this.#replace(server, "moved", () => this.backUp(server));
+  }
+
+  /** In its old place the copy looks sound, so the server is told that it is not. */
+  restore(server: Server, backup: Disk, isInPlace: boolean): void {
+    const place = isInPlace ? server.disk.place : `${backup.place}/${server.losses}`;
+    this.#replace(server, "restored", () => backup.copy(place));
+    server.isRestored = isInPlace;
+  }
+
+  giveUp(server: Server): void {
+    this.#stage.note(`${server.name} is gone for good`);
+    server.isGone = true;
+    server.losses += 1;
+    if (server.node.process.up) server.node.crash();
+  }
+
+  /** One attempt to remove the islands that are gone from the cluster of `server`. */
+  async removeGone(server: Server): Promise<void> {
+    for (const { name, isGone } of this.#stage.servers) {
+      const config = this.configOf(server);
+      const isRegistered = this.#stage.matesOf(server).some((mate) => mate.hasRegistered(name));
+      if (!isGone || !config || !(isRegistered || config.islands.includes(name))) continue;
+      const at = this.leaderOf(server);
+      const isNamed = config.named && config.voters.some((one) => one.backendHash === name);
+      if (isNamed) await this.nameVoters(at, at.name);
+      await this.#stage.call(at, `tc remove ${name}`, ({ islands }) =>
+        islands.remove({ backendHash: name }),
+      );
+    }
+  }
+
+  /** Nobody can tell a restored store about what has been forgotten since its copy was made. */
+  async resolveForgotten(server: Server): Promise<void> {
+    const marks = this.#stage.matesOf(server).map(({ disk }) => disk.standing?.votesFrom ?? 0);
+    for (const txnId of server.losses === 0 ? [] : server.disk.held) {
+      if (!isOlder(txnId, Math.max(...marks))) continue;
+      const state = this.#stage.oracle.outcomeOf(txnId) ?? "rollback";
+      await this.#stage.call(server, `resolve ${txnId}`, ({ transactions }) =>
+        transactions.resolve({ txnId, state, force: true }),
+      );
+    }
+  }
+
+  /** Loses a majority of the voters' stores for good; false if no island would be left. */
+  async loseMajority(): Promise<boolean> {
+    const { living, witnesses, rng, oracle, scheduler } = this.#stage;
+    const config = this.configOf(rng.pick(living));
+    if (config === undefined || living.some(({ name }) => !config.islands.includes(name))) {
+      return false;
+    }
+    const lost = config.voters
+      .map(({ backendHash, store }) => ({ name: store ?? backendHash ?? "", at: rng.next() }))
+      .sort((one, other) => one.at - other.at)
+      .slice(0, majorityOf(config.voters))
+      .map(({ name }) => name);
+    const left = living.filter(({ name }) => !lost.includes(name));
+    const isCalm = config.voters.every((one) => {
+      const standing = this.diskOf(one, config)?.standing;
+      return standing !== undefined && standing.next.accepted === undefined;
+    });
+    if (!isCalm || left.every(({ disk }) => disk.standing?.config === undefined)) return false;
+    for (const server of living) if (!left.includes(server)) this.giveUp(server);
+    for (const url of lost) {
+      for (const { name } of living) witnesses.get(url)?.cutOff.add(name);
+      witnesses.delete(url);
+    }
+    await scheduler.sleep(lateMsMax);
+    oracle.keepOnly(left.map(({ name }) => name));
+    return true;
+  }
+
+  /** Rolls back what no store that is left knows anything about. */
+  async recover(server: Server): Promise<void> {
+    const at = this.leaderOf(server);
+    await this.#stage.call(at, "tc recover", async ({ islands }) => {
+      const { inDoubt } = await islands.recover({});
+      const outcomes = inDoubt.map((txnId) => ({ txnId, state: "rollback" as const }));
+      if (outcomes.length > 0) await islands.recover({ outcomes });
+    });
+  }
+
+  #replace(server: Server, how: string, disk: () => Disk): void {
+    // A list that named nobody else would let the store found a cluster of its own.
+    this.join(server, this.#stage.rng.between(100, 3_000));
+    this.#stage.note(`the store of ${server.name} is ${how}`);
+    server.disk = disk();
+    if (how !== "moved") server.losses += 1;
+  }
+}

@@ -1,0 +1,143 @@
+/**
+ * The network between servers. Each message may be lost, doubled, slow, or arrive long after its
+ * sender has given up or died; each direction of each link can be cut.
+ */
+import { failure, LockdApiError, LockdError } from "../../../src/api/errors.ts";
+import type { PlainOperation } from "../../../src/api/operations/operation.ts";
+import type { Clock } from "../../../src/engine/ports/clock.ts";
+import type { PeerCall, Peers } from "../../../src/engine/ports/peers.ts";
+import type { Server } from "./server.ts";
+import type { Stage } from "./stage.ts";
+
+/** Milliseconds that a message takes at most. */
+export const lateMsMax = 25_000;
+
+export interface Message {
+  readonly from: Server;
+  readonly to: Server;
+  /** The operation's. */
+  readonly name: string;
+  /** The request as JSON, also for an answer. */
+  readonly request: string;
+  readonly isAnswer: boolean;
+}
+
+/** Holds back the messages that it matches, until it is opened; if it never is, they are lost. */
+export interface Gate {
+  readonly held: readonly (() => void)[];
+  /** Lets later messages pass, and keeps those that it holds. */
+  lift(): void;
+  open(): void;
+}
+
+type Reply = { readonly answer: string } | { readonly error: Error };
+
+export class PeerNetwork {
+  readonly #stage: Stage;
+  readonly #gates = new Map<(message: Message) => boolean, (() => void)[]>();
+
+  constructor(stage: Stage) {
+    this.#stage = stage;
+  }
+
+  gate(matches: (message: Message) => boolean): Gate {
+    const held: (() => void)[] = [];
+    this.#gates.set(matches, held);
+    const lift = (): void => void this.#gates.delete(matches);
+    const open = (): void => {
+      lift();
+      for (const send of held.splice(0)) send();
+    };
+    return { held, lift, open };
+  }
+
+  heal(): void {
+    this.#gates.clear();
+  }
+
+  /** For the present life of a server. */
+  peersOf(from: Server, clock: Clock): Peers {
+    return {
+      call: (endpoint, operation, request, call) =>
+        this.#call({ from, clock, endpoint }, operation, JSON.stringify(request), call),
+    };
+  }
+
+  #call<Request, Answer>(
+    { from, clock, endpoint }: { from: Server; clock: Clock; endpoint: string },
+    operation: PlainOperation<Request, Answer>,
+    request: string,
+    { timeoutMs, signal }: PeerCall,
+  ): Promise<Answer> {
+    const to = this.#stage.servers.find((server) => server.endpoint === endpoint);
+    if (to === undefined) throw new RangeError(`nobody listens at ${endpoint}`);
+    const { promise, resolve, reject } = Promise.withResolvers<Answer>();
+    const end = (reply: Reply): void => {
+      timer.cancel();
+      signal?.removeEventListener("abort", giveUp);
+      if ("error" in reply) reject(reply.error);
+      else resolve(JSON.parse(reply.answer));
+    };
+    const giveUp = (): void => end({ error: new Error("no answer") });
+    const timer = clock.schedule(timeoutMs, giveUp);
+    if (signal?.aborted === true) {
+      giveUp();
+      return promise;
+    }
+    signal?.addEventListener("abort", giveUp, { once: true });
+    const { process } = from.node;
+    const { life } = process;
+    const message = { from, to, name: operation.name, request, isAnswer: false };
+    const reply = (answer: Reply): void => {
+      const back = { ...message, from: to, to: from, isAnswer: true };
+      this.#send(back, () => process.deliver(life, () => end(answer)));
+    };
+    const arrive = (): void => this.#serve(message, operation, reply);
+    this.#send(message, arrive);
+    if (this.#stage.troubles.strikes("peer-doubled")) this.#send(message, arrive);
+    return promise;
+  }
+
+  #serve<Request, Answer>(
+    { from, to, name, request }: Message,
+    operation: PlainOperation<Request, Answer>,
+    reply: (reply: Reply) => void,
+  ): void {
+    const { process } = to.node;
+    if (!process.up || to.isGone) {
+      reply({ error: new Error("connection refused") });
+      return;
+    }
+    const caller = { identity: from.name, nodeId: from.name, require: () => {} };
+    const run = async (): Promise<Reply> => {
+      if (!to.isActive && operation.standby !== true) throw failure("node_passive", "starting");
+      const answer = await operation.run(to.node.engine, JSON.parse(request), { caller });
+      return { answer: JSON.stringify(answer) };
+    };
+    const failed = (error: unknown): Reply => {
+      if (!(error instanceof LockdError)) this.#stage.oracle.crashed(to.name, error);
+      return { error: error instanceof LockdApiError ? error : failure("internal_error", "") };
+    };
+    const note = (answer: Reply): void => {
+      const said = "error" in answer ? answer.error.message : answer.answer;
+      if (operation.changes && operation.standby !== true) {
+        this.#stage.note(`${from.name} > ${to.name} ${name} ${request} => ${said}`);
+      }
+      reply(answer);
+    };
+    process.deliver(process.life, () => void run().catch(failed).then(note));
+  }
+
+  #send(message: Message, arrive: () => void): void {
+    const { scheduler, troubles, rng } = this.#stage;
+    for (const [matches, held] of this.#gates) {
+      if (!matches(message)) continue;
+      held.push(() => scheduler.after(rng.between(0.2, 3), arrive));
+      return;
+    }
+    if (troubles.strikes("peer-lost")) return;
+    let mostMs = troubles.strikes("peer-slow") ? 1_000 : 5;
+    if (troubles.strikes("peer-late")) mostMs = lateMsMax;
+    scheduler.after(rng.between(0.2, mostMs), arrive);
+  }
+}

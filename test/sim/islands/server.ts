@@ -1,0 +1,160 @@
+/** An island: one server with the product's engine and membership, and the store under it. */
+import { ServerNode } from "../../../src/engine/cluster/server-node.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import type { EngineOptions } from "../../../src/engine/options.ts";
+import type { Clock } from "../../../src/engine/ports/clock.ts";
+import type { ClusterNode, Witness } from "../../../src/engine/ports/peers.ts";
+import { type Telemetry, telemetryOf } from "../../../src/engine/ports/telemetry.ts";
+import { SimNode } from "../node.ts";
+import { SimStore } from "../sim-store.ts";
+import type { StoreTruth } from "../store-truth.ts";
+import { Disk } from "./disk.ts";
+import type { Stage } from "./stage.ts";
+
+const fanOut = { timeoutMs: 2_000, attempts: 2, baseDelayMs: 100, multiplier: 2, maxDelayMs: 500 };
+
+/** An id that begins with the second in which it was made, as the marks expect. */
+export function timedId(wallMs: number, rest: string): string {
+  return (Math.floor(wallMs / 1000) * 8).toString(32).padStart(7, "0") + rest.slice(-13);
+}
+
+export class Server {
+  readonly name: string;
+  readonly endpoint: string;
+  readonly node: SimNode;
+  disk: Disk;
+  /** These two are read at each start. */
+  join: readonly string[];
+  isRestored = false;
+  /** False until the engine has started, as for a standby. */
+  isActive = false;
+  /** Given up for good. */
+  isGone = false;
+  /** How often it has lost data. */
+  losses = 0;
+  readonly #stage: Stage;
+  #membership: ServerNode | undefined;
+
+  constructor(stage: Stage, name: string, join: readonly string[]) {
+    const { scheduler, faults, trace, healed, layout } = stage;
+    this.#stage = stage;
+    this.name = name;
+    this.endpoint = endpointOf(name);
+    this.join = join.map(endpointOf);
+    this.disk = new Disk(name, `/${name}`, stage.oracle);
+    const truth = (): StoreTruth => this.disk.truth;
+    this.node = new SimNode({
+      ...{ name, scheduler, faults, trace, healed, rng: stage.rng.fork(name) },
+      ...{ exclusive: true, clockFaults: layout.hasWrongClocks, mutant: undefined },
+      number: name.charCodeAt(0) - 96,
+      get truth() {
+        return truth();
+      },
+      retentionSeconds: layout.retentionSeconds,
+      onPoint: () => {},
+      island: (options) => this.#boot(options),
+    });
+  }
+
+  get isServing(): boolean {
+    return this.isActive && this.node.process.up && !this.isGone;
+  }
+
+  get leads(): boolean {
+    return this.isServing && this.#membership?.liveLeader()?.isSelf === true;
+  }
+
+  hasRegistered(name: string): boolean {
+    return this.#membership?.backends().has(name) === true;
+  }
+
+  /** Power off, and on again after `downMs`. */
+  reboot(downMs: number): void {
+    const { node } = this;
+    if (node.process.up) node.crash();
+    this.#stage.scheduler.after(downMs, () => !node.process.up && node.restart());
+  }
+
+  async close(): Promise<void> {
+    await this.node.engine.close();
+    await this.#membership?.stop();
+  }
+
+  #boot(options: EngineOptions): Engine {
+    const { network, code, layout, scheduler } = this.#stage;
+    const { clock } = options;
+    const xid = (): string => {
+      const id = options.random.xid();
+      return timedId(clock.wallMs(), id.slice(0, 5) + id.slice(9, 16) + id.slice(-1));
+    };
+    const random = { ...options.random, xid };
+    const telemetry = this.#telemetry();
+    const peers = network.peersOf(this, clock);
+    const membership = new ServerNode({
+      ...{ clock, random, telemetry, peers, fanOut, leaseMs: layout.leaseMs },
+      ...{ self: this.endpoint, join: this.join, nodeId: this.name },
+    });
+    this.#membership = membership;
+    const island = {
+      ...{ peers, fanOut, place: this.disk.place, isRestored: this.isRestored },
+      node: layout.allLead ? leading(membership, clock) : membership,
+      openWitness: async (url: string) => this.#witness(url),
+      forgetIntervalMs: layout.forgetIntervalMs,
+    };
+    const transactions = { ...options.transactions, backendHash: this.name };
+    const engine = new code.Engine({ ...options, random, telemetry, transactions, island });
+    this.isActive = false;
+    const started = (): void => {
+      this.isActive = true;
+      this.isRestored = false;
+    };
+    // After the constructor, which makes the first life.
+    scheduler.after(0, () => {
+      if (this.isGone || this.#membership !== membership) return;
+      const { process } = this.node;
+      process.deliver(process.life, () => {
+        void membership.start();
+        engine.startIsland().then(started, () => this.reboot(500));
+      });
+    });
+    return engine;
+  }
+
+  #witness(url: string): Witness {
+    const { witnesses, scheduler, witnessFaults: faults, rng, trace, healed } = this.#stage;
+    const disk = witnesses.get(url);
+    if (disk === undefined) throw new Error(`no such bucket: ${url}`);
+    const store = new SimStore({
+      ...{ scheduler, faults, rng, trace, healed, truth: disk.truth, exclusive: false },
+      ...{ process: this.node.process, user: `${this.name} at ${url}`, onPoint: () => {} },
+    });
+    return { store: disk.reached(store, this.name), url, place: disk.place };
+  }
+
+  #telemetry(): Telemetry {
+    return telemetryOf((level) => (_sys, event, fields) => {
+      if (level === "trace" || level === "debug") return;
+      this.#stage.note(`${this.name} ${level} ${event} ${JSON.stringify(fields)}`);
+      if (/(Type|Range|Assertion)Error/.test(String(fields?.error))) {
+        this.#stage.oracle.crashed(this.name, fields?.error);
+      }
+    });
+  }
+}
+
+export function endpointOf(name: string): string {
+  return `https://${name}`;
+}
+
+/** An election that has gone as wrong as it can: every server takes itself for the leader. */
+function leading(node: ClusterNode, clock: Clock): ClusterNode {
+  const liveLeader = () => {
+    return { endpoint: node.self, term: 1, expiresAtMs: clock.wallMs() + 15_000, isSelf: true };
+  };
+  return new Proxy(node, {
+    get(target, name) {
+      const member = name === "liveLeader" ? liveLeader : Reflect.get(target, name);
+      return typeof member === "function" ? member.bind(target) : member;
+    },
+  });
+}

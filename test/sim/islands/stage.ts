@@ -1,0 +1,128 @@
+/** All that one run consists of: servers, witnesses, networks, and the oracle that watches them. */
+import { LockdError } from "../../../src/api/errors.ts";
+import type { Engine } from "../../../src/engine/engine.ts";
+import { Faults } from "../faults.ts";
+import { CallerGone, Links } from "../links.ts";
+import type { Rng } from "../rng.ts";
+import { Scheduler } from "../scheduler.ts";
+import { Trace } from "../trace.ts";
+import { Disk } from "./disk.ts";
+import { Oracle } from "./oracle.ts";
+import { PeerNetwork } from "./peer-network.ts";
+import { Server } from "./server.ts";
+import { drawTroubles, drawUsualFaults, type Trouble } from "./troubles.ts";
+
+/** The product, or a copy with a seeded bug. */
+export interface IslandCode {
+  readonly Engine: typeof Engine;
+}
+
+export interface Layout {
+  /** By server, one letter each: its first `--join` list. */
+  readonly joins: Readonly<Record<string, string>>;
+  readonly retentionSeconds: number;
+  readonly forgetIntervalMs: number;
+  /** Of the leader; a membership lasts three times as long. */
+  readonly leaseMs: number;
+  readonly allLead: boolean;
+  readonly hasWrongClocks: boolean;
+  /** False for a play, which makes its own troubles. */
+  readonly hasFaults: boolean;
+}
+
+export type Reply<Answer> = { readonly answer: Answer } | { readonly error: LockdError };
+
+const noAnswer = { error: new LockdError("transport", "no answer") };
+
+/** Milliseconds for which a client waits. */
+const patienceMs = 10_000;
+
+export class Stage {
+  readonly rng: Rng;
+  readonly layout: Layout;
+  readonly code: IslandCode;
+  readonly trace: Trace;
+  readonly scheduler: Scheduler;
+  /** Of servers, their stores and their clients; of witnesses; and those of this world. */
+  readonly faults: Faults;
+  readonly witnessFaults: Faults;
+  readonly troubles: Faults<Trouble>;
+  readonly oracle = new Oracle(this);
+  readonly network = new PeerNetwork(this);
+  readonly links: Links<Reply<unknown>>;
+  readonly servers: readonly Server[];
+  /** By URL. */
+  readonly witnesses = new Map<string, Disk>();
+  readonly #healing = Promise.withResolvers<void>();
+  readonly healed = this.#healing.promise;
+
+  constructor(rng: Rng, layout: Layout, options: { code: IslandCode; trace: boolean }) {
+    const faultsOf = <Kind extends string>(draw: (rng: Rng) => ReadonlyMap<Kind, number>) =>
+      new Faults(rng.fork("faults"), layout.hasFaults ? draw(rng.fork("rates")) : new Map());
+    this.rng = rng;
+    this.layout = layout;
+    this.code = options.code;
+    this.trace = new Trace(options.trace);
+    this.scheduler = new Scheduler(rng.fork("ties"));
+    this.faults = faultsOf((rates) => drawUsualFaults(rates, true));
+    this.witnessFaults = faultsOf((rates) => drawUsualFaults(rates, false));
+    this.troubles = faultsOf(drawTroubles);
+    this.links = new Links<Reply<unknown>>(this, noAnswer);
+    this.note(JSON.stringify(layout));
+    for (const url of ["v", "w"]) this.witnesses.set(url, new Disk(url, url, this.oracle));
+    this.servers = Object.entries(layout.joins).map(([name, join]) => {
+      this.oracle.unite([...join]);
+      return new Server(this, name, [...join]);
+    });
+  }
+
+  get living(): readonly Server[] {
+    return this.servers.filter(({ isGone }) => !isGone);
+  }
+
+  /** The servers that a client may use in one transaction with this one, itself included. */
+  matesOf({ name }: Server): readonly Server[] {
+    return this.living.filter((other) => this.oracle.areTogether(name, other.name));
+  }
+
+  note(text: string): void {
+    this.trace.note(this.scheduler.now, text);
+  }
+
+  /** A client's call. Never rejects. */
+  call<Answer>(
+    server: Server,
+    what: string,
+    run: (engine: Engine, signal: AbortSignal) => Promise<Answer>,
+  ): Promise<Reply<Answer>> {
+    const attempt = async (signal: AbortSignal): Promise<Reply<unknown>> => {
+      if (!server.isServing) return noAnswer;
+      try {
+        return { answer: await run(server.node.engine, signal) };
+      } catch (error) {
+        if (error instanceof LockdError) return { error };
+        if (!(error instanceof CallerGone)) this.oracle.crashed(server.name, error);
+        return noAnswer;
+      }
+    };
+    const answered = (reply: Reply<unknown>): void =>
+      this.note(`${server.name} ${what}: ${"error" in reply ? reply.error.message : "done"}`);
+    const execute = (signal: AbortSignal) => ({ outcome: attempt(signal), answered });
+    return this.links.call(server.node, execute, patienceMs) as Promise<Reply<Answer>>;
+  }
+
+  /** False if it has not come true in time. */
+  async until(isSo: () => boolean, mostMs: number): Promise<boolean> {
+    const untilMs = this.scheduler.now + mostMs;
+    while (!isSo() && this.scheduler.now < untilMs) await this.scheduler.sleep(100);
+    return isSo();
+  }
+
+  heal(): void {
+    this.note("the faults end");
+    for (const faults of [this.faults, this.witnessFaults, this.troubles]) faults.stop();
+    for (const { cutOff } of this.witnesses.values()) cutOff.clear();
+    this.network.heal();
+    this.#healing.resolve();
+  }
+}

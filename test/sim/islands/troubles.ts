@@ -1,0 +1,47 @@
+/** What can go wrong between islands and with their stores, beyond the faults of every world. */
+import { drawFaults, type FaultKind } from "../faults.ts";
+import type { Rng } from "../rng.ts";
+
+/** Probability per message between servers; from `cut` on, per second. */
+const usualRates = {
+  "peer-lost": 0.03,
+  "peer-slow": 0.04,
+  "peer-late": 0.01,
+  "peer-doubled": 0.03,
+  /** One direction of one link, for a while. */
+  cut: 0.08,
+  /** Two groups of servers, for longer than a membership lasts. */
+  split: 0.03,
+  "witness-away": 0.03,
+  "long-down": 0.02,
+  "clock-set": 0.05,
+  emptied: 0.02,
+  moved: 0.02,
+  restored: 0.03,
+  "voters-named": 0.08,
+  removed: 0.01,
+};
+
+export type Trouble = keyof typeof usualRates;
+
+/** As in the other worlds, each seed enables a subset. */
+export function drawTroubles(rng: Rng): ReadonlyMap<Trouble, number> {
+  const share = rng.pick([0.3, 0.5, 0.8, 1]);
+  const kinds = (Object.keys(usualRates) as Trouble[]).filter(() => rng.chance(share));
+  return new Map(kinds.map((kind) => [kind, usualRates[kind] * rng.pick([0.3, 1, 2.5])]));
+}
+
+/**
+ * The usual faults, but rarer: a transfer takes many more steps here. Clocks are set by `Troubles`,
+ * by less than a run lasts. A doubled dequeue would take a message that its client never sees.
+ */
+export function drawUsualFaults(rng: Rng, exclusive: boolean): ReadonlyMap<FaultKind, number> {
+  const scale = rng.pick([0.1, 0.3, 0.6]);
+  const rates = new Map(drawFaults(rng, { exclusive, clockFaults: true }));
+  for (const [kind, rate] of rates) {
+    if (rate < 1) rates.set(kind, rate * scale * (kind === "store-hang" ? 0.2 : 1));
+  }
+  rates.delete("clock-jump");
+  rates.delete("net-duplicate");
+  return rates;
+}

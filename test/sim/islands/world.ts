@@ -1,0 +1,130 @@
+/** One run of several islands: money moves between them through all faults, then all is checked. */
+import { Engine } from "../../../src/engine/engine.ts";
+import { Chaos } from "../chaos.ts";
+import { Rng } from "../rng.ts";
+import type { Replayed } from "../seed-plan.ts";
+import { audit, closeAll, comeToRest, probe } from "./aftermath.ts";
+import { Clients } from "./clients.ts";
+import { makeTrouble } from "./mischief.ts";
+import { Operator } from "./operator.ts";
+import { type IslandCode, type Layout, Stage } from "./stage.ts";
+
+export interface Cast {
+  readonly stage: Stage;
+  readonly clients: Clients;
+  readonly operator: Operator;
+}
+
+/** A directed run: it replaces the random clients and troubles, and leaves the timing to chance. */
+export interface Play {
+  readonly layout: Pick<Layout, "joins"> & Partial<Layout>;
+  run(cast: Cast): Promise<unknown>;
+}
+
+export interface IslandsOptions {
+  readonly trace?: boolean;
+  readonly code?: IslandCode;
+  readonly play?: Play | undefined;
+}
+
+export interface IslandsReport extends Replayed {
+  readonly seed: number;
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+const day = { retentionSeconds: 86_400, forgetIntervalMs: 300_000 };
+const forPlays = {
+  ...day,
+  leaseMs: 15_000,
+  allLead: true,
+  hasWrongClocks: false,
+  hasFaults: false,
+};
+
+/** Virtual milliseconds; a run that takes longer hangs. */
+const runMsMax = 3_600_000;
+
+/** One common list; or some begin alone; or the others know nothing of the first, and found too. */
+function drawJoins(rng: Rng): Layout["joins"] {
+  const names = [..."abcde"].slice(0, rng.pick([2, 2, 3, 3, 3, 3, 4, 5]));
+  const kind = rng.weighted({ common: 5, alone: 4, rival: names.length > 2 ? 1 : 0 });
+  const founders = names.filter(() => kind !== "alone" || rng.chance(0.5));
+  const listOf = (name: string, at: number): readonly string[] => {
+    if (kind === "rival" && at > 0) return names.slice(1);
+    return founders.includes(name) ? founders : [name];
+  };
+  return Object.fromEntries(names.map((name, at) => [name, listOf(name, at).join("")]));
+}
+
+function drawLayout(rng: Rng): Layout {
+  const retention = {
+    retentionSeconds: rng.pick([15, 30]),
+    forgetIntervalMs: rng.pick([1, 5]) * 1000,
+  };
+  return {
+    joins: drawJoins(rng),
+    ...(rng.chance(0.5) ? retention : day),
+    leaseMs: rng.pick([6_000, 15_000]),
+    allLead: rng.chance(0.3),
+    hasWrongClocks: rng.chance(0.4),
+    hasFaults: true,
+  };
+}
+
+/** True if a majority was lost. */
+async function storm({ stage, clients, operator }: Cast, losesMajority: boolean): Promise<boolean> {
+  const nodes = stage.servers.map(({ node }) => node);
+  const chaos = new Chaos({ ...stage, nodes });
+  const forMs = stage.rng.pick([30_000, 60_000, 90_000]);
+  const working = clients.run(forMs + 5_000);
+  await makeTrouble(stage, operator, forMs);
+  const hasLost = losesMajority && (await operator.loseMajority());
+  await working;
+  chaos.stop();
+  return hasLost;
+}
+
+async function playOut(cast: Cast, seed: number, play: Play | undefined): Promise<void> {
+  const { stage, clients, operator } = cast;
+  let hasLost = false;
+  if (play === undefined) hasLost = await storm(cast, seed % 8 === 7);
+  else await play.run(cast);
+  stage.heal();
+  for (const server of stage.living) {
+    if (server.join.join() !== stage.living.map(({ endpoint }) => endpoint).join())
+      operator.join(server);
+    else if (!server.node.process.up) server.node.restart();
+  }
+  await comeToRest(stage, operator, hasLost);
+  await audit(stage, clients.transfers);
+  await probe(stage, clients);
+  await closeAll(stage);
+}
+
+/** Runs one seed to its end, or to its first violation. */
+export async function runIslandsSeed(
+  seed: number,
+  { trace = false, code = { Engine }, play }: IslandsOptions = {},
+): Promise<IslandsReport> {
+  const rng = new Rng(seed, "islands");
+  const layout = play === undefined ? drawLayout(rng) : { ...forPlays, ...play.layout };
+  const stage = new Stage(rng, layout, { code, trace });
+  const { oracle, scheduler } = stage;
+  const cast = { stage, clients: new Clients(stage), operator: new Operator(stage) };
+  let isOver = false;
+  const playing = playOut(cast, seed, play).finally(() => {
+    isOver = true;
+  });
+  await scheduler.run(runMsMax, () => isOver || oracle.violations.length > 0);
+  if (isOver) await playing;
+  else if (oracle.violations.length === 0) oracle.violate("progress", "", "the run hangs");
+  const { transfers } = cast.clients;
+  const counts = {
+    transactions: transfers.length,
+    committed: transfers.filter(({ txnId }) => oracle.outcomeOf(txnId) === "commit").length,
+    configurations: oracle.configs,
+    "stores lost": stage.servers.reduce((sum, { losses }) => sum + losses, 0),
+  };
+  const { hash: traceHash, lines } = stage.trace;
+  return { seed, counts, violations: oracle.violations, traceHash, trace: lines };
+}
