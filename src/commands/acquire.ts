@@ -2,9 +2,9 @@ import { writeMembers } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
-import { acquireLease, acquireTxnId } from "../cli/lease/acquire.ts";
+import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
-import { acquireLines } from "../cli/lease/lease-output.ts";
+import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
 import { note, writeResult } from "../cli/output/output.ts";
 import { parseBlockSeconds, parseTtlSeconds } from "../cli/values.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
@@ -49,14 +49,22 @@ export default class Acquire extends BaseCommand {
       idempotencyKey: flags["idempotency-key"],
     };
     const call = this.interruptibleCall();
-    const { lockd, mode } = await this.connect();
-    const txnId = await acquireTxnId(flags, process.env, lockd);
-    const lease = await acquireLease(lockd, { ...request, txnId }, process.env, call);
-    if (firstGiven(flags["txn-id"], lease.txnId) !== lease.txnId) {
+    const { env } = process;
+    const connection = await this.connect();
+    const { lockd, mode } = connection;
+    const txn = await acquireTxn(flags, env, connection, call);
+    const { txnId, txnLocal, island } = txn;
+    const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, call);
+    const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
+    if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
     const json = writeMembers(keyCalls.acquire.answer, lease);
     const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
-    await writeResult(flags, json, flags.json ? "" : acquireLines(lease, mode, isStoreTyped));
+    if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
+    const isEither = txnId !== undefined && (await mayBeShared(lockd, txn, call));
+    const name = this.input.typed.has("context") ? flags.context : undefined;
+    const kind = kindLines(lease, { ...txn, isEither, mode, name }, env);
+    await writeResult(flags, json, acquireLines(lease, mode, isStoreTyped) + kind);
   }
 }

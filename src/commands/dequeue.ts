@@ -3,9 +3,10 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { firstGiven } from "../cli/lease/lease-input.ts";
 import { jsonText, note, writeOut } from "../cli/output/output.ts";
-import { deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
+import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
+import { joinTxn } from "../cli/txn/join-txn.ts";
 import { parseBlockSeconds } from "../cli/values.ts";
 
 export default class Dequeue extends BaseCommand {
@@ -49,18 +50,23 @@ export default class Dequeue extends BaseCommand {
     const file = firstGiven(flags["payload-out"]);
     const payloadPath = file ?? newPayloadPath();
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
+    const asJson = flags.json || flags.output === "json";
+    const connection = await this.connect();
+    const mayExport = !asJson && payloadPath !== "-";
+    const joining = await joinTxn(connection, txnId, process.env, { ...call, mayExport });
+    const { txnLocal, clusterId } = joining;
+    const { queues } = connection.lockd;
     let delivery: Delivery;
     try {
-      delivery = await takeMessage(lockd.queues, request, { call, payloadPath });
+      delivery = await takeMessage(queues, { ...request, txnLocal }, { call, payloadPath });
     } catch (error) {
       if (!isEmptyQueue(error) || flags.json) throw error;
       endEmpty(this.context.longForm);
       return;
     }
-    const asJson = flags.json || flags.output === "json";
     const named = payloadPath === "-" ? "" : payloadPath;
-    const text = asJson ? jsonText(deliveryJson(delivery, named)) : deliveryLines(delivery, named);
+    const lines = deliveryLines(delivery, named) + clusterLine(clusterId);
+    const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
     if (payloadPath === "-") note(text);
     else await writeOut(text);

@@ -11,7 +11,8 @@ import {
   typedWords,
 } from "../cli/queue/enqueue-input.ts";
 import { namedQueue, queueFlags } from "../cli/queue/queue-input.ts";
-import { ownTxnId } from "../cli/run/own-transaction.ts";
+import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
+import { joinTxn } from "../cli/txn/join-txn.ts";
 import { UsageError } from "../cli/usage-error.ts";
 
 export default class Enqueue extends BaseCommand {
@@ -50,10 +51,14 @@ export default class Enqueue extends BaseCommand {
     const { queue, payload: typed } = typedWords(flags.queue, args, hasPayload);
     const address = namedQueue(flags, queue, process.env);
     const given = enqueueTerms(flags);
-    const terms = { ...given, txnId: given.txnId ?? ownTxnId(process.env) };
+    const txnId = given.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
-    const { queues } = (await this.connect()).lockd;
+    const connection = await this.connect();
+    const { queues } = connection.lockd;
+    const joining = await joinTxn(connection, txnId, process.env, call);
+    await noteIsland(txnId, joining, process.env);
+    const terms = { ...given, txnId, txnLocal: joining.txnLocal };
     if (flags.jsonl !== undefined) {
       if ((typed ?? flags.data ?? flags.file) !== undefined) {
         throw new UsageError("--jsonl holds the payloads; give no other");

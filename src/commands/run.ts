@@ -3,7 +3,7 @@ import { Flags, keyArgs, keyFlags } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { note } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { runAcquires, runPlan, splitCommand } from "../cli/run/run-plan.ts";
+import { runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Run extends BaseCommand {
@@ -13,12 +13,13 @@ export default class Run extends BaseCommand {
     "exit code. What the command does under $LOCKD_TXN_ID (update, acquire, enqueue --txn-id) is " +
     "one transaction: committed when it ends with 0, else rolled back. The command is killed " +
     "before anyone else can get a key. Exit code 5: busy; 6: the lease was lost; 126, 127: the " +
-    "command cannot be run.";
+    "command cannot be run. On another island the command adds --island NAME.";
   static override usage = "run KEY [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override examples = [
     "lockd run nightly -- ./backup.sh",
     "lockd run deploy --no-wait --ttl 1m -- make deploy",
     "lockd run accounts/a --also accounts/b -- ./transfer.sh",
+    "lockd run accounts/a --also accounts/b@us -- ./transfer.sh",
     "lockd run report -- sh -c 'date | ./report | lockd update --type raw'",
     "lockd run import -- sh -c './load && lockd enqueue done --txn-id $LOCKD_TXN_ID'",
   ];
@@ -27,7 +28,10 @@ export default class Run extends BaseCommand {
     ...keyFlags,
     also: Flags.string({
       multiple: true,
-      description: "hold this key too, [NAMESPACE:]KEY; all change together; repeatable",
+      description: "hold this key too, [NAMESPACE:]KEY[@ISLAND]; all change together; repeatable",
+    }),
+    islands: Flags.boolean({
+      description: "let the transaction reach over islands; --also KEY@ISLAND implies it",
     }),
     wait: Flags.string({ description: "how long to wait for the keys; default forever" }),
     "no-wait": Flags.boolean({ description: "do not wait", exclusive: ["wait"] }),
@@ -47,22 +51,19 @@ export default class Run extends BaseCommand {
     const { own, command } = splitCommand(this.argv);
     const { flags, args } = await this.parse(Run, own);
     const plan = runPlan({ ...flags, noWait: flags["no-wait"] });
-    const main = keyInput(flags, args.key, process.env);
-    const terms = { ...plan.acquire, owner: flags.owner ?? defaultOwner() };
-    const acquires = runAcquires({ main, also: flags.also ?? [] }, terms);
-    const { lockd, mode, mayFailOver } = await this.connect();
-    const { refuseOwnKeys } = await import("../cli/run/own-transaction.ts");
+    const keys = runKeys(keyInput(flags, args.key, process.env), flags.also ?? []);
+    const connection = await this.connect();
     const { runUnderLease } = await import("../cli/run/run-under-lease.ts");
-    await refuseOwnKeys(lockd, acquires, process.env, this.call);
     process.exitCode = await runUnderLease({
       ...plan,
-      lockd,
-      mode,
-      mayFailOver,
+      connection,
+      input: this.input,
+      call: this.call,
       command,
       env: clientEnvironment(flags, process.env),
-      acquires,
-      main,
+      keys,
+      acquire: { ...plan.acquire, owner: flags.owner ?? defaultOwner() },
+      overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
       say: (text) => (flags.quiet ? undefined : note(`lockd run: ${text}`)),
     });
     // A hung call (a dead network disk) must not keep the process from exiting.

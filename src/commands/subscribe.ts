@@ -51,7 +51,7 @@ export default class Subscribe extends BaseCommand {
     const { runWorker } = await import("../cli/work/run-worker.ts");
     const command = ["/bin/sh", "-c", flags.exec];
     const env = clientEnvironment(flags, process.env);
-    const parts = { ...terms, connection, take, command, env, say };
+    const parts = { ...terms, connection, input: this.input, take, command, env, say };
     process.exitCode = await runWorker(parts);
     setTimeout(() => process.exit(), terms.plan.closeTimeoutMs).unref();
   }

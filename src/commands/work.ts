@@ -21,6 +21,7 @@ export default class Work extends BaseCommand {
     "lockd work jobs -- ./handle.sh",
     "lockd work mail --concurrency 8 --nack-delay 30s -- ./send-mail",
     "lockd work orders --transaction -- sh -c 'wrap | lockd enqueue parcels -f -'",
+    "lockd work orders --transaction --islands -- lockd enqueue parcels - --island us",
     "lockd work nightly --idle-exit 0 -- sh -c 'jq .id | xargs ./rebuild'",
   ];
   static override args = queueArgs;
@@ -41,6 +42,7 @@ export default class Work extends BaseCommand {
     process.exitCode = await runWorker({
       ...terms,
       connection,
+      input: this.input,
       take,
       command,
       env: clientEnvironment(flags, process.env),

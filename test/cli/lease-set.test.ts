@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../src/api/errors.ts";
 import { LeaseSet, leaseTiming, RunClock } from "../../src/cli/run/leases.ts";
-import { runAcquires } from "../../src/cli/run/run-plan.ts";
+import { runAcquires, runKeys } from "../../src/cli/run/run-plan.ts";
 import { UsageError } from "../../src/cli/usage-error.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
 import { testEngine } from "../support/test-engine.ts";
@@ -18,7 +18,7 @@ async function held(asked = timing) {
   const runClock = new RunClock({ steadyMs, bootMs: undefined, wallMs: () => clock.wallMs() });
   const leases = new LeaseSet({ lockd, clock: runClock }, asked);
   const sentAt = runClock.nowMs();
-  for (const request of runAcquires({ main: { key: "b" }, also: ["a"] }, terms)) {
+  for (const request of runAcquires(runKeys({ key: "b" }, ["a"]), terms)) {
     leases.add({ sentAt: runClock.nowMs(), lease: await lockd.acquire(request) });
     await clock.advance(1_000);
   }
@@ -28,16 +28,16 @@ async function held(asked = timing) {
 test("keys are acquired in a fixed order", async () => {
   const { leases } = await held();
   expect(leases.names).toBe("a, b");
-  const alone = runAcquires({ main: { key: "b" }, also: [] }, terms);
-  expect(alone).toEqual([{ ...terms, key: "b" }]);
-  const order = runAcquires({ main: { key: "z" }, also: ["n:a", "M"] }, terms);
+  const alone = runAcquires(runKeys({ key: "b" }, []), terms);
+  expect(alone).toEqual([{ ...terms, key: "b", isMain: true }]);
+  const order = runAcquires(runKeys({ key: "z" }, ["n:a", "M"]), terms);
   expect(order.map(({ namespace, key }) => [namespace, key])).toEqual([
     [undefined, "M"],
     [undefined, "z"],
     ["n", "a"],
   ]);
-  for (const also of [["b"], [" B "], ["default:b"], [":x"], [""]]) {
-    expect(() => runAcquires({ main: { key: "b" }, also }, terms)).toThrow(UsageError);
+  for (const also of [["b"], [" B "], ["default:b"], [":x"], [""], ["x@"], ["@us"]]) {
+    expect(() => runAcquires(runKeys({ key: "b" }, also), terms)).toThrow(UsageError);
   }
 });
 

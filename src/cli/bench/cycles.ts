@@ -25,7 +25,8 @@ export interface Cycle {
 export function benchCycles(lockd: Lockd, namespace: string) {
   const address = { namespace, queue: "bench" };
   const acquire = async (key: string, txn?: string) => {
-    const terms = { owner, ttlSeconds, txnId: txn, blockSeconds: ttlSeconds };
+    const joined = txn === undefined ? {} : { txnId: txn, txnLocal: true };
+    const terms = { owner, ttlSeconds, ...joined, blockSeconds: ttlSeconds };
     const { leaseId, fencingToken, txnId } = await lockd.acquire({ namespace, key, ...terms });
     return { namespace, key, leaseId, fencingToken, txnId };
   };
@@ -64,7 +65,7 @@ export function benchCycles(lockd: Lockd, namespace: string) {
         const other = await acquire(`bench/${client}/other`, txnId);
         await lockd.update(one, body);
         await lockd.update(other, body);
-        await lockd.transactions.decide({ txnId, state: "commit" });
+        await lockd.transactions.decide({ txnId, state: "commit", txnLocal: true });
       },
     },
   };

@@ -1,8 +1,19 @@
 /** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
-import { noteOwnKey, ownLease, ownTxnId, refuseOwnKeys, txnState } from "../run/own-transaction.ts";
+import type { Connection } from "../connection/connect.ts";
+import { note } from "../output/output.ts";
+import {
+  noteOwnKey,
+  type OnIsland,
+  ownLease,
+  ownTxnId,
+  refuseOwnKeys,
+  txnState,
+} from "../run/own-transaction.ts";
 import { runLeasesVariable } from "../run/process-tree.ts";
+import { type Joining, joinTxn } from "../txn/join-txn.ts";
+import { txnLocalOf } from "../txn/txn-locality.ts";
 import { firstGiven } from "./lease-input.ts";
 
 /**
@@ -12,12 +23,12 @@ import { firstGiven } from "./lease-input.ts";
  */
 export async function acquireLease(
   lockd: Lockd,
-  request: AcquireRequest & { readonly ttlSeconds: number },
+  { island, ...request }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,
   call: LockdCall,
 ): Promise<AcquireResult> {
   if (env[runLeasesVariable] !== undefined) {
-    const own = await ownLease(lockd, request, env, call);
+    const own = await ownLease(lockd, { ...request, island }, env, call);
     if (own !== undefined) return own;
     await refuseOwnKeys(lockd, [request], env, call);
   }
@@ -28,7 +39,7 @@ export async function acquireLease(
     const { checkJoined } = await import("../../sdk/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
-  await noteOwnKey(lease, request.ttlSeconds, env);
+  await noteOwnKey({ ...lease, island }, request.ttlSeconds, env);
   return lease;
 }
 
@@ -36,6 +47,8 @@ interface TxnFlags {
   readonly "txn-id"?: string | undefined;
   readonly "idempotency-key"?: string | undefined;
   readonly implicit?: boolean | undefined;
+  readonly json?: boolean | undefined;
+  readonly output?: string | undefined;
 }
 
 /**
@@ -45,21 +58,48 @@ interface TxnFlags {
  * Inside `lockd work --transaction` only another id leaves the message's transaction: once that has
  * ended, work in it must fail.
  */
-export async function acquireTxnId(
+export async function acquireTxn(
   flags: TxnFlags,
   env: NodeJS.ProcessEnv,
-  lockd: Lockd,
-): Promise<string | undefined> {
+  connection: Connection,
+  call: LockdCall,
+): Promise<Joining & { readonly txnId: string | undefined }> {
+  const txnId = await joinedId(flags, env, connection.lockd);
+  if (txnId !== undefined) {
+    // With --json nothing is exported, and the shell would not learn of the cluster.
+    const terms = { ...call, mayExport: flags.json !== true && flags.output !== "json" };
+    return { txnId, ...(await joinTxn(connection, txnId, env, terms)) };
+  }
+  if (txnLocalOf(undefined, env) === false) {
+    note(`transaction ${env.LOCKD_CLIENT_TXN_ID} is over; the new one is local to this island`);
+  }
+  const isLeft = flags.implicit === true || flags["idempotency-key"] !== undefined;
+  if (isLeft) return { txnId: undefined, txnLocal: undefined };
+  const { mintTxnId } = await import("../../sdk/txn/own-txn.ts");
+  return { txnId: mintTxnId(Date.now()), txnLocal: true };
+}
+
+async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
   const named = firstGiven(flags["txn-id"]);
   if (named !== undefined) return named;
   const own = ownTxnId(env);
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID, own);
   if (own !== undefined && ofShell === own) return own;
   if (ofShell !== undefined && !(await isOver(lockd, ofShell))) return ofShell;
-  if (own !== undefined) return own;
-  if (flags.implicit === true || flags["idempotency-key"] !== undefined) return undefined;
-  const { mintTxnId } = await import("../../sdk/txn/own-txn.ts");
-  return mintTxnId(Date.now());
+  return own;
+}
+
+/**
+ * True if the lease joined an id that the environment does not know, on an island. Such an id may
+ * be of either kind there, and the shell's next commands must not call it local.
+ */
+export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): Promise<boolean> {
+  if (txn.txnLocal !== undefined) return false;
+  const status = await lockd.islands.status({}, call).catch((error: unknown) => {
+    // An older server, which knows of no islands.
+    if (!(error instanceof LockdError)) throw error;
+  });
+  return status?.selfEndpoint !== undefined;
 }
 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */

@@ -5,7 +5,8 @@ import { rm } from "node:fs/promises";
 import { nonEmpty } from "../input/input.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
-import { firstGiven, leaseOf } from "./lease-input.ts";
+import { firstGiven } from "./lease-input.ts";
+import { leaseOf } from "./listed-leases.ts";
 
 type FenceFlags = Partial<Record<"file" | "token" | "key" | "namespace", string | undefined>>;
 

@@ -3,13 +3,12 @@ import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
+import { type IslandFlags, leaseOf, leaseOfIsland, refuseElsewhere } from "./listed-leases.ts";
 
 type Env = NodeJS.ProcessEnv;
 
-/** `NAMESPACE:KEY:LEASE:TOKEN` of every lease of a run with several keys, separated by spaces. */
-export const leasesVariable = "LOCKD_CLIENT_LEASES";
-
 type KeyInput = Given<typeof keyFlags>;
+type LeaseFlags = Given<typeof leaseFlags> & IslandFlags;
 
 /** The first value that is not blank, trimmed. */
 export function firstGiven(...values: readonly (string | undefined)[]): string | undefined {
@@ -41,6 +40,13 @@ export function keyInput(flags: KeyInput, argument: string | undefined, env: Env
   return { key, namespace: firstGiven(flags.namespace) };
 }
 
+/** As `keyInput`; an island on which one key is held stands for that key. */
+function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): KeyAddress {
+  const only = typedKey(flags, argument) === undefined ? leaseOfIsland(flags, env) : undefined;
+  if (only === undefined) return keyInput(flags, argument, env);
+  return { namespace: only.namespace, key: only.key };
+}
+
 interface LeaseInputOptions {
   readonly env: Env;
   readonly txn: "required" | "optional";
@@ -50,24 +56,25 @@ interface LeaseInputOptions {
 
 /** Addresses the committed state with `--public`, else the lease holder's view. */
 export function readInput(
-  flags: Given<typeof leaseFlags> & { readonly public?: boolean | undefined },
+  flags: LeaseFlags & { readonly public?: boolean | undefined },
   argument: string | undefined,
   options: LeaseInputOptions,
 ): LeaseAddress & { readonly public?: boolean } {
-  if (flags.public === true) return { ...keyInput(flags, argument, options.env), public: true };
+  if (flags.public === true) return { ...heldKey(flags, argument, options.env), public: true };
   const without = ", or read what everybody sees with --public";
   return leaseInput(flags, argument, { ...options, without });
 }
 
 /** Key, lease id and token; the transaction id when `txn` says it is needed. */
 export function leaseInput(
-  flags: Given<typeof leaseFlags>,
+  flags: LeaseFlags,
   argument: string | undefined,
   options: LeaseInputOptions,
 ): LeaseAddress {
   const { env, without = "" } = options;
-  const address = keyInput(flags, argument, env);
-  const known = leaseOf(address, env);
+  const address = heldKey(flags, argument, env);
+  const known = leaseOf(address, env, flags);
+  if (known !== undefined && flags.lease === undefined) refuseElsewhere(known, flags, env);
   const leaseId = firstGiven(
     flags.lease,
     known?.leaseId,
@@ -90,17 +97,6 @@ export function leaseInput(
     fencingToken: parseWhole(token, "--fencing-token", 1),
     txnId: options.txn === "required" ? required(txnId, "txn-id", "LOCKD_CLIENT_TXN_ID") : txnId,
   };
-}
-
-/** Finds this key's lease in `LOCKD_CLIENT_LEASES`. */
-export function leaseOf(
-  { namespace = "default", key = "" }: KeyAddress,
-  env: Env,
-): { readonly leaseId: string | undefined; readonly token: string | undefined } | undefined {
-  const wanted = `${namespace}:${key.trim().replace(/^\//, "")}:`.toLowerCase();
-  const found = (env[leasesVariable] ?? "").split(" ").find((entry) => entry.startsWith(wanted));
-  const [leaseId, token] = found?.slice(wanted.length).split(":") ?? [];
-  return found === undefined ? undefined : { leaseId, token };
 }
 
 /** The conditions of `--if-version` and `--if-etag`. */

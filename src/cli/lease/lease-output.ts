@@ -5,6 +5,8 @@ import { addedNames, addedVariable } from "../connection/hand-off.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";
 import { columns, isoTime, plainText, spanText, withoutToken } from "../output/plain-text.ts";
+import { eitherKind, txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
+import { leaseEntry, leasesVariable, listedLeases } from "./listed-leases.ts";
 
 /** @param isStoreTyped false if the shell's next command finds the store as this one did */
 export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boolean): string {
@@ -27,6 +29,42 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
   ];
   return `${lines.join("\n")}\n`;
+}
+
+interface TxnKind {
+  /** Set in a transaction over islands. */
+  readonly clusterId?: string | undefined;
+  /** The id may be local or not. */
+  readonly isEither: boolean;
+  readonly mode: Mode;
+  /** Of the island, where the mode has none. */
+  readonly name: string | undefined;
+}
+
+/** Says whether the exported id reaches over islands; if so, earlier leases in it stay usable. */
+export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.ProcessEnv): string {
+  const { clusterId, isEither, mode, name } = kind;
+  if (clusterId === undefined) {
+    const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
+    return [...islandNames(env).map(unsetLine), ...either].map((line) => `${line}\n`).join("");
+  }
+  const entry = leaseEntry(lease, mode, name);
+  const [own] = listedLeases({ [leasesVariable]: entry, LOCKD_CLIENT_TXN_ID: lease.txnId });
+  const others = listedLeases({ ...env, LOCKD_CLIENT_TXN_ID: lease.txnId }).filter(
+    (one) =>
+      one.key !== lease.key || one.namespace !== lease.namespace || one.server !== own?.server,
+  );
+  const lines = [
+    exportLine(txnIslandsVariable, 1),
+    exportLine(txnClusterVariable, clusterId),
+    exportLine(leasesVariable, [...others.map((one) => one.entry), entry].join(" ")),
+  ];
+  return `${lines.join("\n")}\n`;
+}
+
+/** Those variables of a transaction over islands that are set. */
+function islandNames(env: NodeJS.ProcessEnv): string[] {
+  return [txnIslandsVariable, txnClusterVariable].filter((name) => env[name] !== undefined);
 }
 
 /** A token is never printed: these lines end up in the logs of jobs. */
@@ -57,6 +95,7 @@ const acquireNames = [
 export function releaseLines(env = process.env): string {
   const added = addedNames(env);
   const names = acquireNames.map((name) => `LOCKD_CLIENT_${name}`);
+  names.push(...islandNames(env));
   if (added.length > 0) names.push(...added, addedVariable);
   return names.map((name) => `${unsetLine(name)}\n`).join("");
 }

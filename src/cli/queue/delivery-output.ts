@@ -1,6 +1,7 @@
 /** Formats a delivery as assignments for `eval`, as environment variables, and as JSON. */
 import type { Delivery } from "../../api/queues.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
+import { txnClusterVariable } from "../txn/txn-locality.ts";
 
 type Exported = (delivery: Delivery, payloadPath: string) => string | number | undefined;
 
@@ -35,6 +36,11 @@ export function deliveryLines(delivery: Delivery, payloadPath: string): string {
     return isOfState ? [`${unsetLine(name)}\n`] : [];
   });
   return lines.join("");
+}
+
+/** Tells the shell in which cluster its transaction over islands has taken a message. */
+export function clusterLine(clusterId: string | undefined): string {
+  return clusterId === undefined ? "" : `${exportLine(txnClusterVariable, clusterId)}\n`;
 }
 
 /** Unsets everything that a delivery exported. */

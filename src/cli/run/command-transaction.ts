@@ -3,15 +3,21 @@
  * (docs/decisions/0011-a-message-and-its-transaction.md): what the command did in it is committed
  * with the keys or the message that it works under, or rolled back with them.
  */
-import { rm } from "node:fs/promises";
 import path from "node:path";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../sdk/lease-keeper.ts";
-import { decideSurely, mintTxnId } from "../../sdk/txn/own-txn.ts";
-import type { RunClock } from "./leases.ts";
-import { type KeptKey, notesName, notesOf, readNotes, txnState } from "./own-transaction.ts";
+import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import {
+  decideOverIslands,
+  decideSurely,
+  islandsCommitMsMax,
+  mintTxnId,
+} from "../../sdk/txn/own-txn.ts";
+import { KeptKeys } from "./kept-keys.ts";
+import { type HeldLease, type RunClock, renewShare } from "./leases.ts";
+import { notesName, type OnIsland, txnState } from "./own-transaction.ts";
+import type { TxnIslands } from "./txn-islands.ts";
 
 /** Milliseconds for a commit, with all its tries. */
 const commitMsMax = 15_000;
@@ -27,15 +33,21 @@ export const rolledBackBy = "by its command, or because a lease ran out";
 
 export interface TransactionParts {
   readonly lockd: Pick<Lockd, "transactions" | "keepAlive" | "release">;
+  /** Given for a transaction over islands. */
+  readonly islands?: TxnIslands | undefined;
   readonly clock: RunClock;
   /** Holds the file in which nested commands note the keys they acquire. */
   readonly directory: string;
 }
 
+type Held = LeaseAddress & OnIsland;
+
 /** The leases and messages that the command works under, and the limits of the decision. */
 export interface DecisionTerms {
-  readonly leases?: readonly LeaseAddress[];
+  readonly leases?: readonly Held[];
   readonly messages?: readonly KeyAddress[];
+  /** Renewed while a commit over islands waits for its outcome. */
+  readonly held?: HeldLease;
   readonly correlationId?: string | undefined;
   /** Milliseconds for all tries. */
   readonly msMax?: number;
@@ -55,6 +67,20 @@ export class CommandTransaction {
     this.txnId = mintTxnId(parts.clock.wallMs());
     this.keysFile = path.join(parts.directory, notesName(this.txnId));
     this.keys = new KeptKeys({ ...parts, txnId: this.txnId, file: this.keysFile });
+  }
+
+  get txnLocal(): boolean {
+    return this.#parts.islands === undefined;
+  }
+
+  /** Undefined for a local transaction. */
+  get clusterId(): string | undefined {
+    return this.#parts.islands?.home.member.clusterId;
+  }
+
+  /** The command that tells an outcome which we could not learn. */
+  get inquiry(): string {
+    return `lockd txn ${this.txnLocal ? "replay" : "explain"} ${this.txnId}`;
   }
 
   /**
@@ -77,7 +103,28 @@ export class CommandTransaction {
       const text = `transaction ${this.txnId} was rolled back: ${detail}`;
       throw failure("txn_conflict", text, { cause: error });
     }
-    if ((await this.#decide("commit", terms)) !== "commit") throw this.#rolledBackBefore();
+    const keeper = this.txnLocal || terms.held === undefined ? undefined : this.#keep(terms.held);
+    const state = await this.#decide("commit", terms).finally(() => void keeper?.stop());
+    if (state !== "commit") throw this.#rolledBackBefore();
+  }
+
+  /** An election may outlast the leases, and an island whose leases end asks for a rollback. */
+  #keep(held: HeldLease): LeaseKeeper {
+    const keeper = new LeaseKeeper({
+      clock: this.#parts.clock,
+      hold: held.hold,
+      what: "the lease",
+      renewShare,
+      isEndless: true,
+      renew: (limitMs) => {
+        void this.keys.assertHeld().catch(() => {});
+        return held.renew(AbortSignal.timeout(limitMs));
+      },
+      isLost: () => false,
+      lost: () => {},
+    });
+    keeper.start();
+    return keeper;
   }
 
   #rolledBackBefore(cause?: unknown): Error {
@@ -87,14 +134,31 @@ export class CommandTransaction {
 
   /** The recorded state, without deciding anything; undefined if the lookup fails. */
   async recorded(): Promise<TxnState | undefined> {
-    const { transactions } = this.#parts.lockd;
     const signal = AbortSignal.timeout(explainMsMax);
-    try {
-      return await txnState(transactions, this.txnId, { signal });
-    } catch (error) {
-      if (error instanceof LockdError) return undefined;
-      throw error;
-    }
+    const ask = async (where: OnIsland): Promise<TxnState | undefined> => {
+      try {
+        return await txnState((await this.#lockdOf(where)).transactions, this.txnId, { signal });
+      } catch (error) {
+        if (error instanceof LockdError || error === signal.reason) return undefined;
+        throw error;
+      }
+    };
+    const states = await Promise.all(this.#places([]).map(ask));
+    const known = states.filter((state) => state !== undefined);
+    return known.find((state) => state !== "pending") ?? known[0];
+  }
+
+  /** Each island that holds something, once; our own comes first. */
+  #places(leases: readonly Held[]): readonly OnIsland[] {
+    const { islands } = this.#parts;
+    if (islands === undefined) return [{}];
+    const all = [islands.home.place, ...leases.flatMap(({ island }) => island ?? [])];
+    const byHash = new Map([...all, ...this.keys.islands].map((one) => [one.backendHash, one]));
+    return [...byHash.values()].map((island) => ({ island }));
+  }
+
+  async #lockdOf({ island }: OnIsland): Promise<TransactionParts["lockd"]> {
+    return (island && (await this.#parts.islands?.reach(island))) ?? this.#parts.lockd;
   }
 
   /**
@@ -114,12 +178,11 @@ export class CommandTransaction {
   }
 
   /** Releases the keys one by one, without a decision. @throws what release throws */
-  async #release(leases: readonly LeaseAddress[], rollback: boolean): Promise<void> {
+  async #release(leases: readonly Held[], rollback: boolean): Promise<void> {
     const signal = AbortSignal.timeout(rollbackMsMax);
-    const { lockd } = this.#parts;
     const keys = [...this.keys.keys, ...leases];
     const released = await Promise.allSettled(
-      keys.map((key) => lockd.release({ ...key, rollback }, { signal })),
+      keys.map(async (key) => (await this.#lockdOf(key)).release({ ...key, rollback }, { signal })),
     );
     const failed = released.find((one) => one.status === "rejected");
     if (failed !== undefined) throw failed.reason;
@@ -133,16 +196,18 @@ export class CommandTransaction {
   }
 
   async #decide(state: "commit" | "rollback", terms: DecisionTerms): Promise<TxnState> {
-    const { lockd, clock } = this.#parts;
+    const { lockd, islands, clock } = this.#parts;
     const { leases = [], messages = [], correlationId } = terms;
     const keys = [...this.keys.keys, ...leases, ...messages];
     try {
+      if (islands !== undefined) return await this.#decideOver(islands, state, terms);
       return await decideSurely({
         transactions: lockd.transactions,
         clock,
         request: {
           txnId: this.txnId,
           state,
+          txnLocal: true,
           participants: keys.map(({ namespace, key }) => ({ namespace, key })),
         },
         call: { correlationId },
@@ -150,128 +215,32 @@ export class CommandTransaction {
       });
     } catch (error) {
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
-      if (!isForbidden || leases.length === 0) throw error;
+      // Over islands, releases one by one would not say whether the messages sent are committed.
+      const mayRelease = leases.length > 0 && (islands === undefined || state === "rollback");
+      if (!isForbidden || !mayRelease) throw error;
       // A read-only or write-only client may not decide, but may still release its keys.
       await this.#release(leases, state === "rollback");
       return state;
     }
   }
-}
 
-/** Milliseconds between reads of the notes on acquired and released keys. */
-const pollMs = 500;
-
-/** Timeout of the last renewal before a commit. */
-const lastRenewalMsMax = 5_000;
-
-interface KeptKeysParts {
-  readonly lockd: Pick<Lockd, "keepAlive">;
-  readonly clock: RunClock;
-  readonly txnId: string;
-  /** Where nested commands note the keys they acquire and release. */
-  readonly file: string;
-}
-
-/**
- * Renews the keys that nested commands acquired in the transaction, and checks before a commit that
- * all are still held: the store rejects changes made under an expired lease, but cannot protect a
- * key that was only read. Modes: idle, and keeping from `start` to `stop`; use `keys` and
- * `assertHeld` after that.
- */
-export class KeptKeys {
-  readonly #parts: KeptKeysParts;
-  readonly #held = new Map<string, { readonly key: KeptKey; readonly keeper: LeaseKeeper }>();
-  #timer: NodeJS.Timeout | undefined;
-  #reading: Promise<void> = Promise.resolve();
-  #onLost: ((error: LockdError) => void) | undefined;
-  #lost: LockdError | undefined;
-  #rolledBack = false;
-
-  constructor(parts: KeptKeysParts) {
-    this.#parts = parts;
-  }
-
-  /** The keys noted so far and not released. */
-  get keys(): readonly KeptKey[] {
-    return [...this.#held.values()].map(({ key }) => key);
-  }
-
-  /** True when a nested command has noted that it rolled the transaction back. */
-  get rolledBack(): boolean {
-    return this.#rolledBack;
-  }
-
-  /** `onLost` is called once, when a key is gone that the command believes to hold. */
-  start(onLost: (error: LockdError) => void): void {
-    this.#onLost = onLost;
-    this.#timer = setInterval(() => void this.#read(), pollMs);
-  }
-
-  /** Resolves when no renewal is under way any more, all keys are known, and the file is gone. */
-  async stop(): Promise<void> {
-    clearInterval(this.#timer);
-    this.#onLost = undefined;
-    await this.#read();
-    await Promise.all([...this.#held.values()].map(({ keeper }) => keeper.stop()));
-    await rm(this.#parts.file, { force: true });
-  }
-
-  /** Renews every key now. @throws when one is lost or cannot be renewed */
-  async assertHeld(): Promise<void> {
-    if (this.#lost !== undefined) throw this.#lost;
-    await Promise.all(this.keys.map((key) => this.#renew(key, lastRenewalMsMax)));
-  }
-
-  /** Reads the notes; calls run one at a time. Never rejects. */
-  #read(): Promise<void> {
-    this.#reading = this.#reading.then(async () => {
-      const { file, txnId } = this.#parts;
-      const { keys, released, rolledBack } = notesOf(await readNotes(file), txnId);
-      this.#rolledBack ||= rolledBack;
-      // Only an explicit note releases a key; a missing or unreadable file does not.
-      for (const leaseId of released) {
-        void this.#held.get(leaseId)?.keeper.stop();
-        this.#held.delete(leaseId);
-      }
-      for (const key of keys) if (!this.#held.has(key.leaseId)) this.#keep(key);
+  async #decideOver(islands: TxnIslands, state: "commit" | "rollback", terms: DecisionTerms) {
+    const { leases = [], messages = [], correlationId } = terms;
+    const { member } = islands.home;
+    const keys: readonly (KeyAddress & OnIsland)[] = [...this.keys.keys, ...leases, ...messages];
+    const hashOf = ({ island }: OnIsland): string => (island ?? member).backendHash;
+    const parts = this.#places(leases).map(async (place) => ({
+      transactions: (await this.#lockdOf(place)).transactions,
+      member: { ...member, backendHash: hashOf(place) },
+      participants: keys.filter((key) => hashOf(key) === hashOf(place)),
+    }));
+    return await decideOverIslands({
+      txnId: this.txnId,
+      state,
+      parts: await Promise.all(parts),
+      clock: this.#parts.clock,
+      call: { correlationId },
+      msMax: terms.msMax ?? (state === "commit" ? islandsCommitMsMax : rollbackMsMax),
     });
-    return this.#reading;
-  }
-
-  #keep(key: KeptKey): void {
-    const { clock } = this.#parts;
-    const keeper = new LeaseKeeper({
-      clock,
-      // The key was acquired at some time since the previous read.
-      hold: heldSince(clock.nowMs() - pollMs, key.ttlSeconds * 1000),
-      what: `the lease of ${key.key}`,
-      isEndless: true,
-      renew: (limitMs) => this.#renew(key, limitMs),
-      lost: (error) => void this.#gone(key, error as LockdError),
-    });
-    this.#held.set(key.leaseId, { key, keeper });
-    if (this.#onLost !== undefined) keeper.start();
-  }
-
-  async #gone(key: KeptKey, error: LockdError): Promise<void> {
-    // The key may have been released on purpose; a command notes that beforehand.
-    await this.#read();
-    if (!this.#held.has(key.leaseId) || this.#lost !== undefined) return;
-    this.#lost = error;
-    this.#onLost?.(error);
-  }
-
-  /** @throws what keepAlive throws, naming the key when it is gone */
-  async #renew(key: KeptKey, limitMs: number): Promise<Hold> {
-    const { lockd, clock } = this.#parts;
-    const sentAt = clock.nowMs();
-    try {
-      await lockd.keepAlive(key, { signal: AbortSignal.timeout(limitMs) });
-    } catch (error) {
-      if (!saysLost(error)) throw error;
-      const text = `the lease of ${key.key}, acquired in the transaction, is gone`;
-      throw failure("lease_expired", text, { cause: error });
-    }
-    return heldSince(sentAt, key.ttlSeconds * 1000);
   }
 }

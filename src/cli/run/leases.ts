@@ -4,7 +4,7 @@
  * `sdk/lease-keeper.ts`).
  */
 import { failure, LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
+import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { LeaseClock } from "../../host/lease-clock.ts";
 import { abortLater } from "../../host/pause.ts";
@@ -17,6 +17,9 @@ import {
   roundedMs,
   saysLost,
 } from "../../sdk/lease-keeper.ts";
+import type { OnIsland } from "./own-transaction.ts";
+import type { RunAcquire } from "./run-plan.ts";
+import type { TxnIsland } from "./txn-islands.ts";
 
 /** Milliseconds for a SIGKILL to take effect and for timers that fire late. */
 const killMarginMs = 250;
@@ -99,6 +102,8 @@ export interface GrantedLease {
   readonly lease: AcquireResult;
   /** Reading of the lease clock from before the request was sent. */
   readonly sentAt: number;
+  /** Its island, in a transaction over several. */
+  readonly on?: TxnIsland | undefined;
 }
 
 /**
@@ -108,7 +113,7 @@ export interface GrantedLease {
  */
 class JudgedLease {
   readonly lease: AcquireResult;
-  readonly address: LeaseAddress;
+  readonly address: LeaseAddress & OnIsland;
   readonly #parts: LeaseParts;
   /** When the last successful request was sent, and when its answer arrived. */
   #sentAt: number;
@@ -117,11 +122,18 @@ class JudgedLease {
   /** Our clock's reading when the server's shows 0; errs early, so no hold is too long. */
   #serverZeroAt = Number.POSITIVE_INFINITY;
 
-  constructor(parts: LeaseParts, { lease, sentAt }: GrantedLease) {
-    this.#parts = parts;
+  constructor(parts: LeaseParts, { lease, sentAt, on }: GrantedLease) {
+    this.#parts = { clock: parts.clock, lockd: on?.lockd ?? parts.lockd };
     this.lease = lease;
     const { leaseId, txnId, fencingToken, namespace, key, expiresAtUnix } = lease;
-    this.address = { leaseId, txnId, fencingToken, namespace, key };
+    this.address = {
+      leaseId,
+      txnId,
+      fencingToken,
+      namespace,
+      key,
+      ...(on && { island: on.place }),
+    };
     this.#sentAt = sentAt;
     this.#answeredAt = parts.clock.nowMs();
     this.#endsMs = expiresAtUnix * 1000;
@@ -211,7 +223,7 @@ export class LeaseSet implements HeldLease {
     return this.#members.map(({ lease }) => lease);
   }
 
-  get addresses(): readonly LeaseAddress[] {
+  get addresses(): readonly (LeaseAddress & OnIsland)[] {
     return this.#members.map(({ address }) => address);
   }
 
@@ -258,7 +270,7 @@ export class LeaseSet implements HeldLease {
 interface TakingParts extends LeaseParts {
   readonly lockd: Lockd;
   /** Sorted, to avoid deadlocks; all belong to one transaction. */
-  readonly acquires: readonly AcquireRequest[];
+  readonly acquires: readonly RunAcquire[];
   readonly timing: LeaseTiming;
   /** Releases the leases granted so far when the command will not start. */
   readonly giveUp: (leases: LeaseSet) => Promise<unknown>;
@@ -278,12 +290,18 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
   let keeper: LeaseKeeper | undefined;
   try {
     const startedAt = clock.nowMs();
-    for (const acquire of parts.acquires) {
+    for (const { on, islandName, isMain, ...acquire } of parts.acquires) {
       const sentAt = clock.nowMs();
       // The wait limit applies to all keys together.
       const blockSeconds = blockSecondsLeft(acquire.blockSeconds ?? 0, sentAt - startedAt);
-      const lease = await lockd.acquire({ ...acquire, blockSeconds }, { signal: calledOff });
-      leases.add({ lease, sentAt });
+      const there = on?.lockd ?? lockd;
+      const lease = await there.acquire({ ...acquire, blockSeconds }, { signal: calledOff });
+      if (on !== undefined) {
+        // An island that finds the id too old grants the key in a transaction of its own.
+        const { checkJoined } = await import("../../sdk/acquire.ts");
+        await checkJoined(there, lease, acquire.txnId, {});
+      }
+      leases.add({ lease, sentAt, on });
       signal.throwIfAborted();
       // Renew the granted leases while waiting for the next one.
       keeper ??= new LeaseKeeper({

@@ -19,6 +19,7 @@ import type { Transactions, TxnState } from "../../api/transactions.ts";
 import { saysLost } from "../../sdk/lease-keeper.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
+import type { IslandPlace } from "../txn/join-txn.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { runLeasesVariable } from "./process-tree.ts";
 
@@ -26,6 +27,9 @@ type Env = NodeJS.ProcessEnv;
 
 /** The transaction that the worker decides. */
 export const ownTxnVariable = "LOCKD_WORK_TXN_ID";
+
+/** Its cluster, if it reaches over islands. */
+export const ownClusterVariable = "LOCKD_WORK_TXN_CLUSTER";
 
 /**
  * Paths of the files in which nested commands note, for the worker or for `lockd run`, which keys
@@ -69,8 +73,14 @@ export async function txnState(
   return state;
 }
 
+/** Says where something is, in a transaction over islands. */
+export interface OnIsland {
+  readonly island?: IslandPlace | undefined;
+}
+
 /** A key that a nested command acquired in the enclosing transaction. */
 export type KeptKey = LeaseAddress &
+  OnIsland &
   Pick<AcquireResult, "namespace" | "key" | "leaseId"> & { readonly ttlSeconds: number };
 
 interface OwnKey extends KeptKey {
@@ -96,7 +106,7 @@ export function readNotes(file: string): Promise<string> {
 }
 
 /** One line of notes. Keep the format stable: a running worker may be older than its commands. */
-interface Note {
+interface Note extends OnIsland {
   readonly namespace?: string;
   readonly key?: string;
   readonly lease_id?: string;
@@ -109,7 +119,7 @@ interface Note {
 
 /** Notes a lease of the enclosing transaction, so that it is renewed while the command runs. */
 export async function noteOwnKey(
-  lease: AcquireResult,
+  lease: AcquireResult & OnIsland,
   ttlSeconds: number,
   env: Env,
 ): Promise<void> {
@@ -120,13 +130,19 @@ export async function noteOwnKey(
   }
 }
 
-export function keptKeyLine({ namespace, key, ...lease }: Omit<KeptKey, "txnId">): string {
+export function keptKeyLine({ namespace, key, island, ...lease }: Omit<KeptKey, "txnId">): string {
   const { leaseId: lease_id, fencingToken: fencing_token, ttlSeconds: ttl_seconds } = lease;
-  return noteLine({ namespace, key, lease_id, fencing_token: Number(fencing_token), ttl_seconds });
+  const terms = { lease_id, fencing_token: Number(fencing_token), ttl_seconds };
+  return noteLine({ namespace, key, ...terms, island });
 }
 
 function noteLine(note: Note): string {
   return `${JSON.stringify(note)}\n`;
+}
+
+/** Notes an island that holds a message of the transaction, so that it can be asked to decide. */
+export async function noteIsland(txnId: string | undefined, { island }: OnIsland, env: Env) {
+  if (island !== undefined) await appendNote(txnId, noteLine({ island }), env).catch(() => {});
 }
 
 /** Notes a release, so that the lease is no longer renewed. */
@@ -148,15 +164,18 @@ async function appendNote(txnId: string | undefined, line: string, env: Env): Pr
   await appendFile(file, line, { mode: 0o600 });
 }
 
-/** Parses notes into the keys still held, the leases released, and whether it was rolled back. */
+/** The keys still held, the leases released, the islands used, and whether it was rolled back. */
 export function notesOf(text: string, txnId: string) {
   const keys = new Map<string, KeptKey>();
   const released = new Set<string>();
+  const islands: IslandPlace[] = [];
   let rolledBack = false;
   for (const line of text.split("\n")) {
     // A line that is still being written is ignored.
     const entry = orUndefined(() => JSON.parse(line) as Note) ?? {};
     rolledBack ||= entry.rolled_back === true;
+    const { island } = entry;
+    if (island !== undefined) islands.push(island);
     if (entry.released !== undefined) {
       keys.delete(entry.released);
       released.add(entry.released);
@@ -164,10 +183,11 @@ export function notesOf(text: string, txnId: string) {
     const { namespace = "", key = "", lease_id: leaseId, ttl_seconds: ttlSeconds = 0 } = entry;
     if (leaseId === undefined) continue;
     const fencingToken = entry.fencing_token ?? 0;
-    keys.set(leaseId, { namespace, key, leaseId, fencingToken, txnId, ttlSeconds });
+    const lease = { namespace, key, leaseId, fencingToken, txnId, ttlSeconds };
+    keys.set(leaseId, island === undefined ? lease : { ...lease, island });
     released.delete(leaseId);
   }
-  return { keys: [...keys.values()], released, rolledBack };
+  return { keys: [...keys.values()], released, islands, rolledBack };
 }
 
 /**
@@ -209,13 +229,14 @@ export async function refuseOwnKeys(
  */
 export async function ownLease(
   lockd: Pick<Lockd, "keepAlive" | "describe">,
-  request: AcquireRequest & { readonly ttlSeconds: number },
+  request: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,
   call: LockdCall,
 ): Promise<AcquireResult | undefined> {
   // A create-only acquire must fail for a held key: let the store refuse it.
   if (request.ifNotExists === true) return undefined;
-  const keys = await ownKeys(env);
+  const here = request.island?.backendHash;
+  const keys = (await ownKeys(env)).filter(({ island }) => island?.backendHash === here);
   const kept = keys.findLast((one) => one.txnId === request.txnId && sameKey(one, request));
   if (kept === undefined) return undefined;
   const { namespace, key, leaseId, txnId = "" } = kept;

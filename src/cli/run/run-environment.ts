@@ -5,12 +5,14 @@ import type { AcquireResult } from "../../api/lockd.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { ConnectFlags, Mode } from "../connection/connect.ts";
-import { leasesVariable } from "../lease/lease-input.ts";
+import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/delivery-output.ts";
+import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 import { descriptorsVariable } from "./child-process.ts";
 import type { CommandTransaction } from "./command-transaction.ts";
-import { ownKeysVariable, ownTxnVariable } from "./own-transaction.ts";
+import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "./own-transaction.ts";
 import { runLeasesVariable } from "./process-tree.ts";
+import type { RunKey } from "./run-plan.ts";
 import { nohupVariable } from "./signals.ts";
 
 type Env = NodeJS.ProcessEnv;
@@ -19,23 +21,26 @@ type Env = NodeJS.ProcessEnv;
 interface Outer {
   readonly mode: Mode;
   readonly env: Env;
+  readonly transaction?: CommandTransaction | undefined;
 }
 
 /** Lets `lockd get` and `lockd update` find the store and the main key without flags. */
 export function runEnvironment(
   main: AcquireResult,
   leases: readonly AcquireResult[],
-  outer: Outer,
+  outer: Outer & { readonly acquires: readonly RunKey[] },
 ): Env {
   const { leaseId, txnId, key, owner, namespace } = main;
   const env = commandEnvironment(outer, [leaseId, ...leases.map((lease) => lease.leaseId)]);
   delete env.LOCKD_CLIENT_LEASE_ID;
   delete env[leasesVariable];
   // `lockd update -k KEY` finds the lease of its key there.
-  if (leases.length > 1) {
-    env[leasesVariable] = leases
-      .map((one) => [one.namespace, one.key, one.leaseId, one.fencingToken].join(":"))
-      .join(" ");
+  if (leases.length > 1 || outer.transaction?.clusterId !== undefined) {
+    const entries = leases.map((lease, index) => {
+      const { on, islandName } = outer.acquires[index] ?? {};
+      return leaseEntry(lease, on?.mode, islandName);
+    });
+    env[leasesVariable] = entries.join(" ");
   }
   const fencingToken = String(main.fencingToken);
   return {
@@ -62,6 +67,7 @@ const outerNames = [
   "LOCKD_CLIENT_TXN_ID",
   "LOCKD_TXN_ID",
   ownTxnVariable,
+  ownClusterVariable,
   ownKeysVariable,
 ];
 
@@ -69,11 +75,7 @@ const outerNames = [
  * The variables that `lockd dequeue` exports, and a few more. They let `lockd get` and `lockd
  * update` use the message's state, and `lockd acquire` and `lockd enqueue` join its transaction.
  */
-export function workEnvironment(
-  delivery: Delivery,
-  payloadPath: string,
-  outer: Outer & { readonly transaction?: CommandTransaction | undefined },
-): Env {
+export function workEnvironment(delivery: Delivery, payloadPath: string, outer: Outer): Env {
   const { state } = delivery;
   const env = commandEnvironment(outer, [delivery.leaseId]);
   for (const name of outerNames) delete env[name];
@@ -95,6 +97,7 @@ export function workEnvironment(
     env[ownTxnVariable] = transaction.txnId;
     env[ownKeysVariable] = transaction.keysFile;
     env.LOCKD_CLIENT_TXN_ID = transaction.txnId;
+    if (transaction.clusterId !== undefined) env[ownClusterVariable] = transaction.clusterId;
   }
   if (state === undefined) return env;
   return {
@@ -110,7 +113,7 @@ export function workEnvironment(
  * Our environment, set up so that `lockd` reaches the same store or server without flags, and
  * marked with the lease ids by which the command's processes are found.
  */
-function commandEnvironment({ mode, env }: Outer, leaseIds: readonly string[]): Env {
+function commandEnvironment({ mode, env, transaction }: Outer, leaseIds: readonly string[]): Env {
   const outer = env[runLeasesVariable]?.split(":") ?? [];
   const marked: Env = {
     ...env,
@@ -120,6 +123,13 @@ function commandEnvironment({ mode, env }: Outer, leaseIds: readonly string[]): 
   delete marked[nohupVariable];
   delete marked[descriptorsVariable];
   delete marked.LOCKD_CLIENT_ISLAND;
+  // These describe the shell's transaction, which the command does not inherit.
+  delete marked[txnIslandsVariable];
+  delete marked[txnClusterVariable];
+  if (transaction?.clusterId !== undefined) {
+    marked[txnIslandsVariable] = "1";
+    marked[txnClusterVariable] = transaction.clusterId;
+  }
   if (mode.kind === "server") return { ...marked, LOCKD_CLIENT_SERVER: mode.endpoints };
   delete marked.LOCKD_CLIENT_SERVER;
   return { ...marked, LOCKD_STORE: mode.storeUrl, LOCKD_CLIENT_STORE: mode.storeUrl };

@@ -5,6 +5,7 @@ import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseBlockSeconds, parseTimeLimit, parseTtlSeconds } from "../values.ts";
 import { leaseTiming, runTtlSecondsMin } from "./leases.ts";
+import type { TxnIsland } from "./txn-islands.ts";
 
 interface RunFlags {
   readonly wait?: string | undefined;
@@ -81,33 +82,45 @@ export function parseCommitOn(text: string): (exitCode: number) => boolean {
   return (exitCode) => codes.includes(exitCode);
 }
 
-interface RunKeys {
-  readonly main: KeyAddress;
-  /** `[NAMESPACE:]KEY` each. */
-  readonly also: readonly string[];
+/** A key of a run. */
+export interface RunKey extends KeyAddress {
+  /** What stood behind its `@`. */
+  readonly islandName?: string | undefined;
+  /** Set for all keys of a run over islands. */
+  readonly on?: TxnIsland | undefined;
 }
 
-/** The acquires, sorted so that two runs cannot deadlock. @throws UsageError for a repeated key */
+/** The main key, then those of `--also`. @throws UsageError */
+export function runKeys(main: KeyAddress, also: readonly string[]): readonly RunKey[] {
+  return [main, ...also.map((text) => alsoKey(text, main.namespace))];
+}
+
+export type RunAcquire = AcquireRequest & RunKey & { readonly isMain: boolean };
+
+/**
+ * The acquires, sorted so that two runs cannot deadlock: by the island's hash, which is the same
+ * whatever a client calls it, then by key. @throws UsageError for a repeated key
+ */
 export function runAcquires(
-  { main, also }: RunKeys,
+  keys: readonly RunKey[],
   terms: Omit<AcquireRequest, "key" | "namespace">,
-): readonly AcquireRequest[] {
-  if (also.length === 0) return [{ ...terms, ...main }];
-  const keys = [main, ...also.map((text) => alsoKey(text, main.namespace))];
-  const byName = new Map<string, KeyAddress>();
-  for (const address of keys) {
-    const name = keyName(address);
-    if (byName.has(name)) throw new UsageError(`the key ${address.key} is named twice`);
-    byName.set(name, address);
+): readonly RunAcquire[] {
+  const byName = new Map<string, RunAcquire>();
+  for (const [index, key] of keys.entries()) {
+    const name = keys.length === 1 ? "" : `${key.on?.member.backendHash}\n${keyName(key)}`;
+    if (byName.has(name)) throw new UsageError(`the key ${key.key} is named twice`);
+    byName.set(name, { ...terms, ...key, isMain: index === 0 });
   }
-  const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
-  return sorted.map(([, address]) => ({ ...terms, ...address }));
+  return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, acquire]) => acquire);
 }
 
-function alsoKey(text: string, fallback: string | undefined): KeyAddress {
-  const { namespace = fallback, key } = splitKey(text);
-  if (key !== "" && namespace !== "") return { namespace, key };
-  throw new UsageError(`--also "${text}" must be [NAMESPACE:]KEY`);
+/** No key has an `@` in it, so the first one begins the name of an island. */
+function alsoKey(text: string, fallback: string | undefined): RunKey {
+  const [, name = "", island] = /^([^@]*)(?:@(.*))?$/s.exec(text) ?? [];
+  const { namespace = fallback, key } = splitKey(name);
+  const islandName = island?.trim();
+  if (key !== "" && namespace !== "" && islandName !== "") return { namespace, key, islandName };
+  throw new UsageError(`--also "${text}" must be [NAMESPACE:]KEY[@ISLAND]`);
 }
 
 /** Milliseconds for `--close-timeout`; the default also for 0. */

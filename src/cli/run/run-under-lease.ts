@@ -6,40 +6,47 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure, LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, KeyAddress, Lockd } from "../../api/lockd.ts";
+import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import type { Mode } from "../connection/connect.ts";
+import { closeTimeoutMsDefault } from "../../host/common-options.ts";
+import { islandsCommitMsMax } from "../../sdk/txn/own-txn.ts";
+import type { ConnectInput, Connection, Mode } from "../connection/connect.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 import { UsageError } from "../usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
 import { CommandTransaction } from "./command-transaction.ts";
 import { killAt, type LeaseSet, type LeaseTiming, RunClock, takeLeases, termAt } from "./leases.ts";
-import { runKeysVariable } from "./own-transaction.ts";
+import { refuseOwnKeys, runKeysVariable } from "./own-transaction.ts";
 import { survivorText } from "./process-tree.ts";
 import { runEnvironment } from "./run-environment.ts";
+import { type RunAcquire, type RunKey, runAcquires } from "./run-plan.ts";
 import { SignalRelay } from "./signals.ts";
 import { type HaltReason, type Supervised, supervise } from "./supervise.ts";
+import type { TxnIslands } from "./txn-islands.ts";
 import { type Guard, keepingPlan, Watchdog } from "./watchdog.ts";
 
 export interface RunParts {
-  readonly lockd: Lockd;
-  readonly mode: Mode;
-  /** In the order in which they are taken. */
-  readonly acquires: readonly AcquireRequest[];
-  /** The key that the command's environment is about. */
-  readonly main: KeyAddress;
+  readonly connection: Connection;
+  /** For the connections to other islands. */
+  readonly input: ConnectInput;
+  readonly call: LockdCall;
+  /** The first is the one that the command's environment is about. */
+  readonly keys: readonly RunKey[];
+  readonly acquire: Omit<AcquireRequest, "key" | "namespace">;
+  readonly overIslands: boolean;
   readonly timing: LeaseTiming;
   readonly command: readonly string[];
   /** The base of the command's environment. */
   readonly env: NodeJS.ProcessEnv;
   readonly commits: (exitCode: number) => boolean;
   readonly closeTimeoutMs: number;
-  /** As in `Connection`. */
-  readonly mayFailOver?: boolean | undefined;
   readonly say: (text: string) => void;
 }
 
-interface Run extends RunParts {
+interface Run extends RunParts, Pick<Connection, "mode" | "mayFailOver"> {
+  readonly lockd: Lockd;
+  /** In the order in which they are taken. */
+  readonly acquires: readonly RunAcquire[];
   readonly clock: RunClock;
   readonly relay: SignalRelay;
   /** Covers all the leases, and what the command does under them. */
@@ -48,15 +55,31 @@ interface Run extends RunParts {
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export async function runUnderLease(parts: RunParts): Promise<number> {
-  refuseMemoryStore(parts.mode);
+  const { connection, input, keys, call } = parts;
+  refuseMemoryStore(connection.mode);
+  if (!parts.overIslands) return await takeAndRun(parts, undefined);
+  const islands = new (await import("./txn-islands.ts")).TxnIslands(connection, input);
+  try {
+    return await takeAndRun({ ...parts, keys: await islands.placed(keys, call) }, islands);
+  } finally {
+    await islands.close();
+  }
+}
+
+async function takeAndRun(parts: RunParts, islands: TxnIslands | undefined): Promise<number> {
+  const { lockd } = parts.connection;
+  const sorted = runAcquires(parts.keys, parts.acquire);
+  for (const one of sorted) {
+    await refuseOwnKeys(one.on?.lockd ?? lockd, [one], parts.input.env, parts.call);
+  }
   const relay = new SignalRelay();
   // Created by the first nested command that writes a note; the name cannot be guessed before.
   const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
   const clock = new RunClock();
-  const transaction = new CommandTransaction({ lockd: parts.lockd, clock, directory });
-  const { txnId } = transaction;
-  const acquires = parts.acquires.map((request) => ({ ...request, txnId }));
-  const run: Run = { ...parts, clock, acquires, relay, transaction };
+  const transaction = new CommandTransaction({ lockd, clock, directory, islands });
+  const { txnId, txnLocal } = transaction;
+  const acquires = sorted.map((request) => ({ ...request, txnId, txnLocal }));
+  const run: Run = { ...parts, ...parts.connection, clock, acquires, relay, transaction };
   const giveUp = ({ addresses }: LeaseSet): Promise<unknown> =>
     transaction.rollBack({ leases: addresses, msMax: parts.closeTimeoutMs });
   try {
@@ -130,15 +153,35 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   guard.done();
   watchdog.close();
   await transaction.keys.stop();
-  return await concludeRun({ ...run, leases }, supervised);
+  const concluded = concludeRun({ ...run, leases }, supervised);
+  return await (run.overIslands ? unlessInterrupted(run, concluded) : concluded);
+}
+
+/** Milliseconds without an outcome after which the user is told what the run is waiting for. */
+const silenceMsMax = 3_000;
+
+/** The wait for an outcome over islands may last an election, so a signal ends it. */
+async function unlessInterrupted(run: Run, concluded: Promise<number>): Promise<number> {
+  const { transaction, relay, say } = run;
+  const text = `waiting for the islands to decide transaction ${transaction.txnId}`;
+  let timer: NodeJS.Timeout | undefined;
+  const interrupted = new Promise<number>((resolve) => {
+    // Not sooner: the signal that ended the command must not cut its rollback short.
+    timer = setTimeout(() => {
+      say(text);
+      relay.relayTo((name) => {
+        if (name !== "SIGINT" && name !== "SIGTERM") return;
+        say(`${name}: ${outcomeText(transaction, undefined)}`);
+        resolve(exitCodes.unavailable);
+      });
+    }, silenceMsMax);
+  });
+  return await Promise.race([concluded, interrupted]).finally(() => clearTimeout(timer));
 }
 
 /** Leases are in the order in which they were taken. */
-function mainOf({ acquires, main }: Run, { leases }: LeaseSet): AcquireResult {
-  const at = acquires.findIndex(
-    ({ namespace, key }) => key === main.key && namespace === main.namespace,
-  );
-  const lease = leases[at];
+function mainOf({ acquires }: Run, { leases }: LeaseSet): AcquireResult {
+  const lease = leases[acquires.findIndex(({ isMain }) => isMain)];
   assert(lease !== undefined, "the main key is one of those that were acquired");
   return lease;
 }
@@ -188,8 +231,11 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
   // Retrying is pointless once the lease has expired.
   const leftMs = Math.max(1, sureUntil - clock.nowMs());
   try {
-    const msMax = Math.min(closeTimeoutMs * commitShare, leftMs);
-    await transaction.commit({ leases: addresses, msMax });
+    // Over islands the keys that were changed stay held until the outcome is known.
+    const msMax = transaction.txnLocal
+      ? Math.min(closeTimeoutMs * commitShare, leftMs)
+      : islandsCommitMsMax * (closeTimeoutMs / closeTimeoutMsDefault);
+    await transaction.commit({ leases: addresses, msMax, held: leases });
   } catch (error) {
     if (!(error instanceof LockdError)) throw error;
     // If the commit's outcome is unknown, a rollback settles it and returns the result.
@@ -199,19 +245,20 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
     if (state === "rollback" && transaction.keys.rolledBack) return exitCode;
     // A recorded commit whose answer was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {
-      run.say(`${ended}, but ${outcomeText(transaction.txnId, state)}: ${error.message}`);
+      run.say(`${ended}, but ${outcomeText(transaction, state)}: ${error.message}`);
       const code = exitCodeOf(error);
       return code === exitCodes.error ? exitCodes.unavailable : code;
     }
   }
-  if (clock.nowMs() < sureUntil) return exitCode;
+  // A late outcome over islands is no fault: all keys were held when the commit was asked for.
+  if (transaction.txnLocal ? clock.nowMs() < sureUntil : leftMs > 1) return exitCode;
   run.say(`${ended} and its changes are committed, but the lease may have ended before`);
   return exitCodes.leaseLost;
 }
 
-function outcomeText(txnId: string, state: TxnState | undefined): string {
+function outcomeText(transaction: CommandTransaction, state: TxnState | undefined): string {
   if (state === "rollback") return "nothing that it changed in lockd is committed";
   // For example, one of its messages has gone to another consumer.
   if (state === "commit") return "not everything that it did in lockd could be committed";
-  return `it is unknown whether its changes are committed (lockd txn replay ${txnId})`;
+  return `it is unknown whether its changes are committed (${transaction.inquiry})`;
 }

@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/lockd.ts";
 import type { LeaseClock } from "../../host/lease-clock.ts";
+import type { OnIsland } from "./own-transaction.ts";
 import { type ChildScope, runLeasesVariable } from "./process-tree.ts";
 
 /** Times a watchdog that ended by itself is replaced before the command is stopped instead. */
@@ -151,9 +152,16 @@ export interface KeepingPlan {
 const reachingNames =
   /^((LOCKD|XDG|AWS|AZURE)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS|SSL_CERT_.*)$/;
 
+function islandWords(island: OnIsland["island"]): string[] {
+  if (island === undefined) return [];
+  const { server, store, bundle } = island;
+  const place = server === undefined ? ["--inline", `--store=${store}`] : [`--server=${server}`];
+  return bundle === undefined ? place : [...place, `--bundle=${bundle}`];
+}
+
 /** `env` is that of the command, which says how to reach the store or server. */
 export function keepingPlan(
-  leases: readonly LeaseAddress[],
+  leases: readonly (LeaseAddress & OnIsland)[],
   ttlSeconds: number,
   env: NodeJS.ProcessEnv,
 ): KeepingPlan {
@@ -163,8 +171,9 @@ export function keepingPlan(
     ([name]) => reachingNames.test(name) && name !== runLeasesVariable,
   );
   return {
-    commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId }) => [
+    commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId, island }) => [
       ...keepAlive,
+      ...islandWords(island),
       `--key=${key}`,
       `--namespace=${namespace}`,
       `--lease=${leaseId}`,

@@ -3,7 +3,7 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { exitCodes } from "../../api/error-registry.ts";
 import type { DequeueRequest } from "../../api/queues.ts";
-import type { Connection } from "../connection/connect.ts";
+import type { ConnectInput, Connection } from "../connection/connect.ts";
 import { RunClock } from "../run/leases.ts";
 import { refuseMemoryStore } from "../run/run-under-lease.ts";
 import { SignalWatch } from "../run/signals.ts";
@@ -14,6 +14,8 @@ import { Worker } from "./worker.ts";
 
 export interface RunWorkerParts extends ReturnType<typeof workTerms> {
   readonly connection: Connection;
+  /** For the connections to other islands. */
+  readonly input: ConnectInput;
   readonly take: DequeueRequest;
   readonly command: readonly string[];
   readonly env: NodeJS.ProcessEnv;
@@ -24,12 +26,15 @@ export interface RunWorkerParts extends ReturnType<typeof workTerms> {
 export async function runWorker(parts: RunWorkerParts): Promise<number> {
   const { lockd, mode } = parts.connection;
   refuseMemoryStore(mode);
+  const islands = parts.overIslands
+    ? new (await import("../run/txn-islands.ts")).TxnIslands(parts.connection, parts.input)
+    : undefined;
   const parent = parts.payloadDirectory ?? tmpdir();
   await removeAbandoned(parent, parts.say);
   const directory = await makeOwnedDirectory(parent);
   const clock = new RunClock();
   const watchdog = new Watchdog(clock);
-  const own = { clock, lockd, queues: lockd.queues, mode, directory, watchdog };
+  const own = { clock, lockd, queues: lockd.queues, mode, directory, watchdog, islands };
   const worker = new Worker({ ...parts, ...own });
   let last: NodeJS.Signals | undefined;
   const signals = new SignalWatch(["SIGINT", "SIGTERM", "SIGHUP"], (name) => {
@@ -44,6 +49,7 @@ export async function runWorker(parts: RunWorkerParts): Promise<number> {
   } finally {
     signals.stop();
     watchdog.close();
+    await islands?.close();
     await rm(directory, { recursive: true, force: true });
   }
 }

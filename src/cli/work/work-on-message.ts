@@ -131,7 +131,11 @@ export class MessageWork {
       if (end.kind === "ack" && transaction !== undefined) {
         const { namespace, correlationId } = delivery;
         const messages = [{ namespace, key: messageKeyOf(delivery) }];
-        await transaction.commit({ messages, correlationId: correlationId || undefined });
+        await transaction.commit({
+          messages,
+          held: this.#held,
+          correlationId: correlationId || undefined,
+        });
         return;
       }
       await this.#ackOrNack(end);
@@ -143,7 +147,7 @@ export class MessageWork {
       // The command may have decided the transaction itself, which settled the message.
       const isDecided = recorded === "commit" || (recorded === "rollback" && end.kind !== "ack");
       if (isDecided) this.#say(decidedBefore(recorded, transaction?.txnId));
-      else this.#say(`${unsettled(end, error, transaction?.txnId)}: ${reasonOf(error)}`);
+      else this.#say(`${unsettled(end, error, transaction?.inquiry)}: ${reasonOf(error)}`);
       if (isRefusal(error)) this.#refusal = error;
     }
   }
@@ -168,10 +172,10 @@ export class MessageWork {
 }
 
 /** What became of a message that could not be settled. */
-function unsettled(end: MessageEnd, error: unknown, txnId: string | undefined): string {
-  if (end.kind === "ack" && txnId !== undefined) {
+function unsettled(end: MessageEnd, error: unknown, inquiry: string | undefined): string {
+  if (end.kind === "ack" && inquiry !== undefined) {
     return isOutcomeUnknown(error)
-      ? `it was done, but it is unknown whether it is committed (lockd txn replay ${txnId})`
+      ? `it was done, but it is unknown whether it is committed (${inquiry})`
       : "it was done, but nothing of it is committed, and it comes again";
   }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";

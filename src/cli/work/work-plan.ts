@@ -29,6 +29,9 @@ export const workFlags = {
   transaction: Flags.boolean({
     description: "each message in a transaction, with all that its command sends and changes in it",
   }),
+  islands: Flags.boolean({
+    description: "with --transaction: the command may also send and change things on other islands",
+  }),
 } as const;
 
 type WorkFlags = Given<typeof workFlags> & {
@@ -42,6 +45,9 @@ export function workTerms(flags: WorkFlags, command?: unknown) {
   const inTransaction = flags.transaction === true;
   if (inTransaction && command === undefined) {
     throw new UsageError("--transaction needs a command to work in it");
+  }
+  if (!inTransaction && flags.islands === true) {
+    throw new UsageError("--islands is about the transaction of a message; add --transaction");
   }
   if (inTransaction && flags.stateful === true) {
     throw new UsageError(
@@ -68,6 +74,7 @@ export function workTerms(flags: WorkFlags, command?: unknown) {
       termGraceMs: termGraceMs ?? termGraceMsDefault,
     },
     inTransaction,
+    overIslands: flags.islands === true,
     maxDeliveries: wholeInput(flags["max-deliveries"], "--max-deliveries", 1) ?? Infinity,
     nackDelayMs: nackDelay === undefined ? undefined : parseDuration(nackDelay, "--nack-delay"),
     termGraceMs,

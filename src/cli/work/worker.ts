@@ -129,8 +129,9 @@ export class Worker {
 
   /** Dequeues one message each time there is room for another command. */
   async *#messages(waiting: AbortSignal): AsyncGenerator<HeldMessage> {
-    const { clock, plan } = this.#parts;
+    const { clock, plan, islands } = this.#parts;
     while (this.#taken < plan.max) {
+      await islands?.admitHome({ signal: waiting });
       const askedAt = clock.nowMs();
       const taken = await this.#take(waiting);
       if (taken !== undefined) {
@@ -162,7 +163,8 @@ export class Worker {
     const callOff = (): void => calledOff.abort(waiting.reason);
     waiting.addEventListener("abort", callOff);
     const transaction = inTransaction ? new CommandTransaction(this.#parts) : undefined;
-    const bound = transaction === undefined ? {} : { txnId: transaction.txnId, txnBound: true };
+    const { txnId, txnLocal } = transaction ?? {};
+    const bound = transaction === undefined ? {} : { txnId, txnLocal, txnBound: true };
     const request = { ...take, ...bound, pageSize: 1, waitSeconds: this.#waitSeconds() };
     try {
       const sentAt = clock.nowMs();

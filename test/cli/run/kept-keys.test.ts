@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { KeptKeys } from "../../../src/cli/run/command-transaction.ts";
+import { KeptKeys } from "../../../src/cli/run/kept-keys.ts";
 import { RunClock } from "../../../src/cli/run/leases.ts";
 import { keptKeyLine } from "../../../src/cli/run/own-transaction.ts";
 import { until } from "../../support/until.ts";

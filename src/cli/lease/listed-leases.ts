@@ -1,0 +1,89 @@
+/**
+ * The leases that a shell or a command holds beside the one of `LOCKD_CLIENT_LEASE`. The variable
+ * lists `NAMESPACE:KEY:LEASE:TOKEN`, separated by spaces; over islands `:TXN:PLACE:NAME` follows.
+ */
+import type { AcquireResult, KeyAddress } from "../../api/lockd.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { Mode } from "../connection/connect.ts";
+import { UsageError } from "../usage-error.ts";
+
+type Env = NodeJS.ProcessEnv;
+
+export const leasesVariable = "LOCKD_CLIENT_LEASES";
+
+export interface ListedLease {
+  readonly namespace: string;
+  readonly key: string;
+  readonly leaseId: string | undefined;
+  readonly token: string | undefined;
+  /** The endpoints and the name of its island; empty where they are not known or do not matter. */
+  readonly server: string;
+  readonly name: string;
+  readonly entry: string;
+}
+
+/** The flags that choose an island, as parsed: with the environment's values. */
+export type IslandFlags = Partial<Record<"server" | "island" | "context", string | undefined>>;
+
+/** `mode` is given in a transaction over islands. */
+export function leaseEntry(lease: AcquireResult, mode?: Mode, name?: string): string {
+  const fields = [lease.namespace, lease.key, lease.leaseId, lease.fencingToken];
+  if (mode === undefined) return fields.join(":");
+  const place = mode.kind === "server" ? [mode.endpoints, name ?? mode.island ?? ""] : ["", name];
+  return [...fields, lease.txnId, ...place.map((text = "") => encodeURIComponent(text))].join(":");
+}
+
+/** Leaves out those of an earlier transaction, which a shell may still export. */
+export function listedLeases(env: Env): readonly ListedLease[] {
+  const decoded = (text = ""): string => orUndefined(() => decodeURIComponent(text)) ?? "";
+  return (env[leasesVariable] ?? "").split(" ").flatMap((entry) => {
+    const [namespace = "", key, leaseId, token, txnId, server, name] = entry.split(":");
+    if (key === undefined || (txnId !== undefined && txnId !== env.LOCKD_CLIENT_TXN_ID)) return [];
+    const place = { server: decoded(server), name: decoded(name) };
+    return [{ namespace, key, leaseId, token, ...place, entry }];
+  });
+}
+
+/** Whether a lease is on the island that the command line names; undefined if it names none. */
+function isNamed(lease: ListedLease, flags: IslandFlags, env: Env): boolean | undefined {
+  const { server, island, context } = flags;
+  if (server !== undefined && server !== env.LOCKD_CLIENT_SERVER) return lease.server === server;
+  if (island !== undefined && island !== env.LOCKD_CLIENT_ISLAND) return lease.name === island;
+  if (context !== undefined && context !== env.LOCKD_CONTEXT) return lease.name === context;
+  return undefined;
+}
+
+/**
+ * The one lease on the island that the command line names, which then needs no `--key`.
+ * @throws UsageError when there are several, and the environment's key is none of them
+ */
+export function leaseOfIsland(flags: IslandFlags, env: Env): ListedLease | undefined {
+  const there = listedLeases(env).filter((one) => one.server !== "" && isNamed(one, flags, env));
+  if (there.length <= 1) return there[0];
+  if (there.some(({ leaseId }) => leaseId === env.LOCKD_CLIENT_LEASE)) return undefined;
+  const keys = there.map(({ key }) => key).join(", ");
+  throw new UsageError(`several keys are held on that island (${keys}); name one with --key`);
+}
+
+/** This key's lease: on the island that the command uses, or else on any. */
+export function leaseOf(
+  { namespace = "default", key = "" }: KeyAddress,
+  env: Env,
+  flags: IslandFlags = {},
+): ListedLease | undefined {
+  const wanted = `${namespace}:${key.trim().replace(/^\//, "")}:`.toLowerCase();
+  const all = listedLeases(env).filter(({ entry }) => entry.startsWith(wanted));
+  const isHere = (one: ListedLease): boolean =>
+    isNamed(one, flags, env) ?? one.server === (env.LOCKD_CLIENT_SERVER ?? "");
+  // An island that was reached without a name may be the one that is named now.
+  return all.find(isHere) ?? all.find(({ name }) => name === "") ?? all[0];
+}
+
+/** @throws UsageError when the command is about to use the lease on another island than its own */
+export function refuseElsewhere(lease: ListedLease, flags: IslandFlags, env: Env): void {
+  const { key, server, name } = lease;
+  if (server === "" || server === env.LOCKD_CLIENT_SERVER) return;
+  if (isNamed(lease, flags, env) !== undefined) return;
+  const flag = name === "" ? `--server ${server}` : `--island ${name}`;
+  throw new UsageError(`${key} is held on another island; add ${flag}`);
+}
