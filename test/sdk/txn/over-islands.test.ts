@@ -1,0 +1,301 @@
+/** Transactions of the library over two islands and a witness, in virtual time. */
+import { describe, expect, onTestFinished, test } from "vitest";
+import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
+import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
+import type { DecideRequest } from "../../../src/api/transactions.ts";
+import { untilAborted } from "../../../src/host/pause.ts";
+import { clientOver } from "../../../src/sdk/client.ts";
+import type { Transaction } from "../../../src/sdk/txn/txn-types.ts";
+import type { LockdClient } from "../../../src/sdk/types.ts";
+import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
+import { lostAnswer, sessionFixture } from "../session-fixture.ts";
+
+type Decide = Lockd["transactions"]["decide"];
+
+/** A client of whichever engine runs under that name, with a say in its decisions. */
+function clientOf(rig: Islands, name: string, overrides: Partial<Lockd> = {}) {
+  const engine = (): Lockd => {
+    if (rig.running.includes(name)) return rig.engine(name);
+    throw new LockdTransportError("transport", "connection refused");
+  };
+  const decide: Decide = (request, call) =>
+    untilAborted(engine().transactions.decide(request), call?.signal);
+  const site = { decisions: [] as DecideRequest[], real: decide, decide };
+  const transactions = late(() => engine().transactions, {
+    decide: async (request: DecideRequest, call?: LockdCall) => {
+      site.decisions.push(request);
+      return await site.decide(request, call);
+    },
+  });
+  const groups = {
+    islands: late(() => engine().islands),
+    queues: late(() => engine().queues),
+    attachments: late(() => engine().attachments),
+    cluster: late(() => engine().cluster),
+  };
+  const lockd = late(engine, { ...groups, transactions, close: async () => {}, ...overrides });
+  const client = clientOver(() => lockd, { clock: rig.clock, random: { fraction: () => 0.5 } });
+  onTestFinished(() => client.close());
+  return Object.assign(site, { client });
+}
+
+/** An object whose methods are looked up when they are called. */
+function late<T extends object>(find: () => T, own: Partial<T> = {}): T {
+  const method =
+    (name: string | symbol) =>
+    async (...words: unknown[]) =>
+      await Reflect.apply(Reflect.get(find(), name) as () => unknown, find(), words);
+  return new Proxy({} as T, { get: (_, name) => Reflect.get(own, name) ?? method(name) });
+}
+
+async function founded(options: Partial<IslandsOptions> = {}) {
+  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
+  const leader = await rig.elected();
+  const other = leader === "a1" ? "b1" : "a1";
+  const [here, there] = [clientOf(rig, leader), clientOf(rig, other)];
+  const runs = { count: 0 };
+  const transfer = (last: (tx: Transaction) => unknown = () => {}) =>
+    here.client.transaction(
+      async (tx) => {
+        runs.count += 1;
+        await (await tx.acquire("account")).mutate("/cents=-5");
+        await (await tx.on(there.client).acquire("account")).mutate("/cents=+5");
+        await last(tx);
+      },
+      { islands: true, retries: 2 },
+    );
+  return { rig, leader, other, here, there, runs, transfer };
+}
+
+const centsAt = async ({ client }: { client: LockdClient }) =>
+  (await client.loadOr("account", { cents: 0 })).cents;
+
+const owner = { owner: "w", waitMs: "none" } as const;
+
+describe("one fate", () => {
+  test.each([true, false])("for keys, attachments, messages and state: %s", async (commits) => {
+    const { rig, here, there } = await founded();
+    await there.client.enqueue("in", "1");
+    await there.client.enqueue("steps", "2");
+    const work = async (tx: Transaction) => {
+      const far = tx.on(there.client);
+      await (await tx.acquire("account")).save({ cents: 1 });
+      await (await far.acquire("report")).attachments.attach({ name: "pdf", body: "text" });
+      await far.dequeue("in");
+      await (await far.dequeueWithState("steps"))?.state.save({ step: 1 });
+      await far.enqueue("out", "3");
+      expect((await there.client.txn.list()).transactions).toMatchObject([{ shared: true }]);
+      if (!commits) throw new Error("no");
+    };
+    const done = rig.run(here.client.transaction(work, { islands: true }));
+    await (commits ? done : expect(done).rejects.toThrow(/^no$/));
+    await rig.clock.advance(5_000);
+    const has = async (queue: string) => (await there.client.dequeue(queue, owner)) !== null;
+    expect([await has("in"), await has("steps"), await has("out")]).toEqual(
+      commits ? [false, false, true] : [true, true, false],
+    );
+    expect(await centsAt(here)).toBe(commits ? 1 : 0);
+    const attached = await there.client
+      .publicAttachments("report")
+      .list()
+      .catch(() => []);
+    expect(attached).toHaveLength(commits ? 1 : 0);
+    expect((await there.client.txn.list()).transactions).toEqual([]);
+  });
+
+  test("enqueues that are not awaited take part, and name their islands", async () => {
+    const { rig, leader, other, here, there } = await founded();
+    const work = async (tx: Transaction) => {
+      void tx.enqueue("out", "1");
+      void tx.on(there.client).enqueue("out", "2");
+    };
+    await rig.run(here.client.transaction(work, { islands: true }));
+    const hashes = here.decisions.at(-1)?.participants?.map(({ backendHash }) => backendHash);
+    expect(hashes).toEqual([hashOf(leader), hashOf(other)]);
+    expect(await there.client.dequeue("out", owner)).not.toBeNull();
+  });
+
+  test("a key that was only read on another island is released", async () => {
+    const { rig, here, there } = await founded();
+    const work = async (tx: Transaction) => {
+      await tx.on(there.client).acquire("rates");
+      await (await tx.acquire("account")).save({ cents: 1 });
+    };
+    await rig.run(here.client.transaction(work, { islands: true }));
+    await there.client.acquire({ ...owner, key: "rates", ttlMs: 1_000 });
+  });
+});
+
+describe("the commit", () => {
+  test("goes on at another island when the leader is killed", async () => {
+    const { rig, leader, here, there, runs, transfer } = await founded({
+      servers: ["a1", "b1", "c1"],
+    });
+    await rig.run(transfer(() => rig.abort(leader)));
+    expect([await centsAt(there), runs.count]).toEqual([5, 1]);
+    await rig.run(rig.start(leader));
+    await rig.until(async () => (await centsAt(here)) === -5);
+  });
+
+  test("goes on at another island when the first one hangs", async () => {
+    const { rig, here, there, transfer } = await founded();
+    here.decide = () => new Promise(() => {});
+    await rig.run(transfer(), 3_000);
+    expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
+  });
+
+  test("stands when a participant cannot be told", async () => {
+    const { rig, other, here, runs, transfer } = await founded();
+    await rig.run(transfer(() => rig.abort(other)));
+    expect([await centsAt(here), runs.count]).toEqual([-5, 1]);
+  });
+
+  test("says that the outcome is unknown when no answer comes, and nothing runs again", async () => {
+    const { rig, here, there, runs, transfer } = await founded();
+    here.decide = (request) => here.real(request).then(() => Promise.reject(lostAnswer()));
+    there.decide = () => Promise.reject(apiErrorOf("tc_forbidden", "not trusted"));
+    await expect(rig.run(transfer())).rejects.toMatchObject({
+      outcomeUnknown: true,
+      message: expect.stringContaining("txn.replay"),
+    });
+    expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 1]);
+  });
+
+  test("that every island refuses leaves nothing staged", async () => {
+    const { rig, here, there, runs, transfer } = await founded();
+    for (const site of [here, there]) {
+      site.decide = () => Promise.reject(apiErrorOf("tc_forbidden", "not trusted"));
+    }
+    const refused = { code: "tc_forbidden", outcomeUnknown: false };
+    await expect(rig.run(transfer())).rejects.toMatchObject(refused);
+    expect([await centsAt(there), runs.count]).toEqual([0, 1]);
+    await there.client.acquire({ ...owner, key: "account", ttlMs: 1_000 });
+  });
+
+  test("that meets a rollback runs the function again", async () => {
+    const { rig, here, there, runs, transfer } = await founded();
+    await rig.run(transfer((tx) => tx.attempt > 1 || there.client.txn.rollback(tx)));
+    expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 2]);
+  });
+
+  test("is not answered by a store that has replaced the island's", async () => {
+    const { rig, here, there, transfer } = await founded();
+    const { lockd: emptied } = sessionFixture();
+    here.decide = (request) => emptied.transactions.decide(request);
+    await rig.run(transfer());
+    expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
+  });
+});
+
+test("the function does not run again after a rollback that nobody confirmed", async () => {
+  const { rig, here, there, runs, transfer } = await founded();
+  for (const site of [here, there]) site.decide = () => Promise.reject(lostAnswer());
+  const busy = failure("tc_unavailable", "no leader");
+  await expect(rig.run(transfer(() => Promise.reject(busy)))).rejects.toBe(busy);
+  expect(runs.count).toBe(1);
+});
+
+describe("nothing is sent to", () => {
+  const refuses = async (rig: Islands, home: LockdClient, far: LockdClient, text: RegExp) => {
+    const steps = [
+      (tx: Transaction) => tx.on(far).acquire("account"),
+      (tx: Transaction) => tx.on(far).enqueue("out", "1"),
+      (tx: Transaction) => tx.on(far).dequeue("out", owner),
+    ];
+    for (const step of steps) {
+      const work = async (tx: Transaction) => {
+        await (await tx.acquire("account")).save({ cents: 1 });
+        await step(tx);
+      };
+      await expect(rig.run(home.transaction(work, { islands: true }))).rejects.toMatchObject({
+        code: "not_one_cluster",
+        message: expect.stringMatching(text),
+      });
+    }
+    expect(await centsAt({ client: home })).toBe(0);
+    expect((await far.txn.list()).transactions).toEqual([]);
+    await far.acquire({ ...owner, key: "account", ttlMs: 1_000 });
+  };
+
+  test("a store without a server", async () => {
+    const { rig, here } = await founded();
+    await refuses(rig, here.client, sessionFixture().client, /no island; serve it with --self/);
+  });
+
+  test("an older server", async () => {
+    const { rig, other, here } = await founded();
+    const status = () => Promise.reject(apiErrorOf("not_found", "no route", { status: 404 }));
+    const old = clientOf(rig, other, {
+      islands: late(() => rig.engine(other).islands, { status }),
+    });
+    await refuses(rig, here.client, old.client, /too old/);
+  });
+
+  test("an island of another cluster", async () => {
+    const { rig, here } = await founded();
+    // The rig's ids count its servers, so only a third one founds under another id.
+    const stranger = await Islands.founded({ servers: ["x1", "y1", "c1"] });
+    await refuses(rig, here.client, clientOf(stranger, "c1").client, /different clusters/);
+  });
+
+  test("an island that the cluster has given up", async () => {
+    const { rig, leader, other, here, there } = await founded();
+    rig.down(other);
+    const { islands } = rig.engine(leader);
+    await rig.until(() => rig.leader([leader]));
+    await rig.run(islands.nameVoters({ voters: [{ backendHash: hashOf(leader) }] }));
+    await rig.run(islands.remove({ backendHash: hashOf(other) }));
+    await refuses(rig, here.client, there.client, /do not both count the other/);
+  });
+
+  test("another client, unless the transaction is said to span islands", async () => {
+    const { client } = sessionFixture();
+    const work = async (tx: Transaction) => tx.on(sessionFixture().client);
+    await expect(client.transaction(work)).rejects.toThrow("{ islands: true }");
+  });
+});
+
+test("other transactions go on while no leader can be reached", async () => {
+  const { rig, leader, there } = await founded({ witness: false });
+  rig.abort(leader);
+  await there.client.enqueue("in", "1");
+  const work = async (tx: Transaction) => {
+    await tx.enqueue("out", "2");
+    await tx.dequeue("in");
+    await (await tx.acquire("account")).save({ cents: 1 });
+    await rig.clock.advance(4_000);
+  };
+  await there.client.transaction(work, { ttlMs: 3_000 });
+  expect(await centsAt(there)).toBe(1);
+  expect(there.decisions.map(({ state }) => state)).toContain("pending");
+});
+
+test.each([true, undefined])(
+  "an id is decided as it was acquired: txnLocal %s",
+  async (txnLocal) => {
+    const { rig, there } = await founded();
+    const { client } = there;
+    const txnId = rig.txnId();
+    const lease = await client.acquire({ ...owner, key: "account", ttlMs: 9_000, txnId, txnLocal });
+    await lease.save({ cents: 1 });
+    expect((await client.txn.list()).transactions).toMatchObject([{ shared: txnLocal !== true }]);
+    await rig.run(client.txn.commit({ txnId }));
+    expect(await centsAt(there)).toBe(1);
+  },
+);
+
+test("resolve forces an outcome only when asked to, and the cluster can be looked at", async () => {
+  const { rig, leader, here, there } = await founded({ witness: false });
+  expect(await here.client.tc.leader()).toMatchObject({ leaderEndpoint: `https://${leader}.test` });
+  expect((await here.client.tc.clusterList()).endpoints).toHaveLength(2);
+  expect((await here.client.tc.rmList()).backends).toHaveLength(2);
+  await here.client.tc.vote({ voters: [{ backendHash: hashOf(leader) }] });
+  const txnId = rig.txnId();
+  const lease = await there.client.acquire({ ...owner, key: "account", ttlMs: 90_000, txnId });
+  await lease.save({ cents: 1 });
+  rig.abort(leader);
+  const resolve = (force: boolean) =>
+    rig.run(there.client.txn.resolve({ txnId, state: "commit", force }));
+  await expect(resolve(false)).rejects.toMatchObject({ code: "tc_unavailable" });
+  expect(await resolve(true)).toEqual({ txnId, state: "commit", heuristic: true });
+});
