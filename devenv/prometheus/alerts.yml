@@ -39,3 +39,33 @@ groups:
         for: 7d
         annotations:
           summary: "the store of {{ $labels.instance }} still depends on a retired key"
+  # Only an active server with --self has these gauges.
+  - name: lockd-islands
+    rules:
+      - alert: LockdNoLeader
+        expr: lockd_tc_leader_known == 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, so transactions over islands wait; see lockd tc list"
+      - alert: LockdNoMajority
+        expr: lockd_tc_voters_answering * 2 <= lockd_tc_voters
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of voters, or has none yet; see lockd doctor"
+      - alert: LockdVoterAway
+        expr: lockd_tc_voters_answering < lockd_tc_voters
+        for: 15m
+        annotations:
+          summary: "a voter does not answer {{ $labels.instance }}; see lockd tc list"
+      - alert: LockdInDoubtForLong
+        expr: lockd_tc_in_doubt_age_seconds > 300
+        annotations:
+          summary: "a transaction has been in doubt on {{ $labels.instance }} for five minutes; see lockd txn list --in-doubt"
+      - alert: LockdHeuristicOutcome
+        expr: increase(lockd_txn_heuristic_total[1h]) > 0
+        annotations:
+          summary: "a transaction on {{ $labels.instance }} may have ended two ways; see txn.heuristic in its log"
+      - alert: LockdMarkHeldBack
+        expr: lockd_tc_mark_overdue_seconds > 3600
+        annotations:
+          summary: "{{ $labels.instance }} cannot forget old votes: an island is away or holds an old transaction; see lockd tc list"

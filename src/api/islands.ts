@@ -191,6 +191,10 @@ export interface IslandsStatus {
   readonly leaderExpiresAtMs: number | undefined;
   /** The live servers, standbys included. */
   readonly members: readonly string[];
+  /** The servers of `--join` that did not answer when last asked; a founding waits for them. */
+  readonly awaited?: readonly string[] | undefined;
+  /** For how long votes are kept at least. */
+  readonly retentionSeconds?: number | undefined;
   readonly islands: readonly IslandSighting[];
   readonly witnesses: readonly WitnessSighting[];
 }

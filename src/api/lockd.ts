@@ -248,6 +248,8 @@ export interface StatusResult extends DescribeResult {
   readonly waiters: number | undefined;
   /** True when uncommitted changes are staged. */
   readonly staged: boolean;
+  /** The lease has expired, and keeps the key until the outcome of its transaction is known. */
+  readonly inDoubt?: true | undefined;
 }
 
 export interface Lockd {

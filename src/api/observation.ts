@@ -3,6 +3,7 @@
  * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/events`). Used by the dashboard, `lockd top` and `lockd
  * watch`.
  */
+import type { IslandsStatus } from "./islands.ts";
 import type { Decimal, LockdCall } from "./lockd.ts";
 import type { QueueSummary } from "./queues.ts";
 import type { TxnSummary } from "./transactions.ts";
@@ -119,8 +120,10 @@ export interface Overview {
   readonly moreQueues: boolean;
   readonly transactions: readonly TxnSummary[];
   readonly moreTransactions: boolean;
-  /** How transactions are coordinated; always `local`, within one store. */
-  readonly tc: { readonly mode: "local" };
+  /** How transactions are coordinated: within one store, or by a server with `--self`. */
+  readonly tc: { readonly mode: "local" | "islands" };
+  /** Only from a server with `--self`. */
+  readonly islands?: IslandsStatus | undefined;
   /** Only from a server. */
   readonly ha?: HaStatus | undefined;
   readonly qrfState: QrfState;

@@ -66,10 +66,16 @@ export interface TxnSummary {
   readonly updatedAtUnix: number;
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
-  /** Pending beyond its deadline, or decided with participants that have not applied it. */
+  /**
+   * Pending beyond its deadline, decided with participants that have not applied it, or voted on by
+   * this island, which has not heard the outcome.
+   */
   readonly inDoubt: boolean;
   /** True if votes decide it, because it may span islands. */
   readonly shared?: true | undefined;
+  /** These two: only of a shared one that is in doubt. In words, such as "a leader". */
+  readonly waitsFor?: string | undefined;
+  readonly inDoubtSinceUnix?: number | undefined;
 }
 
 export interface TxnListRequest {
@@ -98,12 +104,20 @@ export interface TxnListResult {
 export interface TxnParticipantStory extends TxnParticipantStatus {
   /**
    * The condition of its record: `staged`, `leased`, `clean`, `other transaction` or `gone`;
-   * `elsewhere` if it is in another store.
+   * `elsewhere` if it is in another store, which has not described it.
    */
   readonly now: string;
   readonly owner: string | undefined;
   readonly leaseExpiresAtUnix: number | undefined;
   readonly fencingToken: number | undefined;
+}
+
+/** Where a shared transaction stands on one island. */
+export interface TxnIslandState {
+  readonly backendHash: string;
+  /** `nothing`: it holds nothing of it; `unknown`: it has not answered, and `error` says why. */
+  readonly state: TxnState | "nothing" | "unknown";
+  readonly error: string | undefined;
 }
 
 /** The detailed state of one transaction. */
@@ -115,15 +129,24 @@ export interface TxnExplanation {
   readonly participants: readonly TxnParticipantStory[];
   readonly createdAtUnix: number | undefined;
   readonly decidedAtUnix: number | undefined;
-  /** The deadline of a pending transaction; otherwise, until when its decision is kept. */
+  /** The deadline of a pending transaction; otherwise, until when its decision is kept, or 0. */
   readonly expiresAtUnix: number;
   readonly tcTerm: number;
   /** Human-readable sentences: what happened and what remains to be done. */
   readonly story: readonly string[];
+  readonly shared?: true | undefined;
+  /** These two: only of a shared one, where there are other islands. In words; absent: nothing. */
+  readonly waitsFor?: string | undefined;
+  readonly islands?: readonly TxnIslandState[] | undefined;
 }
 
 export interface TxnIdRequest {
   readonly txnId?: string | undefined;
+}
+
+export interface ExplainRequest extends TxnIdRequest {
+  /** Between islands: only this island's part of the shared transaction, without asking others. */
+  readonly clusterId?: string | undefined;
 }
 
 export interface ResolveRequest extends TxnIdRequest {
@@ -149,6 +172,6 @@ export interface Transactions {
   resolve(request: ResolveRequest, call?: LockdCall): Promise<ResolveResult>;
   /** Lists recorded transactions in the order of their ids. */
   list(request: TxnListRequest, call?: LockdCall): Promise<TxnListResult>;
-  /** Explains a transaction's state and participants. @throws txn_not_found */
-  explain(request: TxnIdRequest, call?: LockdCall): Promise<TxnExplanation>;
+  /** Explains a transaction's state and participants, on all islands. @throws txn_not_found */
+  explain(request: ExplainRequest, call?: LockdCall): Promise<TxnExplanation>;
 }

@@ -20,7 +20,7 @@ export async function describeKey(
 /** The description of a key plus the status of its lease. */
 export async function keyStatus(parts: EngineParts, request: KeyAddress): Promise<StatusResult> {
   const { clock, store } = parts.options;
-  const { name, record, running, description } = await look(parts, request);
+  const { name, record, running, description, isInDoubt } = await look(parts, request);
   return {
     ...description,
     held: running !== undefined,
@@ -30,6 +30,7 @@ export async function keyStatus(parts: EngineParts, request: KeyAddress): Promis
     remainingMs: running && Math.max(0, running.expiresAtUnix * 1000 - clock.wallMs()),
     waiters: store.capabilities.exclusive ? parts.room().waiting(name) : undefined,
     staged: record.staged !== undefined && running !== undefined,
+    ...(isInDoubt && { inDoubt: true }),
   };
 }
 
@@ -54,5 +55,5 @@ async function look({ options, shell }: EngineParts, request: KeyAddress) {
     // Show the staged value, unless its lease has expired.
     metadata: metadataOf((running && staged?.queryHidden) ?? record.queryHidden),
   };
-  return { name, record, running, description };
+  return { name, record, running, description, isInDoubt };
 }

@@ -3,6 +3,7 @@ import { writeMembers } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
 import { jsonText } from "../cli/output/output.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
+import { islandLines } from "./view/cluster.ts";
 import { headLines } from "./view/frame.ts";
 import {
   asciiGlyphs,
@@ -97,7 +98,8 @@ function onceLines({ state, glyphs }: Drawing): readonly Line[] {
 
 function partsOf({ state, glyphs }: Drawing): readonly Line[] {
   const mode = focused(state).look?.tc.mode;
-  return parts.flatMap(([screen, title]) => {
+  const islands = islandLines({ state, glyphs });
+  const lists = parts.flatMap(([screen, title]) => {
     const shown = at(state, screen);
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;
@@ -106,6 +108,7 @@ function partsOf({ state, glyphs }: Drawing): readonly Line[] {
     const trouble = troubleLine(shown);
     return [emptyLine, line(about), head, ...rows, ...(trouble === undefined ? [] : [trouble])];
   });
+  return islands.length === 0 ? lists : [...lists, emptyLine, line("CLUSTER"), ...islands];
 }
 
 /** The state for printing `screen`, with no row selected. */

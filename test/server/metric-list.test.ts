@@ -109,6 +109,19 @@ lockd_ha_frame gauge
 lockd_ha_standby_lag_milliseconds gauge
 lockd_tc_leader gauge
 lockd_tc_term gauge
+lockd_tc_leader_known gauge
+lockd_tc_members gauge
+lockd_tc_epoch gauge
+lockd_tc_voters gauge
+lockd_tc_voters_answering gauge
+lockd_tc_island_up gauge txn_backend_hash
+lockd_tc_island_lag gauge txn_backend_hash
+lockd_tc_in_doubt gauge
+lockd_tc_in_doubt_age_seconds gauge
+lockd_tc_mark_age_seconds gauge
+lockd_tc_mark_overdue_seconds gauge
+lockd_tc_elections_total counter
+lockd_tc_vote_duration_ms_milliseconds histogram tc_voter
 lockd_lsf_lag_ms_milliseconds gauge
 lockd_certificate_expiry_timestamp_seconds gauge certificate_kind
 lockd_denylist_serials gauge

@@ -71,6 +71,18 @@ export const sightings = {
   witnesses: is.listOf<api.WitnessSighting>({ store: is.text, ...sighting }),
 };
 
+export const islandsStatus: is.Fields<api.IslandsStatus> = {
+  backendHash: is.textOr(""),
+  selfEndpoint: is.optionalText,
+  leaderEndpoint: is.optionalText,
+  term: is.optionalInteger,
+  leaderExpiresAtMs: is.optionalMilliseconds,
+  members: is.texts,
+  awaited: is.optionalTexts,
+  retentionSeconds: is.optionalInteger,
+  ...sightings,
+};
+
 const changing = { ...betweenServers, routine: false, access: toOperate };
 const changed = { config: is.objectOf(configFields) };
 
@@ -84,15 +96,7 @@ export const islandCalls = {
     access: () => [{ access: "any", namespace: somewhere }],
     changes: false,
     request: {},
-    answer: {
-      backendHash: is.textOr(""),
-      selfEndpoint: is.optionalText,
-      leaderEndpoint: is.optionalText,
-      term: is.optionalInteger,
-      leaderExpiresAtMs: is.optionalMilliseconds,
-      members: is.texts,
-      ...sightings,
-    },
+    answer: islandsStatus,
     run: ({ islands }, request, call) => islands.status(request, call),
   }),
 

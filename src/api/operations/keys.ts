@@ -102,6 +102,7 @@ const plainCalls = {
       acquiredAtUnix: is.optionalInteger,
       remainingMs: is.optionalMilliseconds,
       staged: is.flag,
+      inDoubt: { ...is.optionalYes, optional: true },
       waiters: is.optionalInteger,
     },
     run: (lockd, request, call) => lockd.status(request, call),

@@ -4,6 +4,7 @@ import type * as api from "../observation.ts";
 import { changeKinds, haModes } from "../observation.ts";
 import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
 import * as is from "./fields.ts";
+import { islandsStatus } from "./islands.ts";
 import {
   type AnyOperation,
   carried,
@@ -105,7 +106,8 @@ const plainCalls = {
       moreQueues: is.flag,
       transactions: { ...is.listOf(transaction), must: true, wire: "txns" },
       moreTransactions: { ...is.flag, wire: "more_txns" },
-      tc: is.objectOf<api.Overview["tc"]>({ mode: is.oneOf(["local"], "local") }),
+      tc: is.objectOf<api.Overview["tc"]>({ mode: is.oneOf(["local", "islands"], "local") }),
+      islands: is.optionalObjectOf(islandsStatus),
       ha: { ...is.objectOf(haStatus), optional: true },
       qrfState: is.oneOf(["disengaged", "soft_arm", "engaged", "recovery"], "disengaged"),
       trouble: {

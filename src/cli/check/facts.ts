@@ -1,5 +1,6 @@
 /** The data that each probe collects; `judge.ts` turns it into a verdict. */
 import { hostname } from "node:os";
+import { islandsSummary, islandTroubles, quorumOf } from "../../api/island-health.ts";
 import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
@@ -34,6 +35,10 @@ export async function keyFacts(
   const status = await lockd.status({ namespace, key }, call);
   const { held, owner = "somebody", remainingMs = 0, waiters } = status;
   const heldMs = heldForMs(status);
+  const howLong =
+    status.inDoubt === true
+      ? `while transaction ${status.txnId} is in doubt`
+      : `for ${spanText(heldMs)}`;
   const wrong = wrongHolder(probe, status);
   return {
     subject: `${status.namespace}/${status.key}`,
@@ -43,7 +48,7 @@ export async function keyFacts(
       ...waitersOf(waiters),
     ],
     findings: wrong === undefined ? [] : [{ status: "CRITICAL", text: wrong }],
-    text: held ? `held by ${owner} for ${spanText(heldMs)}` : "free",
+    text: held ? `held by ${owner} ${howLong}` : "free",
   };
 }
 
@@ -179,7 +184,9 @@ export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFact
   const oldestAtUnix = Math.min(...pending.map(({ createdAtUnix }) => createdAtUnix));
   const ageSeconds = pending.length === 0 ? 0 : Math.max(0, nowUnixMs / 1000 - oldestAtUnix);
   const oldest = pending.length === 0 ? "" : `, oldest ${spanText(ageSeconds * 1000)}`;
-  const example = inDoubt[0] === undefined ? "" : ` (lockd txn explain ${inDoubt[0].txnId})`;
+  const [first] = inDoubt;
+  const why = first?.waitsFor === undefined ? "" : `waits for ${first.waitsFor}: `;
+  const example = first === undefined ? "" : ` (${why}lockd txn explain ${first.txnId})`;
   return {
     subject: "transactions",
     metrics: [
@@ -190,4 +197,35 @@ export async function txnFacts(lockd: Lockd, call: LockdCall): Promise<CheckFact
     findings: damaged.map(({ detail }): Finding => ({ status: "CRITICAL", text: detail })),
     text: `${pending.length} pending${oldest}, ${inDoubt.length} in doubt${example}`,
   };
+}
+
+export const islandMetrics = ["answering", "voters", "members", "in-doubt", "lag", "term"] as const;
+
+/** The islands as the server that answers sees them. */
+export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
+  const status = await lockd.islands.status({}, call);
+  const findings = islandTroubles(status).map(
+    ({ blocks, text, fix }): Finding => ({
+      status: blocks ? "CRITICAL" : "WARNING",
+      text: `${text} (${fix})`,
+    }),
+  );
+  const subject = "islands";
+  if (status.selfEndpoint === undefined) {
+    const none: Finding = { status: "UNKNOWN", text: "this is no island" };
+    const text = "ask a server with --self";
+    return { subject, metrics: [], findings: findings.length > 0 ? findings : [none], text };
+  }
+  const { answering, voters } = quorumOf(status);
+  const sum = (of: "inDoubt" | "lag"): number =>
+    status.islands.reduce((before, island) => before + island[of], 0);
+  const metrics = [
+    metric("answering", answering),
+    metric("voters", voters),
+    metric("members", status.members.length),
+    metric("in-doubt", sum("inDoubt")),
+    metric("lag", sum("lag")),
+    metric("term", status.term ?? 0),
+  ];
+  return { subject, metrics, findings, text: islandsSummary(status) };
 }

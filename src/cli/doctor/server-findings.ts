@@ -2,6 +2,8 @@
 
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
+import { islandsSummary, islandTroubles } from "../../api/island-health.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
 import { spanText } from "../output/plain-text.ts";
@@ -41,11 +43,12 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
     const sentAtMs = Date.now();
     const overview = await lockd.observation.overview({ limit: 0 });
     const found = sampleFindings(label, version, { overview, sentAtMs, answeredAtMs: Date.now() });
-    return [...found, ...(await roleFindings(server))];
+    return [...found, ...(await roleFindings(server)), ...(await clusterFindings(server))];
   } catch (error) {
     const code = error instanceof LockdError ? error.code : "";
     if (code === "namespace_forbidden") {
-      return [failureFinding(label, error), ...(await roleFindings(server))];
+      const more = [...(await roleFindings(server)), ...(await clusterFindings(server))];
+      return [failureFinding(label, error), ...more];
     }
     const role = code === "node_passive" ? await roleFindings(server) : [];
     return role.length > 0 ? role : [failureFinding(label, error)];
@@ -58,6 +61,22 @@ async function roleFindings({ label, lockd }: ServerToExamine): Promise<Finding[
   // An older server does not say.
   const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
   return status ? roleFinding(label, status) : [];
+}
+
+async function clusterFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
+  // An older server does not say.
+  const status = await lockd.islands.status({}).catch(() => undefined);
+  return status === undefined ? [] : islandFindings(label, status);
+}
+
+/** Nothing for a store that is no island. */
+export function islandFindings(label: string, status: IslandsStatus): Finding[] {
+  const troubles = islandTroubles(status).map(({ blocks, text, fix }) =>
+    (blocks ? failed : warned)("islands", `${label}: ${text}`, fix),
+  );
+  const works =
+    status.selfEndpoint !== undefined && troubles.every(({ level }) => level !== "fail");
+  return works ? [fine("islands", `${label}: ${islandsSummary(status)}`), ...troubles] : troubles;
 }
 
 /** Nothing for the owner of a store on its own disk, which is the usual case. */

@@ -115,7 +115,10 @@ export function heldForMs(status: StatusResult): number {
 export function statusText(status: StatusResult): string {
   const { held, acquiredAtUnix, expiresAtUnix, remainingMs = 0, fencingToken, waiters } = status;
   const rows: string[][] = [];
-  if (held && acquiredAtUnix !== undefined && expiresAtUnix !== undefined) {
+  if (status.inDoubt === true) {
+    rows.push(["expired", isoTime(expiresAtUnix ?? 0)]);
+    rows.push(["held until", `the outcome is known: lockd txn explain ${status.txnId}`]);
+  } else if (held && acquiredAtUnix !== undefined && expiresAtUnix !== undefined) {
     rows.push(["since", `${isoTime(acquiredAtUnix)} (${spanText(heldForMs(status))} ago)`]);
     rows.push(["expires", `${isoTime(expiresAtUnix)} (in ${spanText(remainingMs)})`]);
   }
@@ -129,7 +132,8 @@ export function statusText(status: StatusResult): string {
 }
 
 function headline(status: StatusResult): string {
-  if (status.held) return `HELD by ${plainText(status.owner ?? "somebody")}`;
+  const doubt = status.inDoubt === true ? ", IN DOUBT" : "";
+  if (status.held) return `HELD by ${plainText(status.owner ?? "somebody")}${doubt}`;
   return status.fencingToken === 0 ? "FREE (never acquired)" : "FREE";
 }
 
@@ -156,6 +160,7 @@ export function statusJson(status: StatusResult) {
     version: status.version,
     state_etag: status.stateEtag,
     staged: status.staged,
+    in_doubt: status.inDoubt,
     updated_at_unix: status.updatedAtUnix,
   };
 }

@@ -1,5 +1,6 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
 import { LockdError } from "../../api/errors.ts";
+import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
@@ -144,7 +145,7 @@ const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
 /** Lines are at most `width` columns; long keys and owners are shortened. */
 export function overviewText(overview: Overview, width = Number.POSITIVE_INFINITY): string {
   const { leases, queues, transactions, counts, trouble } = overview;
-  const parts = [headline(overview), countLine(overview), ""];
+  const parts = [headline(overview), countLine(overview), ...islandLine(overview), ""];
   for (const { part, code, detail } of trouble)
     parts.push(plainText(`! ${part}: ${code}: ${detail}`));
   parts.push(...(leases.length === 0 ? ["no key is held"] : table(leaseColumns, leases, width)));
@@ -166,6 +167,10 @@ function countLine({ counts, complete }: Overview): string {
   const held = `${keysHeld} held${complete ? "" : " at least"}`;
   const waiting = waiters === undefined ? "waiting known to a server only" : `${waiters} waiting`;
   return `${held}, ${staged} staged, ${waiting}`;
+}
+
+function islandLine({ islands }: Overview): readonly string[] {
+  return islands === undefined ? [] : [plainText(islandsSummary(islands))];
 }
 
 const gap = "  ";

@@ -28,6 +28,8 @@ type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "clos
 
 export class Directory {
   readonly witnesses: Witnesses;
+  /** The servers of `--join` that did not answer the last poll. */
+  awaited: readonly string[] = [];
   readonly #parts: IslandParts;
   readonly #own: RemoteIsland;
   /** By backend hash. */
@@ -124,6 +126,7 @@ export class Directory {
     for (const [hash, seen] of this.#islands) {
       if (!byHash.has(hash)) this.#islands.set(hash, { ...seen, isReachable: false });
     }
+    this.awaited = node.join.filter((endpoint) => !answered.has(endpoint));
     return { islands, answered };
   }
 

@@ -1,5 +1,5 @@
 /** What the parts of an island share. */
-import type { StoreStanding } from "../../api/islands.ts";
+import type { StoreStanding, Voter } from "../../api/islands.ts";
 import type { EngineOptions } from "../options.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { LogFields } from "../ports/telemetry.ts";
@@ -14,6 +14,8 @@ export interface IslandParts extends IslandOptions, Pick<EngineOptions, "clock" 
   readonly ended: AbortSignal;
   /** This store's, as last written. */
   standing(): Standing;
+  /** For the metrics: a voter has answered after so many milliseconds. */
+  answered(voter: Voter, ms: number): void;
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;
 }
 

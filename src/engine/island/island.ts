@@ -3,7 +3,7 @@ import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import type { EngineOptions } from "../options.ts";
 import type { IslandOptions } from "../ports/peers.ts";
-import type { TxnSettings } from "../txn/txn-parts.ts";
+import type { TxnMeter, TxnSettings } from "../txn/txn-parts.ts";
 import { Arrival, checkChoice } from "./admission.ts";
 import { Book, standingOf } from "./book.ts";
 import { checkConfig } from "./checked-votes.ts";
@@ -45,6 +45,7 @@ export class Island implements api.Islands {
     options: EngineOptions & TxnSettings & { readonly island: IslandOptions },
     votes: VoteRecords,
     txns: IslandTxns,
+    meter: Pick<TxnMeter, "observe">,
   ) {
     const { clock, random, telemetry, backendHash, retentionSeconds } = options;
     const standing = (now: Standing): void => {
@@ -56,6 +57,8 @@ export class Island implements api.Islands {
       book: new Book(votes, { accepted: txns.accepted, told: txns.told, standing }),
       ended: this.#ending.signal,
       standing: () => this.#standing ?? notStarted(),
+      answered: ({ store, backendHash: hash = "" }, ms) =>
+        meter.observe("tc.vote.duration_ms", [store ?? hash], ms),
       log: (level, event, fields) => telemetry[level]("tc.voters", event, fields),
     };
     this.parts = parts;

@@ -30,6 +30,8 @@ export function islandsStatus({ parts, directory, proposer }: Island): api.Islan
     term: leader?.term,
     leaderExpiresAtMs: leader?.expiresAtMs,
     members: node.liveMembers(),
+    awaited: directory.awaited,
+    retentionSeconds: parts.retentionSeconds,
     islands,
     witnesses,
   };

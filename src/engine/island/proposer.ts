@@ -216,8 +216,13 @@ export class Proposer {
   }
 
   #asking({ epoch }: api.VoterConfig, proposal: api.TxnProposal): Ask<api.Outcome> {
-    return (voter, isOver) =>
-      this.#line(voter).ask({ storeId: voter.storeId, epoch, proposal, isOver });
+    const { clock, answered } = this.#parts;
+    return async (voter, isOver) => {
+      const askedAtMs = clock.monotonicMs();
+      const vote = await this.#line(voter).ask({ storeId: voter.storeId, epoch, proposal, isOver });
+      answered(voter, clock.monotonicMs() - askedAtMs);
+      return vote;
+    };
   }
 
   #line(holder: Omit<api.Voter, "storeId">): VoteLine {

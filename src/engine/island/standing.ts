@@ -161,7 +161,12 @@ export function notHere({ storeId, config }: Standing, why: string): LockdError 
   return failure("tc_voters_changed", `store ${storeId} ${why}${known}`);
 }
 
-/** True if the id was made before the mark. The first 32 bits of an xid are its Unix time. */
+/** The Unix time at which an xid was made: its first 32 bits. */
+export function birthOf(txnId: string): number {
+  return Math.floor(Number.parseInt(txnId.slice(0, 7), 32) / 8);
+}
+
+/** True if the id was made before the mark. */
 export function isOlder(txnId: string, markUnix: number): boolean {
-  return markUnix > 0 && Math.floor(Number.parseInt(txnId.slice(0, 7), 32) / 8) < markUnix;
+  return markUnix > 0 && birthOf(txnId) < markUnix;
 }

@@ -1,9 +1,7 @@
 /** Who votes: the first configuration, and the ones that should follow it. Pure. */
 import type { StoreStanding, Voter, VoterConfig } from "../../api/islands.ts";
 
-export function majorityOf(voters: readonly Voter[]): number {
-  return Math.floor(voters.length / 2) + 1;
-}
+export { majorityOf, voterName as nameOf } from "../../api/island-health.ts";
 
 export function isAmong(voters: readonly Voter[], { storeId }: Pick<Voter, "storeId">): boolean {
   return voters.some((voter) => voter.storeId === storeId);
@@ -89,9 +87,4 @@ export function dueVoters(config: VoterConfig, present: readonly Voter[]): reado
 
 export function isSameVoters(one: readonly Voter[], other: readonly Voter[]): boolean {
   return one.length === other.length && one.every((voter) => isAmong(other, voter));
-}
-
-/** A voter in logs and errors. */
-export function nameOf({ backendHash = "", store }: Omit<Voter, "storeId">): string {
-  return store ?? `island ${backendHash.slice(0, 12)}`;
 }

@@ -215,10 +215,15 @@ async function withdraw(
 function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: Held): LockdError {
   const leftMs = held.lease.expiresAtUnix * 1000 - clock.wallMs();
   const seconds = Math.max(1, Math.ceil(leftMs / 1000));
+  const { shared, txnId } = held.lease;
+  const howLong =
+    shared === true && leftMs <= 0 && held.record.staged !== undefined
+      ? `until transaction ${txnId} is no longer in doubt; see \`lockd txn explain ${txnId}\``
+      : `for another ${seconds} s at most`;
   return failure(
     "waiting",
     `${request.namespace}/${request.key} is held by ${held.lease.owner} ` +
-      `(fencing token ${held.lease.fencingToken}) for another ${seconds} s at most`,
+      `(fencing token ${held.lease.fencingToken}) ${howLong}`,
     { retryAfterMs: seconds * 1000, ...committedOf(held.record) },
   );
 }

@@ -52,6 +52,7 @@ export async function makeOverview(
     ),
   ]);
   const { keys, cursor } = selection.rows;
+  const islands = await parts.transactions().across.island?.status();
   return {
     version,
     mode: "inline",
@@ -71,7 +72,8 @@ export async function makeOverview(
     cursor,
     ...queues,
     ...transactions,
-    tc: { mode: "local" },
+    tc: { mode: islands === undefined ? "local" : "islands" },
+    ...(islands && { islands }),
     qrfState: parts.options.qrfState?.() ?? "disengaged",
     trouble,
   };

@@ -42,7 +42,11 @@ export const engineCounters = {
     labels: ["txn.state", "txn.backend_hash", "txn.fanout_reason"],
     help: "islands that could not be notified",
   },
-  "txn.heuristic": { labels: [], help: "committed transactions that lost a participant" },
+  "tc.elections": { labels: [], help: "new terms in which this server has seen a leader" },
+  "txn.heuristic": {
+    labels: [],
+    help: "transactions that were forced, or lost a participant of a commit",
+  },
   "txn.abandoned": {
     labels: ["txn.state"],
     help: "decisions given up with participants they never reached",
@@ -75,6 +79,7 @@ export const engineHistograms = {
     labels: ["txn.state", "txn.result"],
     help: "time to notify another island",
   },
+  "tc.vote.duration_ms": { labels: ["tc.voter"], help: "time until a voter has answered" },
   "sweeper.idle.duration_ms": { labels: ["sweeper.result"], help: "time of a run of the sweeper" },
   "sweeper.idle.ops": {
     labels: ["sweeper.result"],

@@ -37,7 +37,7 @@ export class AcrossIslands {
     this.shared = new SharedTxns(parts, coordinator);
     if (island === undefined) return;
     this.chaser = new Chaser(parts, recovery);
-    this.island = new Island({ ...options, ...settings, island }, votes, this.chaser);
+    this.island = new Island({ ...options, ...settings, island }, votes, this.chaser, parts.meter);
   }
 
   get islands(): Islands {
@@ -54,7 +54,15 @@ export class AcrossIslands {
   async start(): Promise<void> {
     const { island, chaser } = this;
     if (island === undefined || chaser === undefined) return;
-    await island.start(() => chaser.wake());
+    let counted = 0;
+    const changed = (): void => {
+      const { term = 0 } = island.parts.node.liveLeader() ?? {};
+      if (term > counted) this.#parts.meter.count("tc.elections");
+      counted = Math.max(counted, term);
+      chaser.wake();
+    };
+    await island.start(changed);
+    changed();
     this.#chasing = chaser.run(island);
   }
 

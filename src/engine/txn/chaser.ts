@@ -81,6 +81,14 @@ export class Chaser implements IslandTxns {
     return nowMs - (this.#unheard.get(txnId)?.at ?? nowMs) >= unheardMs;
   }
 
+  /** All of which `isOverdue` is true, each with the Unix time of this island's vote. */
+  overdue(): ReadonlyMap<string, number> {
+    const { clock } = this.#parts.options;
+    const offsetMs = clock.wallMs() - clock.monotonicMs();
+    const late = [...this.#unheard].filter(([txnId]) => this.isOverdue(txnId));
+    return new Map(late.map(([txnId, { at }]) => [txnId, Math.floor((at + offsetMs) / 1000)]));
+  }
+
   wake(): void {
     this.#sleep.abort();
   }
@@ -109,7 +117,8 @@ export class Chaser implements IslandTxns {
   async #round(island: Island): Promise<void> {
     const { shell, meter } = this.#parts;
     const records = await this.#records();
-    this.#inDoubt = records.filter((record) => isInDoubt(record, shell.nowUnix())).length;
+    const doubtful = records.filter((record) => isInDoubt(record, shell.nowUnix()));
+    this.#inDoubt = new Set([...doubtful.map(({ txnId }) => txnId), ...this.overdue().keys()]).size;
     // A former leader may have decided without telling, and this island may not have voted.
     const term = island.parts.node.liveLeader()?.term ?? this.#inquiredTerm;
     const jobs = this.#jobs(records, term !== this.#inquiredTerm);

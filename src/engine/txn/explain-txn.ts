@@ -56,7 +56,7 @@ export function explainRecord(
     );
   }
   const known = { txnId, state, participants, createdAtUnix, decidedAtUnix, expiresAtUnix, tcTerm };
-  return { ...known, record: "recorded", story };
+  return { ...known, ...(record.shared && { shared: true }), record: "recorded", story };
 }
 
 export function explainMarker(
@@ -94,10 +94,10 @@ function missingText(participants: readonly TxnParticipantStory[]): readonly str
   ];
 }
 
-function time(unixSeconds: number): string {
+export function time(unixSeconds: number): string {
   return new Date(unixSeconds * 1000).toISOString();
 }
 
-function counted(count: number, noun: string): string {
+export function counted(count: number, noun: string): string {
   return count === 1 ? `1 ${noun}` : `${count} ${noun}s`;
 }

@@ -4,8 +4,10 @@ import type { Island } from "../island/island.ts";
 import type { VoteRecords } from "../island/vote-records.ts";
 import { txnReplayIntervalMs } from "../limits.ts";
 import type { Meter } from "../metering/meter.ts";
+import type { EngineOptions } from "../options.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { EngineCounter, EngineHistogram } from "../ports/metrics.ts";
+import type { ClusterNode } from "../ports/peers.ts";
 import type { LogFields, Telemetry } from "../ports/telemetry.ts";
 import type { Decision, View } from "../records/decision.ts";
 import type { Chaser } from "./chaser.ts";
@@ -135,8 +137,10 @@ export class TxnMeter {
   readonly #clock: Clock;
   readonly #telemetry: Telemetry;
   readonly #meter: Meter;
+  readonly #node: ClusterNode | undefined;
 
-  constructor(ports: { readonly clock: Clock; readonly telemetry: Telemetry }, meter: Meter) {
+  constructor(ports: Pick<EngineOptions, "clock" | "telemetry" | "island">, meter: Meter) {
+    this.#node = ports.island?.node;
     this.#clock = ports.clock;
     this.#telemetry = ports.telemetry;
     this.#meter = meter;
@@ -150,8 +154,11 @@ export class TxnMeter {
     this.#meter.observe(histogram, values, ms);
   }
 
+  /** On an island, a line about a transaction that names no term gets the present one. */
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void {
-    this.#telemetry[level](sys, event, fields);
+    const lacksTerm = this.#node !== undefined && fields.txn_id !== undefined && !fields.tc_term;
+    const all = lacksTerm ? { ...fields, tc_term: this.#node?.liveLeader()?.term ?? 0 } : fields;
+    this.#telemetry[level](sys, event, all);
   }
 
   /** Reports a record or marker that is skipped because it cannot be read. */

@@ -28,6 +28,7 @@ const dequeue = [...queue, "lockd_queue_stateful"];
 const attachment = ["lockd_namespace", "lockd_attachment_result"];
 const flush = ["lockd_namespace", "lockd_index_flush_result"];
 const storage = ["lockd_storage_operation", "lockd_storage_result"];
+const island = ["lockd_txn_backend_hash"];
 const http = ["lockd_operation", "lockd_http_status"];
 
 const counter = (labels: readonly string[], help: string) =>
@@ -126,8 +127,22 @@ export const metricTable = {
     ...gauge([], "time since this standby saw the end of the shared log; 0 for the owner"),
     unit: "ms",
   },
-  "lockd.tc.leader": gauge([], "1 while this server coordinates its transactions"),
-  "lockd.tc.term": gauge([], "term of the coordinator; 0 without islands"),
+  "lockd.tc.leader": gauge(
+    [],
+    "1 while this server leads, or coordinates a store that is no island",
+  ),
+  "lockd.tc.term": gauge([], "term of the leader; 0 without one, and without islands"),
+  "lockd.tc.leader.known": gauge([], "1 while this island knows a leader"),
+  "lockd.tc.members": gauge([], "live servers of all islands, standbys included"),
+  "lockd.tc.epoch": gauge([], "epoch of the voters; 0 until the cluster is founded"),
+  "lockd.tc.voters": gauge([], "islands and witnesses that have a vote"),
+  "lockd.tc.voters.answering": gauge([], "voters that answered when they were last asked"),
+  "lockd.tc.island.up": gauge(island, "1 if the island answered when it was last asked"),
+  "lockd.tc.island.lag": gauge(island, "votes and outcomes that have yet to be sent there"),
+  "lockd.tc.in_doubt": gauge([], "transactions over islands that are in doubt here"),
+  "lockd.tc.in_doubt.age_seconds": gauge([], "for how long the oldest of them has been in doubt"),
+  "lockd.tc.mark.age_seconds": gauge([], "age of the mark below which votes are forgotten"),
+  "lockd.tc.mark.overdue_seconds": gauge([], "by how much that mark is behind the retention"),
   "lockd.storage.retries": counter(["lockd_storage_operation"], "retried store calls"),
 
   // Certificates and keys.

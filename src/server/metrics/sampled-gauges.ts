@@ -1,11 +1,12 @@
 /** Gauges of current state, sampled at each scrape. */
 import type { ServedLockd } from "../../api/lockd.ts";
-import type { HaStatus, OverviewTrouble } from "../../api/observation.ts";
+import type { HaStatus, Overview, OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
 import type { MachineSample, MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { CallsInFlight } from "../protection/calls-in-flight.ts";
 import type { LoadShedder } from "../protection/load-shedder.ts";
+import { setIslandGauges } from "./island-gauges.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
 
 /** The commits of one namespace that are not indexed yet. */
@@ -59,13 +60,12 @@ export async function sampleGauges(metrics: LockdMetrics, sources: GaugeSources)
   metrics.gauge("lockd.ha.active").set(lockd === undefined ? 0 : 1);
   metrics.gauge("lockd.ha.frame").set(ha?.frame ?? 0);
   metrics.gauge("lockd.ha.standby.lag").set(ha?.behindMs ?? 0);
-  // A server coordinates only its own store.
-  metrics.gauge("lockd.tc.leader").set(lockd === undefined ? 0 : 1);
-  metrics.gauge("lockd.tc.term").set(0);
   setIndexGauges(metrics, sources.indexBacklog());
   setLoadGauges(metrics, sources);
   setSecurityGauges(metrics, sources);
-  if (lockd !== undefined) await setLockdGauges(metrics, lockd);
+  const overview = await lockd?.observation.overview({ limit: 0 });
+  setIslandGauges(metrics, overview);
+  if (lockd !== undefined && overview !== undefined) setLockdGauges(metrics, lockd, overview);
   else for (const name of ownersGauges) metrics.gauge(name).reset();
 }
 
@@ -85,8 +85,7 @@ function setSecurityGauges(metrics: LockdMetrics, sources: GaugeSources): void {
 }
 
 /** A gauge whose source could not be read keeps its last value: unknown is not zero. */
-async function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine): Promise<void> {
-  const overview = await lockd.observation.overview({ limit: 0 });
+function setLockdGauges(metrics: LockdMetrics, lockd: MeteredEngine, overview: Overview): void {
   const { counts, queues, transactions, trouble } = overview;
   const isRead = (part: OverviewTrouble["part"]) => trouble.every((one) => one.part !== part);
   const active = metrics.gauge("lockd.lease.active");

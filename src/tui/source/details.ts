@@ -1,4 +1,5 @@
 /** Loads the detail view of a key, a queue or a transaction. */
+import { shortHash } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { BodyOut, Lockd } from "../../api/lockd.ts";
 import type { DeadLetter } from "../../api/queues.ts";
@@ -42,7 +43,8 @@ async function keyDetail(
   if (status.held) {
     facts.push(["lease", status.leaseId ?? "-"]);
     facts.push(["transaction", status.txnId ?? "-"]);
-    facts.push(["expires", timeText(status.expiresAtUnix)]);
+    const doubt = status.inDoubt === true ? "; held while its transaction is in doubt" : "";
+    facts.push(["expires", `${timeText(status.expiresAtUnix)}${doubt}`]);
   }
   facts.push(["waiting", status.waiters === undefined ? "not known" : String(status.waiters)]);
   facts.push(["changed", timeText(status.updatedAtUnix)]);
@@ -132,14 +134,16 @@ async function transactionDetail(
       ["decided", timeText(txn.decidedAtUnix)],
       [txn.state === "pending" ? "deadline" : "remembered", timeText(txn.expiresAtUnix)],
       ["term", String(txn.tcTerm)],
+      ...(txn.waitsFor === undefined ? [] : [["waits for", txn.waitsFor] as const]),
     ],
     heading: "story",
     lines: [
       ...txn.story,
       "",
-      ...txn.participants.map(({ namespace, key, applied, now, owner }) => {
+      ...txn.participants.map(({ namespace, key, applied, now, owner, backendHash }) => {
+        const at = txn.islands === undefined ? "" : `@${shortHash(backendHash)}`;
         const by = owner === undefined ? "" : `, held by ${owner}`;
-        return `${namespace}/${key}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
+        return `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
       }),
     ],
   };

@@ -12,6 +12,7 @@ import {
   type ServerState,
   screenNames,
 } from "../view-model/state.ts";
+import { islandLines, leaderSpan } from "./cluster.ts";
 import {
   asciiGlyphs,
   asciiLine,
@@ -50,17 +51,19 @@ function bodyLines(drawing: Drawing): readonly Line[] {
   if (overlay?.kind === "confirm") return questionBody(state, overlay);
   if (overlay !== undefined) return sheetBody(state, overlay);
   if (screen === "overview") return overviewBody(drawing);
-  if (screen === "cluster") return [...serverTable(drawing), emptyLine, ...coordination(state)];
+  if (screen === "cluster") return [...serverTable(drawing), emptyLine, ...coordination(drawing)];
   return listBody(drawing, screen);
 }
 
 /** In local mode there is no election, so there are no terms or members to show. */
-function coordination({ servers }: DashboardState): readonly Line[] {
-  const modes = new Set(servers.flatMap(({ look }) => look?.tc.mode ?? []));
+function coordination(drawing: Drawing): readonly Line[] {
+  const ofIsland = islandLines(drawing);
+  if (ofIsland.length > 0) return ofIsland;
+  const modes = new Set(drawing.state.servers.flatMap(({ look }) => look?.tc.mode ?? []));
   const text = (label: string, value: string): Line =>
     line(" ", span(label.padEnd(12), "faint"), value);
   if (modes.size === 0) return [text("coordinator", "not known yet")];
-  if (!modes.has("local")) return [text("coordinator", [...modes].join(", "))];
+  if (modes.has("islands")) return [text("coordinator", "select an island to see its cluster")];
   return [
     text("coordinator", "local mode: every server decides for its own store"),
     text("term", "none; terms begin with a second island"),
@@ -139,11 +142,17 @@ function serverStrip(drawing: Drawing): Line {
     signOf(drawing, server),
     span(" "),
     span(
-      cut(`${at + 1} ${server.label}${server.phase === "lost" ? " lost" : ""}`, width, "middle"),
+      cut(`${at + 1} ${server.label}${stripNote(server)}`, width, "middle"),
       at === state.focus ? "accent" : "plain",
     ),
   ]);
   return line(...spans);
+}
+
+function stripNote({ phase, look }: ServerState): string {
+  if (phase === "lost") return " lost";
+  const { leaderEndpoint, selfEndpoint = "" } = look?.islands ?? {};
+  return phase === "live" && leaderEndpoint === selfEndpoint ? " leads" : "";
 }
 
 function oneServer(drawing: Drawing, server: ServerState): Line {
@@ -156,8 +165,13 @@ function oneServer(drawing: Drawing, server: ServerState): Line {
     if (look.uptimeMs !== undefined) parts.push(`up ${ageText(look.uptimeMs)}`);
   }
   const state = phaseText(drawing, server);
-  const room = columns - 5 - cellWidth(state.text);
-  return line(" ", signOf(drawing, server), " ", cut(parts.join("  "), room), "  ", state);
+  // Old data would name a leader that may be none.
+  const islands = server.phase === "live" ? look?.islands : undefined;
+  const tail = islands
+    ? [state, span("  "), leaderSpan(islands, Math.floor(columns / 2.5))]
+    : [state];
+  const room = columns - 5 - tail.reduce((sum, { text }) => sum + cellWidth(text), 0);
+  return line(" ", signOf(drawing, server), " ", cut(parts.join("  "), room), "  ", ...tail);
 }
 
 function said(state: DashboardState): Line {

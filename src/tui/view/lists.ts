@@ -214,8 +214,10 @@ function islandsOf({ participants }: TxnSummary): string {
   return grouped(new Set(participants.map(({ backendHash }) => backendHash)).size);
 }
 
-function participantsOf({ participants }: TxnSummary): Span {
-  return span(participants.map(({ namespace, key }) => `${namespace}/${key}`).join(" "), "faint");
+function participantsOf({ participants, waitsFor }: TxnSummary): Span {
+  const names = participants.map(({ namespace, key }) => `${namespace}/${key}`).join(" ");
+  if (waitsFor === undefined) return span(names, "faint");
+  return span(`waits for ${waitsFor}${names && `: ${names}`}`, "caution");
 }
 
 const eventColumns: readonly Column<Happening>[] = [

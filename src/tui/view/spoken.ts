@@ -3,11 +3,13 @@
  * nothing that changes every second.
  */
 
+import { islandName, islandsSummary, islandTroubles } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
 import { confirmation, consequences, sheetOf } from "../view-model/overlays.ts";
 import { type Row, rowsOf } from "../view-model/rows.ts";
 import {
   type DashboardState,
+  focused,
   listRows,
   type Overlay,
   type ServerState,
@@ -55,7 +57,8 @@ function serverSentence(server: ServerState, isShown: boolean): string {
 }
 
 function spokenRows(state: DashboardState): readonly string[] {
-  if (state.screen === "overview" || state.screen === "cluster") return [];
+  if (state.screen === "overview") return [];
+  if (state.screen === "cluster") return islandSentences(focused(state)).map(clean);
   const rows = rowsOf(state);
   const { index, top } = state.places[state.screen];
   if (rows.length === 0) return ["The list is empty."];
@@ -63,6 +66,17 @@ function spokenRows(state: DashboardState): readonly string[] {
   return [
     `Row ${grouped(index + 1)} of ${grouped(rows.length)}.`,
     ...shown.map((row, at) => `${top + at === index ? selectedSign : ""}${rowSentence(row)}`),
+  ];
+}
+
+function islandSentences({ look }: ServerState): readonly string[] {
+  const status = look?.islands;
+  if (status === undefined) return [];
+  return [
+    `${islandsSummary(status)}.`,
+    ...status.islands.map((one) => `${islandName(one)}: ${one.role}, ${one.inDoubt} in doubt.`),
+    ...status.witnesses.map(({ store, role }) => `Witness ${store}: ${role}.`),
+    ...islandTroubles(status).map(({ text, fix }) => `Problem: ${text}. Fix: ${fix}.`),
   ];
 }
 

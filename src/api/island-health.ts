@@ -1,0 +1,180 @@
+/** What keeps islands from deciding, and what to do about it. Pure. */
+import type { IslandSighting, IslandsStatus, Voter, VoterSighting } from "./islands.ts";
+
+/** Leading characters of an island's hash that are enough to recognize it. */
+export function shortHash(backendHash: string): string {
+  return backendHash.slice(0, 12);
+}
+
+/** A voter in logs and errors. */
+export function voterName({ backendHash = "", store }: Omit<Voter, "storeId">): string {
+  return store ?? `island ${shortHash(backendHash)}`;
+}
+
+export function islandName(island: Pick<IslandSighting, "backendHash" | "endpoint">): string {
+  return `${voterName(island)}${island.endpoint === undefined ? "" : ` (${island.endpoint})`}`;
+}
+
+export function majorityOf(voters: readonly unknown[]): number {
+  return Math.floor(voters.length / 2) + 1;
+}
+
+export interface Quorum {
+  readonly voters: number;
+  /** Voters that answered when last asked, and have begun to vote. */
+  readonly answering: number;
+  readonly needed: number;
+  /** The names of the other voters. */
+  readonly missing: readonly string[];
+}
+
+export function quorumOf({ config, islands, witnesses }: IslandsStatus): Quorum {
+  const voters = config?.voters ?? [];
+  const votes = (seen?: VoterSighting): boolean =>
+    seen?.reachable === true && seen.role === "voter";
+  const missing = voters.flatMap((voter) => {
+    const island = islands.find(({ backendHash }) => backendHash === voter.backendHash);
+    if (votes(island ?? witnesses.find(({ store }) => store === voter.store))) return [];
+    return island === undefined ? voterName(voter) : islandName(island);
+  });
+  const answering = voters.length - missing.length;
+  return { voters: voters.length, answering, needed: majorityOf(voters), missing };
+}
+
+/** `2 of 3 voters answer`. */
+export function quorumText({ answering, voters }: Quorum): string {
+  return `${answering} of ${voters} ${voters === 1 ? "voter answers" : "voters answer"}`;
+}
+
+export interface IslandTrouble {
+  readonly kind:
+    | "not served"
+    | "not founded"
+    | "no majority"
+    | "no leader"
+    | "foreign"
+    | "away"
+    | "joining"
+    | "no witness";
+  /** True if no transaction over islands can be decided here meanwhile. */
+  readonly blocks: boolean;
+  readonly text: string;
+  readonly fix: string;
+}
+
+/** Those that block come first. None for a store that has nothing to do with other islands. */
+export function islandTroubles(status: IslandsStatus): readonly IslandTrouble[] {
+  const { config, selfEndpoint } = status;
+  if (selfEndpoint === undefined) return hasCompany(status) ? [notServed] : [];
+  if (config === undefined) return [notFounded(status)];
+  const quorum = quorumOf(status);
+  const lacksMajority = quorum.answering < quorum.needed;
+  const lacksLeader = status.leaderEndpoint === undefined && hasCompany(status);
+  return [
+    ...(lacksMajority ? [noMajority(quorum)] : []),
+    ...(lacksLeader ? [noLeader] : []),
+    ...status.islands.flatMap((island) => {
+      const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
+      return isNamed ? [] : islandTrouble(island);
+    }),
+    ...status.witnesses
+      .filter(({ reachable }) => !reachable && !lacksMajority)
+      .map(({ store }) => silentWitness(store)),
+    ...(config.islands.length === 2 && config.voters.length === 1 ? [noWitness(status)] : []),
+  ];
+}
+
+/** True if other islands or a witness belong to this store's cluster. */
+function hasCompany({ config }: IslandsStatus): boolean {
+  if (config === undefined) return false;
+  return config.islands.length > 1 || config.voters.some(({ store }) => store !== undefined);
+}
+
+const notServed: IslandTrouble = {
+  kind: "not served",
+  blocks: true,
+  text: "this store belongs to a cluster of islands, and no server with --self runs it",
+  fix: "start lockd serve with --self and --join",
+};
+
+const noLeader: IslandTrouble = {
+  kind: "no leader",
+  blocks: true,
+  text: "no leader is known",
+  fix:
+    "an election takes up to a minute; if it lasts, see that the servers reach and trust each " +
+    "other (lockd tc list, and tc.leader.* in their logs)",
+};
+
+function notFounded({ awaited = [] }: IslandsStatus): IslandTrouble {
+  const head = { kind: "not founded", blocks: true } as const;
+  if (awaited.length === 0) {
+    const text = "this island belongs to no cluster yet";
+    const fix = "that takes seconds; if it lasts, see tc.* in the logs of the servers of --join";
+    return { ...head, text, fix };
+  }
+  return {
+    ...head,
+    text: `the founding waits for ${awaited.join(", ")}`,
+    fix:
+      "every server of --join has to answer once: start it and let it trust this CA " +
+      "(lockd tc trust add), or take it off the list",
+  };
+}
+
+export function noMajority(quorum: Quorum): IslandTrouble {
+  const { needed, missing } = quorum;
+  return {
+    kind: "no majority",
+    blocks: true,
+    text: `no majority: ${quorumText(quorum)}, and it takes ${needed}`,
+    fix: `bring back ${missing.join(" or ")}; if that can never be, lockd tc recover`,
+  };
+}
+
+function islandTrouble(island: IslandSighting): readonly IslandTrouble[] {
+  const name = islandName(island);
+  const trouble = (kind: IslandTrouble["kind"], text: string, fix: string) => [
+    { kind, blocks: false, text: `${name} ${text}`, fix },
+  ];
+  if (!island.reachable) {
+    const remove = `lockd tc remove ${island.endpoint ?? island.backendHash}`;
+    return trouble("away", "does not answer", `start it; if it is gone for good, ${remove}`);
+  }
+  if (island.role === "foreign") {
+    const fix = "two clusters never merge: take it off --join, and run lockd tc leave for it";
+    return trouble("foreign", "belongs to another cluster", fix);
+  }
+  if (island.role === "voter" || island.role === "member") return [];
+  const fix = "that takes seconds; if it lasts, see tc.*.waiting in the servers' logs";
+  return trouble("joining", `is still ${island.role}`, fix);
+}
+
+function silentWitness(store: string): IslandTrouble {
+  const fix = "see tc.witness.silent in the server's log; lockd tc vote names another one";
+  return { kind: "away", blocks: false, text: `the witness ${store} does not answer`, fix };
+}
+
+function noWitness({ config, islands }: IslandsStatus): IslandTrouble {
+  const [voter = {}] = config?.voters ?? [];
+  const both = (config?.islands ?? []).map(
+    (hash) => islands.find(({ backendHash }) => backendHash === hash)?.endpoint ?? hash,
+  );
+  return {
+    kind: "no witness",
+    blocks: false,
+    text: `two islands and no witness: while ${voterName(voter)} is down, nothing is decided`,
+    fix: `lockd tc vote ${both.join(" ")} STORE-URL, with a store in a third place`,
+  };
+}
+
+/** One line: who leads, and how many vote. */
+export function islandsSummary(status: IslandsStatus): string {
+  const { config, leaderEndpoint, term } = status;
+  const leader =
+    leaderEndpoint === undefined ? "no leader" : `leader ${leaderEndpoint}, term ${term}`;
+  if (config === undefined) return `no cluster yet, ${leader}`;
+  const { length } = config.islands;
+  const islands = length === 1 ? "1 island" : `${length} islands`;
+  return `${islands}, ${quorumText(quorumOf(status))}, ${leader}`;
+}

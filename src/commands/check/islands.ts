@@ -1,0 +1,22 @@
+import { CheckCommand, type Probe, thresholdFlags } from "../../cli/check/check-command.ts";
+
+export default class CheckIslands extends CheckCommand {
+  static override summary = "Probe for monitoring: can the islands decide transactions";
+  static override description =
+    "One line with performance data; exit code 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. No " +
+    "leader, no majority of the voters and a founding that waits are CRITICAL. An island or " +
+    "witness that does not answer, an island of another cluster and two islands without a " +
+    "witness are a WARNING. Metrics: answering (voters), voters, members, in-doubt and lag " +
+    "(sums over the islands), term. A store that is no island is UNKNOWN.";
+  static override examples = [
+    "lockd check islands",
+    "lockd check islands --critical answering=3: --warning in-doubt=0",
+  ];
+  static override flags = { ...thresholdFlags };
+
+  protected override async plan(): Promise<Probe> {
+    const { flags } = await this.parse(CheckIslands);
+    const { islandFacts, islandMetrics } = await import("../../cli/check/facts.ts");
+    return { flags, metrics: islandMetrics, collect: islandFacts };
+  }
+}
