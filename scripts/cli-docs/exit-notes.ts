@@ -19,7 +19,10 @@ const offline = new Set([
   "txn:begin",
   "fence",
   "auth",
-  "tc",
+  "tc:ca-export",
+  "tc:trust:add",
+  "tc:trust:list",
+  "tc:trust:remove",
 ]);
 
 const busy = "somebody else holds the key, and the wait is over";
@@ -98,6 +101,10 @@ const particular: Readonly<Record<string, Notes>> = {
   ),
   "auth:revoke": { 1: "not every server bundle could be changed; or a failure", 4: fileExists },
   "auth:verify": { 11: "a bundle would not work" },
+  "tc:join": { 8: "the island has not come over, or a server does not answer" },
+  "tc:leader": { 8: "there is no leader at the moment" },
+  "tc:recover": { 4: "a majority still answers, or transactions in doubt need an outcome" },
+  "txn:resolve": { 4: "the outcome was the other one, or can still be decided" },
   "tc:trust:remove": { 3: "there is no such entry" },
   encrypt: interrupted,
   "config:gen": { 4: fileExists },

@@ -12,6 +12,7 @@ export const purposes: readonly Purpose[] = [
     pages: ["get", "update", "mutate", "set", "edit", "remove", "describe", "attachments"],
   },
   { title: "Transactions over keys and messages", pages: ["txn"] },
+  { title: "Join islands into a cluster", pages: ["tc"] },
   {
     title: "Queues",
     pages: ["enqueue", "work", "subscribe", "dequeue", "ack", "nack", "extend", "stats", "queue"],
@@ -27,7 +28,7 @@ export const purposes: readonly Purpose[] = [
       ...["config", "context", "verify", "doctor", "check", "bench", "version"],
     ],
   },
-  { title: "Certificates and encryption", pages: ["auth", "tc", "encrypt"] },
+  { title: "Certificates and encryption", pages: ["auth", "encrypt"] },
   { title: "In the shell", pages: ["completion", "autocomplete", "help"] },
 ];
 

@@ -572,6 +572,21 @@ export const errorRegistry = {
     "this node cannot identify its own store",
     "check the store",
   ),
+  tc_not_configured: local(
+    exitCodes.unavailable,
+    "the server is no island of a cluster",
+    "start it with `lockd serve --self URL`",
+  ),
+  tc_not_joined: local(
+    exitCodes.unavailable,
+    "the island has not come over to the cluster",
+    "mend the cause, and repeat `lockd tc join`",
+  ),
+  tc_outcomes_needed: local(
+    exitCodes.conflict,
+    "no store that is left knows the outcome of some transactions",
+    "give each one with --commit ID or --rollback ID, or all with --rest",
+  ),
   tc_voters_changed: conflict(
     "the store does not vote under this id or in this epoch",
     "servers take the newer configuration by themselves",
@@ -582,7 +597,7 @@ export const errorRegistry = {
   ),
   invalid_voters: rejected(
     "the voters are an even number, an unknown island, or a store that does not open",
-    "see `lockd tc list`, and name an odd number of islands and witnesses",
+    "see `lockd tc list` for the islands, the witnesses and their roles",
   ),
   tc_forward_failed: unavailable(
     "the leader's answer could not be understood",

@@ -130,10 +130,25 @@ export abstract class BaseCommand {
 
   /** Connects to the store or server that the flags select; closed when the command ends. */
   protected async connect(input: ConnectInput = this.input): Promise<Connection> {
-    const takesTcBundle = this.context.id.startsWith("txn:");
+    const takesTcBundle = input.takesTcBundle ?? this.context.id.startsWith("txn:");
     this.#connection = await connect({ ...input, takesTcBundle });
     if (excluding.has(this.context.id)) await noteUnreliable(this.#connection.mode);
     return this.#connection;
+  }
+
+  /**
+   * Runs `part` once, or with `--all-islands` once for each island, where it then connects.
+   * @param form what it prints: `text`, `json`, or `lines` of JSON
+   */
+  protected async onIslands(form: string, part: () => Promise<void>): Promise<void> {
+    if (!this.input.typed.has("all-islands")) return await part();
+    const { runOnAllIslands } = await import("./connection/all-islands.ts");
+    await runOnAllIslands(this.input, form, async (input) => {
+      await this.#connection?.lockd.close();
+      this.#connection = undefined;
+      this.input = input;
+      await part();
+    });
   }
 
   /** One id for all requests of a command, to find them in the server's log. */

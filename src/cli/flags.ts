@@ -50,7 +50,7 @@ export const globalFlags = inGlobalGroup({
   }),
   island: Flags.string({
     env: "LOCKD_CLIENT_ISLAND",
-    description: "use a named island of the config file",
+    description: "use a named island of the config file, or a context",
   }),
   bundle: Flags.string({
     char: "b",
@@ -100,6 +100,10 @@ function inGlobalGroup<Defined extends Record<string, { helpGroup?: string }>>(f
   for (const flag of Object.values(flags)) flag.helpGroup = "GLOBAL";
   return flags;
 }
+
+export const allIslandsFlag = Flags.boolean({
+  description: "ask every island of the config file, one after the other",
+});
 
 /** Most commands take the key as their first argument. */
 export const keyArgs = { key: Args.string({ description: "the key", ignoreStdin: true }) };

@@ -2,9 +2,9 @@ import { failure } from "../api/errors.ts";
 import { writeMembers } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
+import { allIslandsFlag, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { memberLines, writeResult } from "../cli/output/output.ts";
+import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 
 export default class Describe extends BaseCommand {
   static override summary = "Show what is known of a key, without a lease";
@@ -16,17 +16,20 @@ export default class Describe extends BaseCommand {
   static override flags = {
     ...keyFlags,
     output: outputIn("json", "text"),
+    "all-islands": allIslandsFlag,
   };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Describe);
     const request = keyInput(flags, args.key, process.env);
-    const { lockd } = await this.connect();
-    const found = await lockd.describe(request, this.call);
-    if (found.updatedAtUnix === undefined) {
-      throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
-    }
-    const value = writeMembers(keyCalls.describe.answer, found);
-    await writeResult(flags, value, memberLines(value));
+    await this.onIslands(formOf(flags), async () => {
+      const { lockd } = await this.connect();
+      const found = await lockd.describe(request, this.call);
+      if (found.updatedAtUnix === undefined) {
+        throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
+      }
+      const value = writeMembers(keyCalls.describe.answer, found);
+      await writeResult(flags, value, memberLines(value));
+    });
   }
 }

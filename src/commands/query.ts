@@ -23,16 +23,18 @@ export default class Query extends BaseCommand {
     const call = this.interruptibleCall();
     const { file, directory, rows } = flags;
     const type = flags.output === "text" && !flags.json ? "text" : "json";
-    const { lockd, worksInline } = await this.connect();
-    // Inline, no server updates the index in the background, so the query has to.
-    const refresh = request.refresh ?? (worksInline() ? "wait_for" : undefined);
-    const asked = { request: { ...request, refresh }, call };
-    const end = documents
-      ? await printDocuments(lockd, asked, { file, directory, rows })
-      : await printKeys(lockd, asked, { type, file });
-    const wantsAll = flags.limit === undefined || directory !== undefined;
-    if (flags["print-meta"]) note(endText(end));
-    else if (wantsAll && end?.cursor !== undefined)
-      note("there are more; see --limit and --cursor");
+    await this.onIslands(documents ? "lines" : type, async () => {
+      const { lockd, worksInline } = await this.connect();
+      // Inline, no server updates the index in the background, so the query has to.
+      const refresh = request.refresh ?? (worksInline() ? "wait_for" : undefined);
+      const asked = { request: { ...request, refresh }, call };
+      const end = documents
+        ? await printDocuments(lockd, asked, { file, directory, rows })
+        : await printKeys(lockd, asked, { type, file });
+      const wantsAll = flags.limit === undefined || directory !== undefined;
+      if (flags["print-meta"]) note(endText(end));
+      else if (wantsAll && end?.cursor !== undefined)
+        note("there are more; see --limit and --cursor");
+    });
   }
 }

@@ -1,8 +1,8 @@
 import { writeMembers } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { outputIn } from "../cli/flags.ts";
-import { memberLines, writeResult } from "../cli/output/output.ts";
+import { allIslandsFlag, outputIn } from "../cli/flags.ts";
+import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
 
 export default class Stats extends BaseCommand {
@@ -14,15 +14,18 @@ export default class Stats extends BaseCommand {
   static override flags = {
     ...queueFlags,
     output: outputIn("json", "text"),
+    "all-islands": allIslandsFlag,
   };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Stats);
     const address = queueInput(flags, args.queue, process.env);
-    const { lockd } = await this.connect();
-    const stats = await lockd.queues.stats(address, this.call);
-    const json = writeMembers(queueCalls.stats.answer, stats);
-    const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };
-    await writeResult(flags, value, memberLines(value));
+    await this.onIslands(formOf(flags), async () => {
+      const { lockd } = await this.connect();
+      const stats = await lockd.queues.stats(address, this.call);
+      const json = writeMembers(queueCalls.stats.answer, stats);
+      const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };
+      await writeResult(flags, value, memberLines(value));
+    });
   }
 }

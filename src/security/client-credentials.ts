@@ -32,6 +32,12 @@ export function credentialsOf(bundle: ClientBundle, source: string): Credentials
   };
 }
 
+/** Also accepts servers of these CAs; an entry may be a single server's certificate too. */
+export function alsoTrusting(held: Credentials, pems: readonly string[]): Credentials {
+  const ca = [...new Set([...held.tls.ca, ...pems])];
+  return { ...held, tls: { ...held.tls, ca, allowPartialTrustChain: true } };
+}
+
 function readableOf(claims: Claims): string[] | undefined {
   const readable = [...claims].flatMap(([name, perm]) => (grants(perm, "read") ? [name] : []));
   if (claims.has(wildcard) && readable.length === claims.size) return undefined;

@@ -36,6 +36,7 @@ export function placesIn(settings: SettingValues, env: NodeJS.ProcessEnv) {
   return {
     bundle: (given?: string) => placeOf(given ?? set("bundle"), "server.pem", env),
     trustDirectory: (given?: string) => placeOf(given ?? set("tc-trust-dir"), "tc-trust.d", env),
+    self: () => settings.self.text.trim() || undefined,
     denylist: () => set("denylist-path"),
   };
 }

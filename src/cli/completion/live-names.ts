@@ -1,13 +1,8 @@
 /** Looks up names to complete, from a server, the local store or the configuration. */
 import type { Lockd } from "../../api/lockd.ts";
-import {
-  type ConnectInput,
-  clientConfig,
-  connect,
-  islandNames,
-  selectMode,
-} from "../connection/connect.ts";
+import { type ConnectInput, clientConfig, connect, selectMode } from "../connection/connect.ts";
 import { readContexts, useContextNamespace } from "../connection/contexts.ts";
+import { namedIslands } from "../connection/named-islands.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import type { CompletionPlan, TypedWords } from "./plan.ts";
 
@@ -26,7 +21,10 @@ export async function liveNames(
   if (source === "context") return [...readContexts(env).contexts.keys()];
   const input = connectInput(typed, env, limitMs);
   const config = await clientConfig(input);
-  if (source === "island") return islandNames(config);
+  if (source === "island")
+    return namedIslands(config, env)
+      .map(({ name }) => name)
+      .sort();
   const mode = selectMode(input, config);
   // Completion must not create a store.
   if (mode.kind === "inline") {

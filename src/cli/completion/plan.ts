@@ -74,6 +74,8 @@ const flagSources: Readonly<Record<string, NameSource>> = {
   namespace: "namespace",
   "txn-id": "txn",
   txn: "txn",
+  commit: "txn",
+  rollback: "txn",
   name: "attachment",
   context: "context",
   island: "island",
@@ -84,11 +86,13 @@ const argSources: Readonly<Record<string, NameSource>> = {
   queue: "queue",
   txn: "txn",
   name: "context",
+  member: "island",
 };
 
-const fileFlags = new Set(
-  "config file jsonl out output directory payload-out payload-dir bundle".split(" "),
-);
+const fileFlags = new Set([
+  ..."config file jsonl out output directory payload-out payload-dir".split(" "),
+  ...["bundle", "server-bundle", "trust-dir"],
+]);
 const fileArgs = new Set(["input"]);
 const nothing: CompletionPlan = { kind: "words", candidates: [] };
 

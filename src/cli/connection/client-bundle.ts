@@ -11,12 +11,15 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { clientValue, expandHome, knownConfigDirectory, type LoadedConfig } from "./config-file.ts";
 import { type ConnectInput, islandNames, type Mode } from "./connect.ts";
-import { addedNames } from "./hand-off.ts";
+import { addedNames, leavesExports } from "./hand-off.ts";
+import { isTcBundle, tcBundleFor } from "./tc-bundle.ts";
 
 type ClientRole = Exclude<Role, "server">;
 
 /** How the files of each role begin, as `lockd auth new` names them. */
 const prefixes: Readonly<Record<ClientRole, string>> = { sdk: "client", tc: "tc-client" };
+
+const variable = "LOCKD_CLIENT_BUNDLE";
 
 export interface FoundBundle {
   readonly credentials: Credentials | undefined;
@@ -35,6 +38,8 @@ export function findClientBundle(
   config: LoadedConfig,
   mode: Mode,
 ): FoundBundle {
+  const { credentials: given } = input;
+  if (given !== undefined) return { credentials: given, source: "given", problems: [] };
   const roles: readonly ClientRole[] = input.takesTcBundle === true ? ["tc", "sdk"] : ["sdk"];
   const named = namedBundle(input, config, mode);
   if (named === undefined) return discoverBundle(knownConfigDirectory(input.env), roles);
@@ -42,12 +47,49 @@ export function findClientBundle(
   const credentials = readCredentials(file);
   const held = rolesOf(credentials.uris).map(({ role }) => role);
   if (held.length === 0 || roles.some((role) => held.includes(role))) {
-    return { credentials, source, problems: [] };
+    const found = { credentials, source, problems: [] };
+    return { ...found, ...coordinatorsBundle(input, config, found) };
   }
   // A server bundle would be accepted, but it holds the storage key and must not be passed around.
   const kind = held.includes("server") ? "a server bundle" : "a TC client bundle";
   const next = "this command needs one made by `lockd auth new client`";
   throw new LockdError("no_client_bundle", `${file} (${source}) is ${kind}; ${next}`);
+}
+
+/** A client bundle that is exported or configured for all commands must not hide the TC's. */
+function coordinatorsBundle(
+  { env, takesTcBundle, needsTcBundle }: ConnectInput,
+  config: LoadedConfig,
+  { credentials, source }: { readonly credentials: Credentials; readonly source: string },
+) {
+  if (takesTcBundle !== true || source === "--bundle" || isTcBundle(credentials)) return undefined;
+  if (!(needsTcBundle ?? (source === variable && isExported(env, config)))) return undefined;
+  const island = source === variable ? exportedIsland(env, config) : undefined;
+  const named = island && configuredBundle(config, `islands.${island}.tc-bundle`, env);
+  if (named) return { credentials: readCredentials(named.file), source: named.source };
+  const found = tcBundleFor(credentials, knownConfigDirectory(env));
+  return found && { credentials: found, source: "discovery" };
+}
+
+function configuredBundle(config: LoadedConfig, key: string, env: NodeJS.ProcessEnv) {
+  const text = firstGiven(clientValue(config, key));
+  if (text === undefined) return undefined;
+  const directory = /^[~$]/.test(text) ? "" : path.dirname(config.path ?? "");
+  const file = expandPath(path.isAbsolute(text) ? text : path.join(directory, text), env);
+  return { file, source: `client.${key}` };
+}
+
+/** The island of the config file whose bundle the environment holds beside a server. */
+function exportedIsland(env: NodeJS.ProcessEnv, config: LoadedConfig): string | undefined {
+  if (!env.LOCKD_CLIENT_SERVER || !env[variable]) return undefined;
+  return islandNames(config).find(
+    (name) => configuredBundle(config, `islands.${name}.bundle`, env)?.file === env[variable],
+  );
+}
+
+/** True if the environment's bundle comes from an earlier `acquire` or an enclosing `run`. */
+function isExported(env: NodeJS.ProcessEnv, config: LoadedConfig): boolean {
+  return addedNames(env).includes(variable) || exportedIsland(env, config) !== undefined;
 }
 
 /** A bundle that is configured together with the server goes before the environment's. */
@@ -59,28 +101,13 @@ export function namedBundle(input: ConnectInput, config: LoadedConfig, mode: Mod
     const file = firstGiven(text);
     return file === undefined ? undefined : { file: path.resolve(expandHome(file, env)), source };
   };
-  const configured = (key: string) => {
-    const text = firstGiven(clientValue(config, key));
-    if (text === undefined) return undefined;
-    const directory = /^[~$]/.test(text) ? "" : path.dirname(config.path ?? "");
-    const file = expandPath(path.isAbsolute(text) ? text : path.join(directory, text), env);
-    return { file, source: `client.${key}` };
-  };
+  const configured = (key: string) => configuredBundle(config, key, env);
   const island = mode.kind === "server" ? mode.island : undefined;
   const ofIsland = (key: string) =>
     island === undefined ? undefined : configured(`islands.${island}.${key}`);
   const ofContext = given(context?.settings.bundle, `context ${context?.name}`);
-  const variable = "LOCKD_CLIENT_BUNDLE";
   // What an earlier `acquire` or an enclosing `run` exported is not meant for every island.
-  const isOfOtherServer =
-    (island !== undefined || context?.typed === true) &&
-    mode.kind === "server" &&
-    mode.endpoints !== env.LOCKD_CLIENT_SERVER &&
-    (addedNames(env).includes(variable) ||
-      islandNames(config).some((name) => {
-        const own = configured(`islands.${name}.bundle`)?.file;
-        return own !== undefined && own === env[variable] && env.LOCKD_CLIENT_SERVER !== undefined;
-      }));
+  const isOfOtherServer = leavesExports(input, config, mode) && isExported(env, config);
   return (
     given(flags.bundle, "--bundle") ??
     (mode.source === `${context?.source} ${context?.name}` ? ofContext : undefined) ??

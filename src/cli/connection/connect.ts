@@ -20,7 +20,7 @@ import {
   loadConfig,
   serverValue,
 } from "./config-file.ts";
-import { type ActiveContext, activeContext } from "./contexts.ts";
+import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
 import { handedOff, type Variables } from "./hand-off.ts";
 import { routeTo } from "./server-route.ts";
 
@@ -34,6 +34,15 @@ export interface ConnectInput {
   readonly env: NodeJS.ProcessEnv;
   /** True for commands that may also present a coordinator's client bundle, and prefer it. */
   readonly takesTcBundle?: boolean;
+  /**
+   * When a TC client bundle replaces a client bundle that `--bundle` did not name. True: always.
+   * False: never. Undefined: if an earlier `acquire` exported that bundle.
+   */
+  readonly needsTcBundle?: boolean | undefined;
+  /** Presented in place of any bundle that is named or found. */
+  readonly credentials?: Credentials | undefined;
+  /** Completes the credentials before they are used. */
+  readonly present?: (found: Credentials) => Credentials;
 }
 
 export type Mode = {
@@ -59,7 +68,13 @@ export interface Connection {
 /** Loads the config file and the active context. @throws UsageError */
 export async function clientConfig({ flags, typed, env }: ConnectInput): Promise<LoadedConfig> {
   const context = activeContext(typed.has("context") ? flags.context : undefined, env);
-  return { ...(await loadConfig(flags.config, env)), context };
+  const config = await loadConfig(flags.config, env);
+  const island = typed.has("island") ? firstGiven(flags.island) : undefined;
+  const isContext =
+    island !== undefined &&
+    !islandNames(config).includes(island) &&
+    readContexts(env).contexts.has(island);
+  return { ...config, context: isContext ? activeContext(island, env) : context };
 }
 
 /** Opens the store or the server connection, loading only the code of that mode. */
@@ -203,9 +218,12 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   const { context } = config;
   // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
   const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
+  // `--island` may name a context, which is then the active one.
+  const isContext =
+    context?.typed && context.name === flags.island && !islandNames(config).includes(context.name);
   const candidates: readonly Candidate[] = [
     [typed.has("server") ? flags.server : undefined, "--server", "server"],
-    [typed.has("island") ? flags.island : undefined, "--island", "island"],
+    [typed.has("island") && !isContext ? flags.island : undefined, "--island", "island"],
     // `--store` overrides a context; without one it does not force inline mode.
     [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
     ...(context?.typed === true ? contextPlace(context) : []),
@@ -241,7 +259,14 @@ export function islandNames(config: LoadedConfig): readonly string[] {
   const client = config.values.client as
     | { islands?: Readonly<Record<string, unknown>> }
     | undefined;
-  return Object.keys(client?.islands ?? {}).sort();
+  return Object.keys(client?.islands ?? {});
+}
+
+/** In the order of the config file. @throws UsageError when it has none */
+export function allIslandNames(config: LoadedConfig): readonly string[] {
+  const names = islandNames(config);
+  if (names.length > 0) return names;
+  throw new UsageError("--all-islands: the config file has no client.islands");
 }
 
 function inlineMode(input: ConnectInput, config: LoadedConfig, source: string): Mode {
@@ -308,9 +333,7 @@ export async function connectEach(input: ConnectInput, options: EachOptions) {
 type Target = readonly [flag: PlaceKind, value: string];
 
 function islands(config: LoadedConfig): readonly Target[] {
-  const names = islandNames(config);
-  if (names.length > 0) return names.map((name) => ["island", name]);
-  throw new UsageError("--all-islands: the config file has no client.islands");
+  return allIslandNames(config).map((name) => ["island", name]);
 }
 
 function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): readonly Target[] {

@@ -1,6 +1,8 @@
 /** Variables that let the commands of a shell, or of a child process, connect as this one did. */
 import path from "node:path";
 import { firstGiven } from "../lease/lease-input.ts";
+import type { LoadedConfig } from "./config-file.ts";
+import type { ConnectInput, Mode } from "./connect.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -11,6 +13,16 @@ export const addedVariable = "LOCKD_CLIENT_ADDED";
 
 export function addedNames(env: Env): readonly string[] {
   return env[addedVariable]?.match(/\bLOCKD_\w+/g) ?? [];
+}
+
+/** True if an island or context is named that is not the server of the environment. */
+export function leavesExports(
+  { env }: ConnectInput,
+  { context }: LoadedConfig,
+  mode: Mode,
+): boolean {
+  if (mode.kind !== "server" || mode.endpoints === env.LOCKD_CLIENT_SERVER) return false;
+  return mode.island !== undefined || mode.source === `--context ${context?.name}`;
 }
 
 /** The variables, and the list of those among them that are new to this environment. */

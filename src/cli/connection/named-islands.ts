@@ -57,7 +57,7 @@ export function knownIsland(all: readonly NamedIsland[], name: string): NamedIsl
 }
 
 /** The flags that say where a command connects. */
-const placeFlags = ["server", "island", "context", "store", "inline"] as const;
+export const placeFlags = ["server", "island", "context", "store", "inline"] as const;
 
 /** `input` with that island in place of its own. A typed bundle serves islands that name none. */
 export function islandInput(input: ConnectInput, island: NamedIsland): ConnectInput {
@@ -67,6 +67,7 @@ export function islandInput(input: ConnectInput, island: NamedIsland): ConnectIn
   const typed = [...input.typed].filter((given) => !replaced.includes(given));
   return {
     ...input,
+    credentials: undefined,
     flags: { ...Object.fromEntries(flags), [flag]: name },
     typed: new Set([...typed, flag]),
   };

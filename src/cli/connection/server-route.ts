@@ -4,7 +4,7 @@ import { note } from "../output/output.ts";
 import { parseSwitch } from "../values.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
-import type { Variables } from "./hand-off.ts";
+import { addedNames, leavesExports, type Variables } from "./hand-off.ts";
 
 interface Route extends Pick<HttpLockdOptions, "credentials" | "bundleAdvice"> {
   readonly endpoints: string;
@@ -18,7 +18,7 @@ export async function routeTo(
   mode: Mode & { readonly kind: "server" },
 ): Promise<Route> {
   const { parseEndpoints } = await import("../../http/endpoints.ts");
-  const disableMtls = isMtlsDisabled(input, config, mode.island);
+  const disableMtls = isMtlsDisabled(input, config, mode);
   const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
   // With their schemes spelled out, they mean the same to a command without the switch.
   const endpoints = disableMtls ? urls.join(",") : mode.endpoints;
@@ -28,7 +28,8 @@ export async function routeTo(
     return { endpoints, bundleAdvice, variables: { LOCKD_CLIENT_DISABLE_MTLS: "1" } };
   }
   const { findClientBundle } = await import("./client-bundle.ts");
-  const { credentials, source, problems } = findClientBundle(input, config, mode);
+  const { credentials: found, source, problems } = findClientBundle(input, config, mode);
+  const credentials = found && (input.present?.(found) ?? found);
   if (credentials === undefined) {
     const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
     return { endpoints, bundleAdvice, variables: {} };
@@ -37,8 +38,18 @@ export async function routeTo(
   return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
 }
 
-function isMtlsDisabled({ flags }: ConnectInput, config: LoadedConfig, island?: string): boolean {
-  if (flags["disable-mtls"] === true) return true;
+function isMtlsDisabled(
+  input: ConnectInput,
+  config: LoadedConfig,
+  mode: Mode & { readonly kind: "server" },
+): boolean {
+  const { flags, typed, env } = input;
+  const { island } = mode;
+  const isOfOtherServer =
+    !typed.has("disable-mtls") &&
+    leavesExports(input, config, mode) &&
+    addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+  if (flags["disable-mtls"] === true && !isOfOtherServer) return true;
   const key = `islands.${island}.disable-mtls`;
   const ofIsland = island === undefined ? undefined : clientValue(config, key);
   if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);

@@ -1,4 +1,5 @@
 /** Writing results: stdout carries the result and nothing else. */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
@@ -9,8 +10,18 @@ export function jsonText(value: unknown): string {
   return prettyJson(printJson(value));
 }
 
+const collecting = new AsyncLocalStorage<Uint8Array[]>();
+
+/** What `work` writes as its result, instead of printing it. */
+export async function collectOut(work: () => Promise<void>): Promise<string> {
+  const parts: Uint8Array[] = [];
+  await collecting.run(parts, work);
+  return Buffer.concat(parts).toString();
+}
+
 /** Resolves once everything is written; a closed pipe is not an error. @throws output_failed */
 export function writeOut(text: string | Uint8Array): Promise<void> {
+  if (collecting.getStore()?.push(Buffer.from(text))) return Promise.resolve();
   return new Promise((resolve, reject) => {
     process.stdout.write(text, (error) => {
       if (error === undefined || error === null || isClosedPipe(error)) resolve();

@@ -2,7 +2,7 @@
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { NamespaceConfig, QueryEnd, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
-import { Flags, type Given, keyFlags } from "../flags.ts";
+import { allIslandsFlag, Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, writeResult } from "../output/output.ts";
 import { writeTo } from "../state/state-format.ts";
@@ -35,6 +35,7 @@ export const queryFlags = {
   }),
   rows: Flags.boolean({ description: "documents with namespace, key and version around them" }),
   "print-meta": Flags.boolean({ description: "cursor, index sequence and counts on stderr" }),
+  "all-islands": allIslandsFlag,
 } as const;
 
 /** Builds the request; several selectors are joined as lines. @throws UsageError, LqlSyntaxError */
@@ -51,6 +52,10 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   }
   if (flags.rows === true && !documents) {
     throw new UsageError("--rows goes with --documents or --directory");
+  }
+  const single = (["file", "directory", "cursor"] as const).find((name) => name in flags);
+  if (flags["all-islands"] === true && single !== undefined) {
+    throw new UsageError(`--all-islands and --${single} cannot be combined`);
   }
   const limit = firstGiven(flags.limit);
   const request: QueryRequest = {

@@ -1,5 +1,5 @@
 /** Dead letters: the table of `dlq ls`, and the redrive and purge commands. */
-import { createInterface } from "node:readline/promises";
+
 import { LockdError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
 import { beginningOf } from "../../api/last-error.ts";
@@ -16,6 +16,7 @@ import { abortLater } from "../../host/pause.ts";
 import { damagedLetters } from "../../sdk/queue/queue-terms.ts";
 import { BaseCommand } from "../base-command.ts";
 import { Args, destructiveFlags, Flags, outputIn } from "../flags.ts";
+import { confirm } from "../input/prompt.ts";
 import { PartlyDone } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
 import { isoTime, table } from "../output/plain-text.ts";
@@ -87,23 +88,6 @@ function chosenLetters(words: readonly string[], all: boolean): readonly string[
   if (!all && words.length === 0)
     throw new UsageError("name the messages (lockd queue dlq ls shows them), or --all");
   return all ? undefined : words;
-}
-
-/** Prompts on a terminal; elsewhere `--yes` is required. @throws UsageError, interrupted */
-async function confirm(question: string, yes: boolean): Promise<void> {
-  if (yes) return;
-  if (!process.stdin.isTTY || !process.stderr.isTTY) {
-    throw new UsageError("this cannot be undone; say --yes");
-  }
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    const answer = await terminal.question(`${question} [y/N] `);
-    if (/^y(es)?$/i.test(answer.trim())) return;
-  } finally {
-    terminal.close();
-  }
-  note("nothing was changed");
-  throw new UsageError("not confirmed");
 }
 
 export interface LetterWork {

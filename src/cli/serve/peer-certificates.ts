@@ -5,7 +5,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { rolesOf } from "../../security/certificate.ts";
-import { credentialsOf, readCredentials } from "../../security/client-credentials.ts";
+import { alsoTrusting, credentialsOf, readCredentials } from "../../security/client-credentials.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import type { PeerCredentials } from "./http-peers.ts";
 import type { IslandPlan } from "./island-plan.ts";
@@ -32,10 +32,8 @@ export class PeerCertificates {
     const { bundle, trusted } = this.#own.material;
     const server = credentialsOf(bundle, bundle.source);
     const trusting = (held: Credentials): Credentials => {
-      const ca = [...new Set([...held.tls.ca, ...server.tls.ca, ...trusted.map(String)])];
-      // An entry of the trust directory may be a single server's certificate.
-      const tls = { ...held.tls, ca, allowPartialTrustChain: true };
-      return { ...held, tls, wantsServerRole: this.#own.rules.tcRequireSpiffe };
+      const trusts = alsoTrusting(held, [...server.tls.ca, ...trusted.map(String)]);
+      return { ...trusts, wantsServerRole: this.#own.rules.tcRequireSpiffe };
     };
     return { server: trusting(server), coordinator: trusting(this.#tcClient ?? server) };
   }

@@ -1,6 +1,6 @@
 /** Shared code of the commands that commit, roll back or prepare a transaction. */
 
-import { ForbiddenError, failure, type LockdApiError, LockdError } from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type {
   DecideRequest,
@@ -16,7 +16,17 @@ import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";
-import { participantFlags, participantsInput, txnArgs, txnFlags, txnIdInput } from "./txn-input.ts";
+import type { Asked } from "./decide-across.ts";
+import { joinTxn } from "./join-txn.ts";
+import {
+  participantFlags,
+  participantsInput,
+  txnArgs,
+  txnConnectInput,
+  txnFlags,
+  txnIdInput,
+} from "./txn-input.ts";
+import { txnLocalOf } from "./txn-locality.ts";
 import { namesText, writeOutcome } from "./txn-output.ts";
 
 type Call = { readonly signal: AbortSignal; readonly correlationId: string | undefined };
@@ -33,14 +43,17 @@ export abstract class DecideCommand extends BaseCommand {
     const { flags, args } = await this.parse(DecideCommand);
     const { state } = this;
     const txnId = txnIdInput(flags, args.txn, process.env);
-    const request = { txnId, state, participants: participantsInput(flags) };
+    const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
+    const typed = { txnId, state, participants: participantsInput(flags), txnLocal };
     const isDry = flags["dry-run"] === true;
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
-    if (!isDry) return await decide(lockd, request, call, flags);
-    const would = await wouldDecide(lockd, request, call);
+    const input = txnConnectInput(this.input, txnLocal);
+    const asked = { input, connection: await this.connect(input) };
+    const request = await withIslands(asked, typed);
+    if (!isDry) return await decide(asked, request, call, flags);
+    const would = await wouldDecide(asked.connection.lockd, request, call);
     const { already, participants } = would;
     const json = { dry_run: true, txn_id: txnId, state, already, participants };
     const done = already ? "is decided already" : "would be decided";
@@ -52,21 +65,65 @@ export abstract class DecideCommand extends BaseCommand {
   }
 }
 
+/**
+ * Checks that the store can decide it, and turns the islands that participants name into hashes.
+ * @throws not_one_cluster, UsageError
+ */
+export async function withIslands(asked: Asked, typed: Decision): Promise<Decision> {
+  const { input, connection } = asked;
+  const { txnId, participants = [] } = typed;
+  const { txnLocal, clusterId } = await joinTxn(connection, txnId, input.env, { mayExport: true });
+  const request = { ...typed, txnLocal, clusterId };
+  if (participants.every(({ backendHash }) => backendHash === undefined)) return request;
+  const { withHashes } = await import("./decide-across.ts");
+  return { ...request, participants: await withHashes(asked, participants) };
+}
+
 /** Sends the decision and prints the recorded outcome. @throws txn_conflict when they differ */
 export async function decide(
-  lockd: Lockd,
+  asked: Asked,
   request: Decision,
   call: Call,
   flags: FormFlags,
 ): Promise<void> {
-  const result = await withRetries(() => lockd.transactions.decide(request, call), call.signal);
+  const { lockd } = asked.connection;
+  const result = await withRetries(() => sendDecision(asked, request, call), call.signal);
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
   if (formOf(flags) !== "json") await noteParticipants(lockd, result, call);
   if (result.state !== request.state) throw decidedOtherwise(result);
 }
 
-function decidedOtherwise({ txnId, state }: TxnResult): LockdApiError {
+async function sendDecision(asked: Asked, request: Decision, call: Call): Promise<TxnResult> {
+  const { lockd } = asked.connection;
+  try {
+    return await lockd.transactions.decide(request, call);
+  } catch (error) {
+    if (!(error instanceof LockdApiError)) throw error;
+    const { code, leaderEndpoint } = error;
+    // An id that the store has not heard of takes rights in all namespaces, unless it is local.
+    if (code === "namespace_forbidden" && request.txnLocal === undefined && (await isLone(lockd))) {
+      return await lockd.transactions.decide({ ...request, txnLocal: true }, call);
+    }
+    if (code !== "tc_not_leader" || leaderEndpoint === undefined) throw error;
+    const { decideAtLeader } = await import("./decide-across.ts");
+    const result = await decideAtLeader(asked, leaderEndpoint, request, call);
+    if (result === undefined) throw error;
+    return result;
+  }
+}
+
+/** True if no transaction of this store can reach another; older servers lack the call. */
+async function isLone(lockd: Lockd): Promise<boolean> {
+  try {
+    const { config, selfEndpoint } = await lockd.islands.status({});
+    return config === undefined ? selfEndpoint === undefined : config.islands.length === 1;
+  } catch (error) {
+    return error instanceof LockdApiError && error.status === 404;
+  }
+}
+
+export function decidedOtherwise({ txnId, state }: TxnResult): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
@@ -80,7 +137,11 @@ async function noteParticipants(
   if (txn === undefined) return;
   const done = state === "commit" ? "committed" : "rolled back";
   const { participants } = txn;
-  if (participants.length > 0) note(`${done} and released: ${namesText(participants)}`);
+  const isShared = txn.shared === true && !(await isLone(lockd));
+  const here = participants.filter(({ key, now }) => key !== "" && now !== "elsewhere");
+  // This island may not know what the others hold.
+  if (isShared) note(`${done} on all its islands; on this one: ${namesText(here) || "nothing"}`);
+  else if (participants.length > 0) note(`${done} and released: ${namesText(participants)}`);
   else note(`nothing was changed under transaction ${txnId}`);
 }
 

@@ -1,6 +1,7 @@
 /** Parses transaction ids and participants from the command line. */
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
+import type { ConnectInput } from "../connection/connect.ts";
 import { Args, Flags, type Given, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
@@ -21,7 +22,8 @@ export const participantFlags = {
   participant: Flags.string({
     char: "p",
     multiple: true,
-    description: "[NAMESPACE:]KEY[@BACKEND_HASH]; repeat it, or separate by commas",
+    description:
+      "[NAMESPACE:]KEY[@ISLAND], the island by name or backend hash; repeat it, or use commas",
   }),
   namespace: Flags.string({
     char: "n",
@@ -44,6 +46,11 @@ export function txnIdInput(
   throw new UsageError(`"${given}" is not a transaction id: 20 characters of 0-9 a-v, then 0 or g`);
 }
 
+/** `input` for a command about that id: one over islands takes a coordinator's certificate. */
+export function txnConnectInput(input: ConnectInput, txnLocal: boolean | undefined): ConnectInput {
+  return { ...input, needsTcBundle: txnLocal === undefined ? undefined : !txnLocal };
+}
+
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */
 export function participantsInput(
   flags: Given<typeof participantFlags>,
@@ -63,7 +70,7 @@ function participant(text: string, fallback: string): TxnParticipant {
   const backendHash = at === -1 ? undefined : text.slice(at + 1).trim();
   const { namespace, key } = splitKey(name);
   if (backendHash === "" || key === "" || namespace === "") {
-    throw new UsageError(`participant "${text}" must be [NAMESPACE:]KEY[@BACKEND_HASH]`);
+    throw new UsageError(`participant "${text}" must be [NAMESPACE:]KEY[@ISLAND]`);
   }
   return { namespace: namespace ?? fallback, key, backendHash };
 }

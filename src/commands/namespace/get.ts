@@ -1,6 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { keyFlags, outputIn } from "../../cli/flags.ts";
+import { allIslandsFlag, keyFlags, outputIn } from "../../cli/flags.ts";
 import { firstGiven } from "../../cli/lease/lease-input.ts";
+import { formOf } from "../../cli/output/output.ts";
 import { writeNamespaceConfig } from "../../cli/query/query.ts";
 
 export default class NamespaceGet extends BaseCommand {
@@ -12,13 +13,16 @@ export default class NamespaceGet extends BaseCommand {
   static override flags = {
     namespace: keyFlags.namespace,
     output: outputIn("json", "text"),
+    "all-islands": allIslandsFlag,
   };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(NamespaceGet);
     const namespace = firstGiven(flags.namespace);
-    const { lockd } = await this.connect();
-    const config = await lockd.queries.namespaceConfig({ namespace }, this.call);
-    await writeNamespaceConfig(flags, config);
+    await this.onIslands(formOf(flags), async () => {
+      const { lockd } = await this.connect();
+      const config = await lockd.queries.namespaceConfig({ namespace }, this.call);
+      await writeNamespaceConfig(flags, config);
+    });
   }
 }

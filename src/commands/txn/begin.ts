@@ -1,15 +1,25 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { outputIn } from "../../cli/flags.ts";
-import { exportLine } from "../../cli/output/eval-output.ts";
+import { clientConfig, selectMode } from "../../cli/connection/connect.ts";
+import { Flags, outputIn } from "../../cli/flags.ts";
+import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
 
 export default class TxnBegin extends BaseCommand {
   static override summary = "Make a transaction id for several keys";
   static override description =
     "Prints it for eval; every acquire in the same shell then joins the transaction, and " +
-    "lockd txn commit or rollback decides all of it. Nothing is recorded before the first change.";
-  static override examples = ['eval "$(lockd txn begin)"', "lockd txn begin --json"];
+    "lockd txn commit or rollback decides all of it. Nothing is recorded before the first " +
+    "change. The transaction belongs to one store, unless it is begun with --islands.";
+  static override examples = [
+    'eval "$(lockd txn begin)"',
+    'eval "$(lockd txn begin --islands --island eu)"',
+    "lockd txn begin --json",
+  ];
   static override flags = {
+    islands: Flags.boolean({
+      description: "keys on all islands of a cluster may join; a server that is named says which",
+    }),
     output: outputIn("text", "json"),
   };
 
@@ -17,6 +27,29 @@ export default class TxnBegin extends BaseCommand {
     const { flags } = await this.parse(TxnBegin);
     const { mintTxnId } = await import("../../sdk/txn/own-txn.ts");
     const txnId = mintTxnId(Date.now());
-    await writeResult(flags, { txn_id: txnId }, `${exportLine("LOCKD_CLIENT_TXN_ID", txnId)}\n`);
+    const { islands } = flags;
+    const clusterId = islands ? await this.#clusterId(txnId) : undefined;
+    const variables = {
+      LOCKD_CLIENT_TXN_ID: txnId,
+      [txnIslandsVariable]: islands ? "1" : undefined,
+      [txnClusterVariable]: clusterId,
+    };
+    const lines = Object.entries(variables).flatMap(([name, value]) => {
+      if (value !== undefined) return exportLine(name, value);
+      return name in process.env ? unsetLine(name) : [];
+    });
+    const json = { txn_id: txnId, islands, cluster_id: clusterId };
+    await writeResult(flags, json, `${lines.join("\n")}\n`);
+  }
+
+  /** Undefined without a server: the first acquire then settles it. @throws not_one_cluster */
+  async #clusterId(txnId: string): Promise<string | undefined> {
+    const { kind, source } = selectMode(this.input, await clientConfig(this.input));
+    // The environment's server is often a leftover of the shell's last lease.
+    if (kind === "inline" || source === "LOCKD_CLIENT_SERVER") return undefined;
+    const { joinTxn } = await import("../../cli/txn/join-txn.ts");
+    const connection = await this.connect({ ...this.input, takesTcBundle: false });
+    const begun = { LOCKD_CLIENT_TXN_ID: txnId, [txnIslandsVariable]: "1" };
+    return (await joinTxn(connection, txnId, begun, { ...this.call, mayExport: true })).clusterId;
   }
 }

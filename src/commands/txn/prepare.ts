@@ -1,13 +1,15 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
-import { decide } from "../../cli/txn/decide.ts";
+import { decide, withIslands } from "../../cli/txn/decide.ts";
 import {
   participantFlags,
   participantsInput,
   txnArgs,
+  txnConnectInput,
   txnFlags,
   txnIdInput,
 } from "../../cli/txn/txn-input.ts";
+import { txnLocalOf } from "../../cli/txn/txn-locality.ts";
 import { parseWhole } from "../../cli/values.ts";
 
 export default class TxnPrepare extends BaseCommand {
@@ -17,7 +19,7 @@ export default class TxnPrepare extends BaseCommand {
     "out, never in. Keys that are changed under the transaction need no recording.";
   static override examples = [
     "lockd txn prepare -p orders/1",
-    "lockd txn prepare $LOCKD_CLIENT_TXN_ID -p orders/1 -p billing:invoices/7",
+    "lockd txn prepare $LOCKD_CLIENT_TXN_ID -p orders/1 -p billing:invoices/7@us",
   ];
   static override args = txnArgs;
   static override flags = {
@@ -32,13 +34,15 @@ export default class TxnPrepare extends BaseCommand {
       txnId: txnIdInput(flags, args.txn, process.env),
       state: "pending" as const,
       participants: participantsInput(flags),
+      txnLocal: txnLocalOf(args.txn ?? flags["txn-id"], process.env),
       expiresAtUnix:
         flags["expires-unix"] === undefined
           ? undefined
           : parseWhole(flags["expires-unix"], "--expires-unix", 0),
     };
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
-    await decide(lockd, request, call, flags);
+    const input = txnConnectInput(this.input, request.txnLocal);
+    const asked = { input, connection: await this.connect(input) };
+    await decide(asked, await withIslands(asked, request), call, flags);
   }
 }

@@ -1,6 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { withRetries } from "../../cli/txn/decide.ts";
-import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
+import { txnArgs, txnConnectInput, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
+import { txnLocalOf } from "../../cli/txn/txn-locality.ts";
 import { writeOutcome } from "../../cli/txn/txn-output.ts";
 
 export default class TxnReplay extends BaseCommand {
@@ -16,7 +17,8 @@ export default class TxnReplay extends BaseCommand {
     const { flags, args } = await this.parse(TxnReplay);
     const txnId = txnIdInput(flags, args.txn, process.env);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
+    const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
+    const { lockd } = await this.connect(txnConnectInput(this.input, txnLocal));
     const result = await withRetries(() => lockd.transactions.replay({ txnId }, call), call.signal);
     await writeOutcome(flags, result);
   }

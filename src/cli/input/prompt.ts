@@ -1,0 +1,34 @@
+/** Questions to the person at the terminal; they go to stderr, as stdout carries the result. */
+import { createInterface } from "node:readline/promises";
+import { note } from "../output/output.ts";
+import { UsageError } from "../usage-error.ts";
+
+export function canAsk(): boolean {
+  return process.stdin.isTTY === true && process.stderr.isTTY === true;
+}
+
+/** The answer, trimmed; empty after Ctrl-C or Ctrl-D. */
+export async function ask(question: string): Promise<string> {
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  try {
+    return (await terminal.question(`${question} `)).trim();
+  } catch (error) {
+    if (!(error instanceof Error) || error.name !== "AbortError") throw error;
+    note("");
+    return "";
+  } finally {
+    terminal.close();
+  }
+}
+
+export function notConfirmed(): UsageError {
+  note("nothing was changed");
+  return new UsageError("not confirmed");
+}
+
+/** Prompts on a terminal; elsewhere `--yes` is required. @throws UsageError */
+export async function confirm(question: string, yes: boolean | undefined): Promise<void> {
+  if (yes === true) return;
+  if (!canAsk()) throw new UsageError("this cannot be undone; say --yes");
+  if (!/^y(es)?$/i.test(await ask(`${question} [y/N]`))) throw notConfirmed();
+}

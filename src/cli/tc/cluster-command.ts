@@ -1,0 +1,138 @@
+/** What the commands about members, leader and voters have in common. */
+import { failure, LockdApiError, LockdTransportError } from "../../api/errors.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import { trustFlags } from "../auth/trust.ts";
+import { BaseCommand } from "../base-command.ts";
+import type { ConnectInput, Connection } from "../connection/connect.ts";
+import { Flags } from "../flags.ts";
+import { describeFailure } from "../output/failure-report.ts";
+import { note } from "../output/output.ts";
+import { plainText } from "../output/plain-text.ts";
+import { pauseOrAbort } from "../pause.ts";
+import { IslandNames, type KnownBackend, shortHash } from "./island-names.ts";
+import { clusterInput, connectPeer, type ReachFlags } from "./reach.ts";
+
+export const clusterFlags = {
+  endpoint: Flags.string({
+    multiple: true,
+    multipleNonGreedy: true,
+    description: "URL of a server; repeat it for several, tried in order; default: as --server",
+  }),
+  ...trustFlags,
+};
+
+export const serverBundleFlag = Flags.string({
+  description: "default: the server's bundle setting, else <config-dir>/server.pem",
+});
+
+/** Flags of the commands that the leader carries out. */
+export const leaderFlags = {
+  ...clusterFlags,
+  wait: Flags.string({ description: "how long to wait for a leader", default: "90s" }),
+};
+
+export const yesFlag = Flags.boolean({
+  char: "y",
+  description: "do not ask; required without a terminal",
+});
+
+/** One server's view of its cluster, and the way there. */
+export interface ClusterView {
+  readonly input: ConnectInput;
+  readonly connection: Connection;
+  readonly status: IslandsStatus;
+  readonly names: IslandNames;
+  /** The registry, if it was asked for. */
+  readonly backends: readonly KnownBackend[];
+}
+
+export abstract class ClusterCommand extends BaseCommand {
+  protected async view(flags: ReachFlags, { withRegistry = false } = {}): Promise<ClusterView> {
+    const input = await clusterInput(this.input, flags);
+    const connection = await this.connect(input);
+    const { lockd, mode } = connection;
+    const status = await statusOf(lockd);
+    const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
+    const asked = mode.kind === "server" ? mode.endpoints : undefined;
+    const names = await IslandNames.of(input, { status, asked, others: backends });
+    return { input, connection, status, names, backends };
+  }
+}
+
+/** A standby, and any server asked with a certificate without claims, tell it in two parts. */
+export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
+  try {
+    return await lockd.islands.status({});
+  } catch (error) {
+    const { code } = describeFailure(error);
+    if (code !== "node_passive" && code !== "namespace_forbidden") throw error;
+    const { endpoints: members, ...seen } = await lockd.cluster.members({});
+    const leader = members.length === 0 ? undefined : await lockd.cluster.leader({});
+    const { leaderEndpoint, term, expiresAtMs: leaderExpiresAtMs } = leader ?? {};
+    // Neither part says whose view it is.
+    const whose = { backendHash: "", selfEndpoint: members.length === 0 ? undefined : "" };
+    return { ...seen, ...whose, members, leaderEndpoint, term, leaderExpiresAtMs };
+  }
+}
+
+/** @throws tc_unavailable for a server that takes no part in any cluster */
+export function checkIsIsland({ selfEndpoint }: IslandsStatus, who = "this server"): void {
+  if (selfEndpoint !== undefined) return;
+  throw failure("tc_not_configured", `${who} runs without --self, and belongs to no cluster`);
+}
+
+export const pollMs = 250;
+
+/** Does `change` at the leader, and waits while there is none or it does not answer. */
+export async function atLeader<Result>(
+  { input, connection, status, names }: ClusterView,
+  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal },
+  change: (lockd: Lockd) => Promise<Result>,
+): Promise<Result> {
+  checkIsIsland(status);
+  const endMs = performance.now() + waitMs;
+  let noted = "";
+  for (;;) {
+    let leader: string | undefined;
+    try {
+      return await change(connection.lockd).catch(async (error: unknown) => {
+        leader = leaderNamedBy(error);
+        if (leader === undefined) throw error;
+        const { lockd } = await connectPeer(input, connection, leader);
+        return await change(lockd).finally(() => lockd.close());
+      });
+    } catch (error) {
+      const isSilent = leader !== undefined && error instanceof LockdTransportError && !error.fatal;
+      const isElecting =
+        leaderNamedBy(error) !== undefined ||
+        (describeFailure(error).code === "tc_unavailable" &&
+          (await statusOf(connection.lockd)).leaderEndpoint === undefined);
+      if (!isSilent && !isElecting) throw withNames(error, status, names);
+      if (performance.now() + pollMs > endMs) throw error;
+      const why = isSilent
+        ? `the leader ${names.server(leader ?? "")} does not answer; waiting for it, or the next`
+        : "waiting for a leader to be elected";
+      if (why !== noted && !input.typed.has("json")) note(plainText(why));
+      noted = why;
+      if (!(await pauseOrAbort(pollMs, signal))) throw signal.reason;
+    }
+  }
+}
+
+/** Servers know islands by their hashes only. */
+function withNames(error: unknown, { islands }: IslandsStatus, names: IslandNames): unknown {
+  if (!(error instanceof LockdApiError)) return error;
+  const { code } = error;
+  if (code !== "invalid_voters" && code !== "tc_voters_present") return error;
+  const detail = islands.reduce(
+    (text, { backendHash: hash }) => text.replaceAll(shortHash(hash), () => names.label(hash)),
+    error.detail,
+  );
+  return failure(code, detail, { cause: error });
+}
+
+function leaderNamedBy(error: unknown): string | undefined {
+  const isRefusal = error instanceof LockdApiError && error.code === "tc_not_leader";
+  return isRefusal ? error.leaderEndpoint : undefined;
+}

@@ -1,0 +1,141 @@
+/** From the names that people give islands to backend hashes, and back. */
+import { normalEndpoint } from "../../api/endpoints.ts";
+import type { IslandsStatus } from "../../api/islands.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { parseEndpoints } from "../../http/endpoints.ts";
+import { type ConnectInput, clientConfig } from "../connection/connect.ts";
+import { connectIsland, type NamedIsland, namedIslands } from "../connection/named-islands.ts";
+import { describeFailure } from "../output/failure-report.ts";
+import { withoutSecrets } from "../output/plain-text.ts";
+import { nearest } from "../suggestion.ts";
+import { UsageError } from "../usage-error.ts";
+
+/** Leading characters of a hash that are shown, and the fewest that may stand for it. */
+const hashLength = { shown: 12, least: 4 };
+
+export function shortHash(backendHash: string): string {
+  return backendHash.slice(0, hashLength.shown);
+}
+
+export async function islandsByName(input: ConnectInput): Promise<readonly NamedIsland[]> {
+  return namedIslands(await clientConfig(input), input.env);
+}
+
+function urlsOf(endpoints: string | undefined): readonly string[] {
+  const parsed = orUndefined(() => parseEndpoints(endpoints ?? "", {})) ?? [];
+  return parsed.flatMap(({ url }) => normalEndpoint(url) ?? []);
+}
+
+export function islandAt(all: readonly NamedIsland[], endpoint: string): NamedIsland | undefined {
+  return all.find(({ endpoints }) => urlsOf(endpoints).includes(endpoint));
+}
+
+/** An island or another resource manager, and where it listens. */
+export interface KnownBackend {
+  readonly backendHash: string;
+  readonly endpoints: readonly string[];
+}
+
+export class IslandNames {
+  readonly #named: readonly NamedIsland[];
+  readonly #backends: readonly KnownBackend[];
+
+  constructor(named: readonly NamedIsland[], backends: readonly KnownBackend[]) {
+    this.#named = named;
+    this.#backends = backends;
+  }
+
+  /**
+   * @param seen `asked` are the endpoints at which `status` was asked, perhaps through a proxy
+   */
+  static async of(
+    input: ConnectInput,
+    seen: { status: IslandsStatus; asked?: string | undefined; others?: readonly KnownBackend[] },
+  ): Promise<IslandNames> {
+    const { status, asked, others = [] } = seen;
+    const islands = status.islands.map(({ backendHash, endpoint }) => {
+      return { backendHash, endpoints: endpoint === undefined ? [] : [endpoint] };
+    });
+    // Several endpoints may be of several islands, and any may have answered.
+    const urls = urlsOf(asked);
+    const own = { backendHash: status.backendHash, endpoints: urls.length === 1 ? urls : [] };
+    const all = [...islands, own, ...others].filter(({ backendHash }) => backendHash !== "");
+    return new IslandNames(await islandsByName(input), all);
+  }
+
+  get hasNames(): boolean {
+    return this.#named.length > 0;
+  }
+
+  nameOf(backendHash: string): string | undefined {
+    return this.#named.find((island) => this.#hashOf(island) === backendHash)?.name;
+  }
+
+  /** The name, or else the beginning of the hash. */
+  label(backendHash: string): string {
+    return this.nameOf(backendHash) ?? shortHash(backendHash);
+  }
+
+  /** `eu (https://eu:9341)`, or the endpoint alone. */
+  server(endpoint: string): string {
+    const hash = this.#hashAt([endpoint]);
+    const name = (hash && this.nameOf(hash)) ?? islandAt(this.#named, endpoint)?.name;
+    return name === undefined ? endpoint : `${name} (${endpoint})`;
+  }
+
+  /**
+   * The hash for a name, an endpoint, a hash or its beginning; undefined if nothing fits. An island
+   * whose name gives no known endpoint is asked.
+   * @throws UsageError when several fit, or that island does not tell
+   */
+  async find(text: string, input: ConnectInput): Promise<string | undefined> {
+    const named = this.#named.find(({ name }) => name === text);
+    if (named !== undefined) return this.#hashOf(named) ?? (await askHash(input, text));
+    const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
+    if (hashes.includes(text)) return text;
+    const fitting = hashes.filter((hash) => hash.startsWith(text.toLowerCase()));
+    if (text.length < hashLength.least || fitting.length === 0) return this.#hashAt(urlsOf(text));
+    if (fitting.length === 1) return fitting[0];
+    throw new UsageError(`several backend hashes begin with "${text}": ${fitting.join(", ")}`);
+  }
+
+  /** As `find`. @throws UsageError also when nothing fits */
+  async hashOf(text: string, input: ConnectInput): Promise<string> {
+    const hash = await this.find(text, input);
+    if (hash === undefined) throw this.unknown(text);
+    return hash;
+  }
+
+  unknown(text: string): UsageError {
+    const labels = [...new Set(this.#backends.map(({ backendHash }) => this.label(backendHash)))];
+    const near = nearest(text, [...labels, ...this.#named.map(({ name }) => name)]);
+    const hint = near === undefined ? `known are ${labels.join(", ")}` : `did you mean "${near}"?`;
+    return new UsageError(
+      `"${withoutSecrets(text)}" is no name, endpoint or backend hash of an island; ${hint}`,
+    );
+  }
+
+  #hashOf({ backendHash, endpoints }: NamedIsland): string | undefined {
+    return backendHash ?? this.#hashAt(urlsOf(endpoints));
+  }
+
+  #hashAt(urls: readonly string[]): string | undefined {
+    const at = this.#backends.find(({ endpoints }) => endpoints.some((one) => urls.includes(one)));
+    return at?.backendHash;
+  }
+}
+
+async function askHash(input: ConnectInput, name: string): Promise<string> {
+  const { lockd } = await connectIsland(input, name);
+  try {
+    return (await lockd.islands.status({})).backendHash;
+  } catch (error) {
+    throw new UsageError(
+      `island "${name}" does not tell its backend hash (${describeFailure(error).detail}); ` +
+        `name it by the hash that lockd tc list shows, or set client.islands.${name}.backend-hash`,
+      error,
+    );
+  } finally {
+    await lockd.close();
+  }
+}

@@ -1,0 +1,82 @@
+/** `lockd tc recover`: what is given up, and the outcomes that only an operator can choose. */
+import type { Outcome, TxnOutcome } from "../../api/islands.ts";
+import { ask, canAsk, notConfirmed } from "../input/prompt.ts";
+import { note } from "../output/output.ts";
+import { numbered, plainText } from "../output/plain-text.ts";
+import { txnIdInput } from "../txn/txn-input.ts";
+import { nameOf } from "../txn/txn-output.ts";
+import { UsageError } from "../usage-error.ts";
+import type { ClusterView } from "./cluster-command.ts";
+
+export interface Choices {
+  readonly byId: ReadonlyMap<string, Outcome>;
+  readonly rest: Outcome | undefined;
+}
+
+/** @throws UsageError */
+export function choicesInput(flags: {
+  readonly commit?: readonly string[] | undefined;
+  readonly rollback?: readonly string[] | undefined;
+  readonly rest?: string | undefined;
+}): Choices {
+  const byId = new Map<string, Outcome>();
+  for (const state of ["commit", "rollback"] as const) {
+    for (const text of (flags[state] ?? []).flatMap((list) => list.split(","))) {
+      const txnId = txnIdInput({}, text, {});
+      if ((byId.get(txnId) ?? state) !== state) {
+        throw new UsageError(`${txnId} is named by both --commit and --rollback`);
+      }
+      byId.set(txnId, state);
+    }
+  }
+  return { byId, rest: flags.rest as Outcome | undefined };
+}
+
+export function recoverQuestion({ status, names }: ClusterView): string {
+  const lost = status.islands.filter(({ reachable }) => !reachable);
+  const who = lost.map(({ backendHash }) => names.label(backendHash)).join(", ");
+  return plainText(
+    `This founds the voters anew${who === "" ? "" : `, and gives up ${who}`}. What only the lost ` +
+      "voters knew is lost, and they must never be served again as they are. Go on?",
+  );
+}
+
+/**
+ * An outcome for each, by the flags or else by asking; without a terminal some may stay without.
+ * @throws UsageError when a question is not answered
+ */
+export async function chooseOutcomes(
+  view: ClusterView,
+  inDoubt: readonly string[],
+  { byId, rest }: Choices,
+): Promise<readonly TxnOutcome[]> {
+  const open = inDoubt.filter((txnId) => (byId.get(txnId) ?? rest) === undefined);
+  const answers = new Map<string, Outcome>();
+  if (open.length > 0 && canAsk()) {
+    note(`No store that is left knows the outcome of ${numbered(open.length, "transaction")}:`);
+    for (const txnId of open) note(`  ${await doubtLine(view, txnId)}`);
+    note("Roll back, unless you know that a lost island has committed it.");
+    for (const txnId of open) answers.set(txnId, await askOutcome(txnId));
+  }
+  return inDoubt.flatMap((txnId) => {
+    const state = byId.get(txnId) ?? rest ?? answers.get(txnId);
+    return state === undefined ? [] : { txnId, state };
+  });
+}
+
+async function askOutcome(txnId: string): Promise<Outcome> {
+  for (;;) {
+    const answer = (await ask(`${txnId}: commit or rollback? (nothing: stop)`)).toLowerCase();
+    if (answer === "") throw notConfirmed();
+    if (answer === "commit" || answer === "rollback") return answer;
+  }
+}
+
+/** The id, and its keys as far as the island that was asked knows them. */
+export async function doubtLine({ connection, names }: ClusterView, txnId: string) {
+  const txn = await connection.lockd.transactions.explain({ txnId }).catch(() => undefined);
+  const keys = (txn?.participants ?? []).map((one) => {
+    return `${one.key === "" ? "" : nameOf(one)}@${names.label(one.backendHash)}`;
+  });
+  return plainText([txnId, ...keys].join("  "));
+}

@@ -1,0 +1,69 @@
+/** What a decision needs once other islands come into it; loaded only then. */
+import { LockdError } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import type { DecideRequest, TxnParticipant, TxnResult } from "../../api/transactions.ts";
+import type { ConnectInput, Connection } from "../connection/connect.ts";
+import { IslandNames, islandsByName } from "../tc/island-names.ts";
+import { connectPeer } from "../tc/reach.ts";
+
+/** The server that was asked, and how it was chosen. */
+export interface Asked {
+  readonly input: ConnectInput;
+  readonly connection: Connection;
+}
+
+/** Replaces what follows each `@` with a backend hash. @throws UsageError */
+export async function withHashes(
+  { input, connection: { lockd, mode } }: Asked,
+  participants: readonly TxnParticipant[],
+): Promise<readonly TxnParticipant[]> {
+  // Older servers know neither call, and the registry is closed to plain clients.
+  const status = await lockd.islands.status({}).catch(() => undefined);
+  const isIsland = status?.selfEndpoint !== undefined;
+  const registry = isIsland ? await lockd.cluster.registry({}).catch(() => undefined) : undefined;
+  const asked = mode.kind === "server" ? mode.endpoints : undefined;
+  const names =
+    status === undefined
+      ? new IslandNames(await islandsByName(input), [])
+      : await IslandNames.of(input, { status, asked, others: registry?.backends ?? [] });
+  const hashes = new Map<string | undefined, string>();
+  for (const text of new Set(participants.flatMap(({ backendHash }) => backendHash ?? []))) {
+    const hash = await names.find(text, input);
+    // A mistyped name would be a participant that can never be told the outcome.
+    const isTypo =
+      hash === undefined && (isIsland || names.hasNames) && !/^[\da-f]{64}$/.test(text);
+    if (isTypo) throw names.unknown(text);
+    hashes.set(text, hash ?? text);
+  }
+  return participants.map((one) => ({ ...one, backendHash: hashes.get(one.backendHash) }));
+}
+
+/**
+ * Sends a decision to a leader that the server could not reach.
+ * @returns undefined if that fails too; the server that was asked first then has the last word
+ */
+export async function decideAtLeader(
+  { input, connection }: Asked,
+  leader: string,
+  request: DecideRequest,
+  call: LockdCall,
+): Promise<TxnResult | undefined> {
+  let peer: Connection | undefined;
+  try {
+    // At the leader "here" is another island, and a local transaction of this id another one.
+    const { backendHash: here } = await connection.lockd.islands.status({}, call);
+    const participants = request.participants?.map((one) => {
+      return { ...one, backendHash: one.backendHash ?? here };
+    });
+    peer = await connectPeer(input, connection, leader);
+    return await peer.lockd.transactions.decide(
+      { ...request, participants, txnLocal: false },
+      call,
+    );
+  } catch (error) {
+    if (error instanceof LockdError && error.code !== "interrupted") return undefined;
+    throw error;
+  } finally {
+    await peer?.lockd.close();
+  }
+}

@@ -1,0 +1,22 @@
+import { BaseCommand } from "../../cli/base-command.ts";
+import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
+import { announceFlags, announcement } from "../../cli/tc/join.ts";
+
+export default class TcAnnounce extends BaseCommand {
+  static override summary = "Tell a server of another one, and print the members";
+  static override description =
+    "The first step of lockd tc join, without its checks and its wait. The server bundle says " +
+    "who is announced.";
+  static override examples = [
+    "lockd tc announce --self https://us.example:9341 --endpoint https://eu.example:9341",
+  ];
+  static override flags = announceFlags;
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcAnnounce);
+    const { self, input } = await announcement(this.input, flags);
+    const { lockd } = await this.connect(input);
+    const { endpoints } = await lockd.cluster.announce({ selfEndpoint: self }, this.call);
+    await writeEndpoints(flags, endpoints);
+  }
+}

@@ -1,0 +1,41 @@
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Flags } from "../../cli/flags.ts";
+import { formOf, note } from "../../cli/output/output.ts";
+import { numbered, plainText } from "../../cli/output/plain-text.ts";
+import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
+import { IslandNames } from "../../cli/tc/island-names.ts";
+import { announceFlags, announcement, join } from "../../cli/tc/join.ts";
+import { parseTimeLimit } from "../../cli/values.ts";
+
+export default class TcJoin extends BaseCommand {
+  static override summary = "Join a running server's island to the cluster of another";
+  static override description =
+    "Run it where the joining server's bundle is. Both servers run with --self, have a TC client " +
+    "bundle, and trust each other's CA. The island keeps its data and what it has decided, and " +
+    "stays joined over restarts. Prints the members. Exit code 8: it has not come over, and why.";
+  static override examples = [
+    "lockd tc join --self https://us.example:9341 --endpoint https://eu.example:9341",
+    "lockd tc join --island eu --wait 2m",
+  ];
+  static override flags = {
+    ...announceFlags,
+    wait: Flags.string({ description: "how long the island may take", default: "45s" }),
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcJoin);
+    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const told = await announcement(this.input, flags);
+    const signal = this.interruptible();
+    const { lockd } = await this.connect(told.input);
+    const { status, island } = await join(told, lockd, { waitMs, signal });
+    const names = await IslandNames.of(told.input, { status });
+    const advice = adviceOf(status, names);
+    const { backendHash, role } = island;
+    await writeEndpoints(flags, status.members, { backend_hash: backendHash, role, advice });
+    if (formOf(flags) === "json") return;
+    const size = numbered(status.config?.islands.length ?? 0, "island");
+    note(plainText(`joined: ${names.server(told.self)} is in a cluster of ${size}`));
+    if (advice !== undefined) note(plainText(`advice: ${advice}`));
+  }
+}

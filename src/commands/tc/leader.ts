@@ -1,0 +1,33 @@
+import { failure } from "../../api/errors.ts";
+import { clusterCalls } from "../../api/operations/cluster.ts";
+import { writeMembers } from "../../api/operations/fields.ts";
+import { BaseCommand } from "../../cli/base-command.ts";
+import { allIslandsFlag } from "../../cli/flags.ts";
+import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
+import { isoTime, plainLines } from "../../cli/output/plain-text.ts";
+import { clusterFlags } from "../../cli/tc/cluster-command.ts";
+import { clusterInput } from "../../cli/tc/reach.ts";
+
+export default class TcLeader extends BaseCommand {
+  static override summary = "Show which server coordinates transactions over islands";
+  static override description =
+    "Prints its id, endpoint and term, and when its lease ends unless it is renewed. Needs a TC " +
+    "client bundle. Exit code 8: there is no leader at the moment.";
+  static override examples = [
+    "lockd tc leader --endpoint https://eu.example:9341",
+    "lockd tc leader --all-islands --json",
+  ];
+  static override flags = { ...clusterFlags, "all-islands": allIslandsFlag };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcLeader);
+    await this.onIslands(formOf(flags), async () => {
+      const { lockd } = await this.connect(await clusterInput(this.input, flags));
+      const leader = await lockd.cluster.leader({}, this.call);
+      if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
+      const json = writeMembers(clusterCalls.leader.answer, leader);
+      const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };
+      await writeResult(flags, json, plainLines(memberLines(shown)));
+    });
+  }
+}

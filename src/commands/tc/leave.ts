@@ -1,0 +1,32 @@
+import { BaseCommand } from "../../cli/base-command.ts";
+import { formOf, note } from "../../cli/output/output.ts";
+import { plainText } from "../../cli/output/plain-text.ts";
+import { clusterFlags, serverBundleFlag, statusOf } from "../../cli/tc/cluster-command.ts";
+import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
+import { serverInput } from "../../cli/tc/reach.ts";
+
+export default class TcLeave extends BaseCommand {
+  static override summary = "Take a server out of the members";
+  static override description =
+    "Send it to the server that leaves, with that server's own bundle. It no longer leads or " +
+    "elects, and stays out until lockd tc join or a restart. Its island and the voters stay as " +
+    "they are; see lockd tc remove. Prints the members that remain.";
+  static override examples = ["lockd tc leave --endpoint https://us.example:9341"];
+  static override flags = { "server-bundle": serverBundleFlag, ...clusterFlags };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcLeave);
+    const { lockd } = await this.connect(await serverInput(this.input, flags));
+    // It may have to tell the others several times.
+    const { endpoints } = await lockd.cluster.leave({}, { ...this.call, timeoutMs: 60_000 });
+    await writeEndpoints(flags, endpoints);
+    const { selfEndpoint: asked } = await statusOf(lockd).catch(() => ({ selfEndpoint: "" }));
+    if (!asked) return;
+    if (endpoints.includes(asked)) {
+      const effect = "a server that still runs announces itself again; send this to that one";
+      note(plainText(`warning: the bundle is not that of ${asked}, and ${effect}`));
+    } else if (formOf(flags) !== "json") {
+      note(plainText(`${asked} has left; its island stays until lockd tc remove`));
+    }
+  }
+}

@@ -1,0 +1,46 @@
+import { clusterCalls } from "../../api/operations/cluster.ts";
+import { writeMembers } from "../../api/operations/fields.ts";
+import { allIslandsFlag, Flags } from "../../cli/flags.ts";
+import { formOf, writeList, writeResult } from "../../cli/output/output.ts";
+import { plainText } from "../../cli/output/plain-text.ts";
+import { ClusterCommand, clusterFlags } from "../../cli/tc/cluster-command.ts";
+import { clusterJson, clusterText } from "../../cli/tc/cluster-output.ts";
+import { clusterInput } from "../../cli/tc/reach.ts";
+
+export default class TcList extends ClusterCommand {
+  static override summary = "Show members, leader, islands and voters, and what needs attention";
+  static override description =
+    "As one server has last seen them. A voter takes part in deciding transactions over " +
+    "islands; a member only follows. LAG counts the votes and outcomes that are yet to be sent " +
+    "there. Old transactions that an island holds undecided keep all from forgetting outcomes. " +
+    "Islands go by their names in the config file or the contexts.";
+  static override hiddenAliases = ["tc:ls"];
+  static override examples = [
+    "lockd tc list --endpoint https://eu.example:9341",
+    "lockd tc list --island eu --json",
+    "lockd tc list --rm",
+  ];
+  static override flags = {
+    rm: Flags.boolean({ description: "list the registry instead: backend hashes and endpoints" }),
+    ...clusterFlags,
+    "all-islands": allIslandsFlag,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcList);
+    await this.onIslands(formOf(flags), async () => {
+      if (flags.rm !== true) {
+        const { status, names } = await this.view(flags);
+        const text = clusterText(status, names, Date.now());
+        return await writeResult(flags, clusterJson(status, names), text);
+      }
+      const { lockd } = await this.connect(await clusterInput(this.input, flags));
+      const registry = await lockd.cluster.registry({}, this.call);
+      const lines = registry.backends.map(({ backendHash, endpoints }) => {
+        return `${plainText(`${backendHash} ${endpoints.join(",")}`)}\n`;
+      });
+      const json = writeMembers(clusterCalls.registry.answer, registry);
+      await writeList(flags, json, lines.join(""), "no backend is registered");
+    });
+  }
+}

@@ -1,0 +1,61 @@
+import { failure } from "../../api/errors.ts";
+import type { TxnOutcome } from "../../api/islands.ts";
+import { Flags } from "../../cli/flags.ts";
+import { confirm } from "../../cli/input/prompt.ts";
+import { note, writeResult } from "../../cli/output/output.ts";
+import { atLeader, ClusterCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
+import { writeConfig } from "../../cli/tc/cluster-output.ts";
+import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../cli/tc/recover.ts";
+import { parseTimeLimit } from "../../cli/values.ts";
+
+const ids = (description: string) => Flags.string({ description, multiple: true, helpValue: "ID" });
+
+export default class TcRecover extends ClusterCommand {
+  static override summary = "Found the voters anew, when a majority of them is lost for good";
+  static override description =
+    "The last resort: islands that do not answer are given up, so never use it while they are " +
+    "only cut off. What a store that is left has accepted holds. For each transaction of which " +
+    "none knows, a terminal is asked, unless a flag answers. Exit code 4, with nothing changed: " +
+    "a majority still answers, or the transactions that are printed need an outcome.";
+  static override examples = [
+    "lockd tc recover --island eu",
+    "lockd tc recover --yes --commit d3kq0ls2v1g0005fn5g0 --rest rollback",
+  ];
+  static override flags = {
+    commit: ids("commit this transaction if it is in doubt; repeat it for several"),
+    rollback: ids("roll this one back if it is in doubt; repeat it for several"),
+    rest: Flags.string({ description: "for all others in doubt", options: ["commit", "rollback"] }),
+    yes: yesFlag,
+    ...leaderFlags,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags } = await this.parse(TcRecover);
+    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const choices = choicesInput(flags);
+    const view = await this.view(flags);
+    await confirm(recoverQuestion(view), flags.yes);
+    const call = this.interruptibleCall();
+    const outcomes: TxnOutcome[] = [];
+    for (;;) {
+      const { inDoubt, config } = await atLeader(view, { waitMs, ...call }, ({ islands }) =>
+        islands.recover({ outcomes }, call),
+      );
+      if (config !== undefined) {
+        const unused = [...choices.byId.keys()].filter(
+          (id) => !outcomes.some((o) => o.txnId === id),
+        );
+        if (unused.length > 0)
+          note(`warning: not in doubt, so not decided here: ${unused.join(" ")}`);
+        return await writeConfig(flags, config, view.names);
+      }
+      const chosen = await chooseOutcomes(view, inDoubt, choices);
+      outcomes.push(...chosen);
+      const open = inDoubt.filter((id) => !chosen.some(({ txnId }) => txnId === id));
+      if (open.length === 0) continue;
+      const lines = await Promise.all(open.map((txnId) => doubtLine(view, txnId)));
+      await writeResult(flags, { in_doubt: open }, `${lines.join("\n")}\n`);
+      throw failure("tc_outcomes_needed", `${open.length} in doubt; nothing was changed`);
+    }
+  }
+}

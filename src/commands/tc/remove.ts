@@ -1,0 +1,40 @@
+import { Args } from "../../cli/flags.ts";
+import { confirm } from "../../cli/input/prompt.ts";
+import { plainText } from "../../cli/output/plain-text.ts";
+import { atLeader, ClusterCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
+import { writeConfig } from "../../cli/tc/cluster-output.ts";
+import { parseTimeLimit } from "../../cli/values.ts";
+
+export default class TcRemove extends ClusterCommand {
+  static override summary = "Give up an island that will not come back";
+  static override description =
+    "The others stop keeping outcomes for it, so what it holds undecided may stay so. Stop its " +
+    "servers first; if lockd tc vote has named it, name the voters without it. Takes a majority " +
+    "of the voters. Also removes an external resource manager. Any server may be asked.";
+  static override examples = [
+    "lockd tc remove ap --island eu",
+    "lockd tc remove 3f9c0a1b --yes --endpoint https://eu.example:9341",
+  ];
+  static override args = {
+    member: Args.string({
+      description: "the island: name, context, endpoint, or backend hash or its beginning",
+      required: true,
+      ignoreStdin: true,
+    }),
+  };
+  static override flags = { yes: yesFlag, ...leaderFlags };
+
+  protected override async run(): Promise<void> {
+    const { flags, args } = await this.parse(TcRemove);
+    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const view = await this.view(flags, { withRegistry: true });
+    const backendHash = await view.names.hashOf(args.member, this.input);
+    const label = plainText(view.names.label(backendHash));
+    await confirm(`Give up ${label} for good? It will be told no more outcomes.`, flags.yes);
+    const call = this.interruptibleCall();
+    const { config } = await atLeader(view, { waitMs, ...call }, ({ islands }) =>
+      islands.remove({ backendHash }, call),
+    );
+    await writeConfig(flags, config, view.names);
+  }
+}

@@ -1,0 +1,61 @@
+import { BaseCommand } from "../../cli/base-command.ts";
+import { Args, Flags } from "../../cli/flags.ts";
+import { ask, canAsk, notConfirmed } from "../../cli/input/prompt.ts";
+import { describeFailure } from "../../cli/output/failure-report.ts";
+import { note, writeResult } from "../../cli/output/output.ts";
+import { plainText } from "../../cli/output/plain-text.ts";
+import { decidedOtherwise } from "../../cli/txn/decide.ts";
+import { txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
+import { UsageError } from "../../cli/usage-error.ts";
+
+export default class TxnResolve extends BaseCommand {
+  static override summary = "End a transaction that is stuck on this island";
+  static override description =
+    "Asks the voters for the outcome, and follows it. Only if nobody can tell, and the id is " +
+    "typed again, the outcome that you name is applied on this island alone; the others may end " +
+    "up with the opposite. Exit code 4: the outcome was the other one, or the transaction can " +
+    "still be decided with lockd txn commit or rollback.";
+  static override examples = [
+    "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --island eu",
+    "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --force d3kq0ls2v1g0005fn5g0",
+  ];
+  static override args = {
+    txn: Args.string({ description: "the transaction id", required: true, ignoreStdin: true }),
+    outcome: Args.string({
+      description: "commit or rollback, for the case that nobody can tell",
+      options: ["commit", "rollback"],
+      required: true,
+      ignoreStdin: true,
+    }),
+  };
+  static override flags = {
+    force: Flags.string({ description: "the id once more, for scripts", helpValue: "ID" }),
+    output: txnFlags.output,
+  };
+
+  protected override async run(): Promise<void> {
+    const { flags, args } = await this.parse(TxnResolve);
+    const request = { txnId: txnIdInput({}, args.txn, {}), state: args.outcome };
+    if ((flags.force ?? request.txnId) !== request.txnId) {
+      throw new UsageError(`--force takes the id of the transaction once more: ${request.txnId}`);
+    }
+    const { lockd } = await this.connect({ ...this.input, needsTcBundle: true });
+    const send = (force: boolean) => lockd.transactions.resolve({ ...request, force }, this.call);
+    const result = await send(flags.force !== undefined).catch(async (error: unknown) => {
+      const { code, detail } = describeFailure(error);
+      if (code !== "tc_unavailable" || flags.force !== undefined) throw error;
+      const risk = `${args.outcome} on this island alone, whatever the others do`;
+      if (!canAsk()) {
+        if (flags.json !== true) note(`note: --force ${request.txnId} would ${risk}`);
+        throw error;
+      }
+      note(plainText(detail));
+      if ((await ask(`To ${risk}, type the id again:`)) !== request.txnId) throw notConfirmed();
+      return await send(true);
+    });
+    const { txnId, state, heuristic } = result;
+    const text = `txn_id=${txnId} state=${state}${heuristic ? " heuristic=true" : ""}\n`;
+    await writeResult(flags, { txn_id: txnId, state, heuristic }, text);
+    if (state !== request.state) throw decidedOtherwise(result);
+  }
+}

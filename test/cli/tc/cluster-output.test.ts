@@ -1,0 +1,89 @@
+import { describe, expect, it } from "vitest";
+import type { IslandSighting, IslandsStatus } from "../../../src/api/islands.ts";
+import type { NamedIsland } from "../../../src/cli/connection/named-islands.ts";
+import { adviceOf, clusterText } from "../../../src/cli/tc/cluster-output.ts";
+import { IslandNames } from "../../../src/cli/tc/island-names.ts";
+
+const [eu, us] = ["ab12cd".padEnd(64, "0"), "ab12ef".padEnd(64, "1")];
+const urls = { [eu]: "https://eu:9341", [us]: "https://us:9341" };
+const witness = "aws://bucket/w";
+const seen = { role: "voter", reachable: true, seenAtMs: 1_000, epoch: 2 } as const;
+
+const island = (backendHash: string, more: Partial<IslandSighting> = {}): IslandSighting => {
+  const counts = { open: 0, inDoubt: 0, lag: 0 };
+  return { backendHash, endpoint: urls[backendHash], ...seen, ...counts, ...more };
+};
+
+const voters = [{ backendHash: eu }, { backendHash: us }, { store: witness }].map((one, at) => {
+  return { storeId: String(at), ...one };
+});
+const config = { clusterId: "c", epoch: 2, islands: [eu, us], voters, previous: [] };
+
+const healthy: IslandsStatus = {
+  ...{ backendHash: eu, selfEndpoint: "https://eu:9341", config, joinsFrom: 0, votesFrom: 0 },
+  ...{ leaderEndpoint: "https://eu:9341", term: 3, leaderExpiresAtMs: 9_000 },
+  members: Object.values(urls),
+  islands: [island(eu), island(us)],
+  witnesses: [{ store: witness, ...seen }],
+};
+
+const named = (name: string, more: Partial<NamedIsland>): NamedIsland => {
+  const none = { endpoints: undefined, backendHash: undefined, hasBundle: false };
+  return { name, flag: "island", ...none, ...more };
+};
+const names = new IslandNames(
+  [named("eu", { endpoints: "standby:9341,eu:9341" }), named("us", { backendHash: us })],
+  Object.entries(urls).map(([backendHash, url]) => ({ backendHash, endpoints: [url] })),
+);
+
+const usAway = [island(eu), island(us, { reachable: false })];
+
+describe("the advice of tc list", () => {
+  it("is silent while all is well", () => {
+    expect(adviceOf(healthy, names)).toBeUndefined();
+  });
+
+  it.each<[string, Partial<IslandsStatus>]>([
+    ["runs without --self", { selfEndpoint: undefined }],
+    ["has left", { members: [] }],
+    [
+      "founding waits for us (https://us:9341)",
+      { config: undefined, awaited: ["https://us:9341"] },
+    ],
+    ["waits to be admitted", { config: undefined, awaited: [] }],
+    ["no answer from us, and no voter is to spare", { islands: usAway }],
+    [
+      `no majority, so no transaction over islands is decided: bring back us, ${witness};`,
+      { islands: usAway, witnesses: [{ store: witness, ...seen, reachable: false }] },
+    ],
+    ["us is of another cluster", { islands: [island(eu), island(us, { role: "foreign" })] }],
+    ["us is still coming over", { islands: [island(eu), island(us, { role: "joining" })] }],
+    ["lockd tc vote eu us aws://", { config: { ...config, voters: voters.slice(0, 1) } }],
+    ["txn list --in-doubt on us", { islands: [island(eu), island(us, { open: 1 })] }],
+  ])("says %j", (text, change) => {
+    expect(adviceOf({ ...healthy, ...change }, names)).toContain(text);
+  });
+});
+
+describe("the table of tc list", () => {
+  it("tells for how long an island is silent, and what it holds back", () => {
+    const silent = island(us, { reachable: false, lag: 7, open: 1, inDoubt: 2 });
+    const text = clusterText({ ...healthy, islands: [island(eu), silent] }, names, 91_000);
+    expect(text).toContain("leader   eu (https://eu:9341), term 3\n");
+    expect(text).toContain("2 of 3 present, 2 needed");
+    expect(text).toMatch(/^us +voter +NO, for 1m 30s +7 +2 in doubt, 1 old transaction +ab12ef/m);
+  });
+});
+
+describe("an island that is typed", () => {
+  const input = { flags: {}, typed: new Set<string>(), env: {} };
+
+  it.each(["us", "https://us:9341/", "us:9341", us, "AB12E"])("is found by %s", async (text) => {
+    expect(await names.hashOf(text, input)).toBe(us);
+  });
+
+  it("is refused when several fit, or none", async () => {
+    await expect(names.hashOf("ab12", input)).rejects.toThrow("several backend hashes");
+    await expect(names.hashOf("ue", input)).rejects.toThrow('did you mean "eu"?');
+  });
+});
