@@ -6,6 +6,7 @@ import { jsonText, note, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
+import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { parseBlockSeconds } from "../cli/values.ts";
 
@@ -64,6 +65,7 @@ export default class Dequeue extends BaseCommand {
       endEmpty(this.context.longForm);
       return;
     }
+    await noteIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
     const lines = deliveryLines(delivery, named) + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;

@@ -55,7 +55,7 @@ test("the earliest deadline counts, measured from the oldest request", async () 
 
 test("a lease granted long ago is renewed before it is relied on", async () => {
   const { leases, lockd, clock } = await held();
-  await clock.advance(1_500);
+  await clock.advance(8_500);
   await leases.judge(noSignal);
   expect(lockd.requests("keepAlive").map(({ key }) => key)).toEqual(["a"]);
 });

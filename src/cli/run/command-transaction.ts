@@ -4,7 +4,8 @@
  * with the keys or the message that it works under, or rolled back with them.
  */
 import path from "node:path";
-import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
@@ -14,6 +15,7 @@ import {
   islandsCommitMsMax,
   mintTxnId,
 } from "../../sdk/txn/own-txn.ts";
+import { HolderCommit } from "./commit-as-holder.ts";
 import { KeptKeys } from "./kept-keys.ts";
 import { type HeldLease, type RunClock, renewShare } from "./leases.ts";
 import { notesName, type OnIsland, txnState } from "./own-transaction.ts";
@@ -32,7 +34,7 @@ const explainMsMax = 5_000;
 export const rolledBackBy = "by its command, or because a lease ran out";
 
 export interface TransactionParts {
-  readonly lockd: Pick<Lockd, "transactions" | "keepAlive" | "release">;
+  readonly lockd: Pick<Lockd, "transactions" | "keepAlive" | "release" | "status">;
   /** Given for a transaction over islands. */
   readonly islands?: TxnIslands | undefined;
   readonly clock: RunClock;
@@ -46,6 +48,8 @@ type Held = LeaseAddress & OnIsland;
 export interface DecisionTerms {
   readonly leases?: readonly Held[];
   readonly messages?: readonly KeyAddress[];
+  /** Acks the messages; commits over islands if our certificate may not decide. */
+  readonly ack?: () => Promise<void>;
   /** Renewed while a commit over islands waits for its outcome. */
   readonly held?: HeldLease;
   readonly correlationId?: string | undefined;
@@ -60,6 +64,8 @@ export class CommandTransaction {
   /** The keys that nested commands acquired in this transaction. */
   readonly keys: KeptKeys;
   readonly #parts: TransactionParts;
+  /** True while a commit over islands may have taken effect unseen. */
+  #mayBeCommitted = false;
 
   /** Only makes an id: the store learns of the transaction with its first acquire or dequeue. */
   constructor(parts: TransactionParts) {
@@ -94,7 +100,7 @@ export class CommandTransaction {
       await this.keys.assertHeld();
     } catch (error) {
       // An earlier decision releases the keys too; then report that, not the lost key.
-      const wasRolledBack = (await this.recorded()) === "rollback";
+      const wasRolledBack = (await this.recorded(terms.leases)) === "rollback";
       if ((await this.rollBack({ leases: terms.leases ?? [] })) === "commit") return;
       if (wasRolledBack) throw this.#rolledBackBefore(error);
       // The renewal's outcome is unknown, but the transaction's is not: nothing is committed.
@@ -133,7 +139,7 @@ export class CommandTransaction {
   }
 
   /** The recorded state, without deciding anything; undefined if the lookup fails. */
-  async recorded(): Promise<TxnState | undefined> {
+  async recorded(leases: readonly Held[] = []): Promise<TxnState | undefined> {
     const signal = AbortSignal.timeout(explainMsMax);
     const ask = async (where: OnIsland): Promise<TxnState | undefined> => {
       try {
@@ -143,7 +149,7 @@ export class CommandTransaction {
         throw error;
       }
     };
-    const states = await Promise.all(this.#places([]).map(ask));
+    const states = await Promise.all(this.#places(leases).map(ask));
     const known = states.filter((state) => state !== undefined);
     return known.find((state) => state !== "pending") ?? known[0];
   }
@@ -199,8 +205,8 @@ export class CommandTransaction {
     const { lockd, islands, clock } = this.#parts;
     const { leases = [], messages = [], correlationId } = terms;
     const keys = [...this.keys.keys, ...leases, ...messages];
+    if (islands !== undefined) return await this.#decideOver(islands, state, terms);
     try {
-      if (islands !== undefined) return await this.#decideOver(islands, state, terms);
       return await decideSurely({
         transactions: lockd.transactions,
         clock,
@@ -215,32 +221,74 @@ export class CommandTransaction {
       });
     } catch (error) {
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
-      // Over islands, releases one by one would not say whether the messages sent are committed.
-      const mayRelease = leases.length > 0 && (islands === undefined || state === "rollback");
-      if (!isForbidden || !mayRelease) throw error;
+      if (!isForbidden || leases.length === 0) throw error;
       // A read-only or write-only client may not decide, but may still release its keys.
       await this.#release(leases, state === "rollback");
       return state;
     }
   }
 
-  async #decideOver(islands: TxnIslands, state: "commit" | "rollback", terms: DecisionTerms) {
-    const { leases = [], messages = [], correlationId } = terms;
+  async #decideOver(islands: TxnIslands, state: Outcome, terms: DecisionTerms): Promise<TxnState> {
+    const { leases = [], correlationId } = terms;
+    const parts = await Promise.all(
+      this.#places(leases).map((place) => this.#partOn(islands, place, terms)),
+    );
+    const wasRefused = (): boolean => parts.some(({ transactions }) => transactions.wasRefused);
+    try {
+      const outcome = await decideOverIslands({
+        txnId: this.txnId,
+        state,
+        parts,
+        clock: this.#parts.clock,
+        call: { correlationId },
+        msMax: terms.msMax ?? (state === "commit" ? islandsCommitMsMax : rollbackMsMax),
+      });
+      if (wasRefused()) await this.#release(leases, outcome === "rollback").catch(() => {});
+      return outcome;
+    } catch (error) {
+      if (state === "commit" && error instanceof ForbiddenError) {
+        return await this.#commitUnchanged(leases, error);
+      }
+      this.#mayBeCommitted ||= state === "commit";
+      if (state === "commit" || !wasRefused()) throw error;
+      await this.#release(leases, true);
+      // A release succeeds also if a commit has ended the lease before.
+      const recorded = await this.recorded(leases);
+      if (recorded === "commit" || recorded === "rollback") return recorded;
+      if (this.#mayBeCommitted) throw error;
+      return "rollback";
+    }
+  }
+
+  async #partOn(islands: TxnIslands, place: OnIsland, terms: DecisionTerms) {
+    const { leases = [], messages = [] } = terms;
     const { member } = islands.home;
-    const keys: readonly (KeyAddress & OnIsland)[] = [...this.keys.keys, ...leases, ...messages];
     const hashOf = ({ island }: OnIsland): string => (island ?? member).backendHash;
-    const parts = this.#places(leases).map(async (place) => ({
-      transactions: (await this.#lockdOf(place)).transactions,
-      member: { ...member, backendHash: hashOf(place) },
-      participants: keys.filter((key) => hashOf(key) === hashOf(place)),
-    }));
-    return await decideOverIslands({
-      txnId: this.txnId,
-      state,
-      parts: await Promise.all(parts),
-      clock: this.#parts.clock,
-      call: { correlationId },
-      msMax: terms.msMax ?? (state === "commit" ? islandsCommitMsMax : rollbackMsMax),
-    });
+    const backendHash = hashOf(place);
+    const isHome = backendHash === member.backendHash;
+    const keys = [...this.keys.keys, ...leases].filter((key) => hashOf(key) === backendHash);
+    const holding = {
+      lockd: await this.#lockdOf(place),
+      keys,
+      ack: isHome ? terms.ack : undefined,
+    };
+    return {
+      transactions: new HolderCommit(holding),
+      member: { ...member, backendHash },
+      participants: isHome ? [...keys, ...messages] : keys,
+    };
+  }
+
+  /** We may not decide, and hold no changed key whose release would. @throws if that matters */
+  async #commitUnchanged(leases: readonly Held[], refusal: ForbiddenError): Promise<TxnState> {
+    const recorded = await this.recorded(leases);
+    const isEmpty = recorded === undefined && !this.keys.hasMessages;
+    await this.#release(leases, !isEmpty).catch(() => {});
+    if (isEmpty) return "commit";
+    if (recorded === "commit" || recorded === "rollback") return recorded;
+    const detail =
+      "over islands this certificate commits only by releasing a key that it can read and has " +
+      "changed; change one, or have the islands trust its CA for coordinating";
+    throw failure("tc_forbidden", detail, { cause: refusal });
   }
 }

@@ -36,6 +36,7 @@ export class KeptKeys {
   #onLost: ((error: LockdError) => void) | undefined;
   #lost: LockdError | undefined;
   #rolledBack = false;
+  #hasMessages = false;
   #islands: readonly IslandPlace[] = [];
 
   constructor(parts: KeptKeysParts) {
@@ -50,6 +51,11 @@ export class KeptKeys {
   /** The islands on which nested commands have joined, with repetitions. */
   get islands(): readonly IslandPlace[] {
     return this.#islands;
+  }
+
+  /** True when a nested command has sent or taken a message over islands. */
+  get hasMessages(): boolean {
+    return this.#hasMessages;
   }
 
   /** True when a nested command has noted that it rolled the transaction back. */
@@ -82,7 +88,9 @@ export class KeptKeys {
   #read(): Promise<void> {
     this.#reading = this.#reading.then(async () => {
       const { file, txnId } = this.#parts;
-      const { keys, released, islands, rolledBack } = notesOf(await readNotes(file), txnId);
+      const notes = notesOf(await readNotes(file), txnId);
+      const { keys, released, islands, rolledBack } = notes;
+      this.#hasMessages ||= notes.hasMessages;
       this.#rolledBack ||= rolledBack;
       if (islands.length > 0) this.#islands = islands;
       // Only an explicit note releases a key; a missing or unreadable file does not.

@@ -170,12 +170,14 @@ export function notesOf(text: string, txnId: string) {
   const released = new Set<string>();
   const islands: IslandPlace[] = [];
   let rolledBack = false;
+  let hasMessages = false;
   for (const line of text.split("\n")) {
     // A line that is still being written is ignored.
     const entry = orUndefined(() => JSON.parse(line) as Note) ?? {};
     rolledBack ||= entry.rolled_back === true;
     const { island } = entry;
     if (island !== undefined) islands.push(island);
+    hasMessages ||= island !== undefined && entry.lease_id === undefined;
     if (entry.released !== undefined) {
       keys.delete(entry.released);
       released.add(entry.released);
@@ -187,7 +189,7 @@ export function notesOf(text: string, txnId: string) {
     keys.set(leaseId, island === undefined ? lease : { ...lease, island });
     released.delete(leaseId);
   }
-  return { keys: [...keys.values()], released, islands, rolledBack };
+  return { keys: [...keys.values()], released, islands, hasMessages, rolledBack };
 }
 
 /**

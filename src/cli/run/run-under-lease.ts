@@ -143,7 +143,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   });
   transaction.keys.start(async ({ message }) => {
     // A command that decided the transaction itself has released its keys and may continue.
-    const state = await transaction.recorded();
+    const state = await transaction.recorded(leases.addresses);
     if (state === "commit" || state === "rollback") return;
     say(`${message}; stopping the command`);
     halt.abort("key_lost" satisfies HaltReason);
@@ -241,7 +241,7 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
     // If the commit's outcome is unknown, a rollback settles it and returns the result.
     const state = error.outcomeUnknown
       ? await transaction.rollBack({ leases: addresses, msMax: closeTimeoutMs })
-      : await transaction.recorded();
+      : await transaction.recorded(addresses);
     if (state === "rollback" && transaction.keys.rolledBack) return exitCode;
     // A recorded commit whose answer was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {

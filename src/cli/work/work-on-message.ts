@@ -131,11 +131,8 @@ export class MessageWork {
       if (end.kind === "ack" && transaction !== undefined) {
         const { namespace, correlationId } = delivery;
         const messages = [{ namespace, key: messageKeyOf(delivery) }];
-        await transaction.commit({
-          messages,
-          held: this.#held,
-          correlationId: correlationId || undefined,
-        });
+        const terms = { messages, held: this.#held, ack: () => message.ack() };
+        await transaction.commit({ ...terms, correlationId: correlationId || undefined });
         return;
       }
       await this.#ackOrNack(end);

@@ -54,7 +54,7 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
 
 /** What one island holds of a transaction. */
 export interface IslandPart {
-  readonly transactions: Transactions;
+  readonly transactions: Pick<Transactions, "decide">;
   /** From `OneCluster.admit`. */
   readonly member: ClusterMember;
   /** At least one of those that have something staged, and all keys that are to be released. */
