@@ -282,9 +282,11 @@ export class CommandTransaction {
   /** We may not decide, and hold no changed key whose release would. @throws if that matters */
   async #commitUnchanged(leases: readonly Held[], refusal: ForbiddenError): Promise<TxnState> {
     const recorded = await this.recorded(leases);
-    const isEmpty = recorded === undefined && !this.keys.hasMessages;
-    await this.#release(leases, !isEmpty).catch(() => {});
-    if (isEmpty) return "commit";
+    if (recorded === undefined && !this.keys.hasMessages) {
+      await this.#release(leases, false);
+      return "commit";
+    }
+    await this.#release(leases, true).catch(() => {});
     if (recorded === "commit" || recorded === "rollback") return recorded;
     const detail =
       "over islands this certificate commits only by releasing a key that it can read and has " +

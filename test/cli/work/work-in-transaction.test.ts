@@ -73,6 +73,7 @@ async function begin(given: Partial<Story> = {}) {
       return engine.keepAlive(request);
     },
     release: engine.release.bind(engine),
+    status: engine.status.bind(engine),
   };
   await queues.enqueue({ queue: "in" }, Buffer.from("x"));
   const shared = { clock, directory, lockd };
