@@ -62,16 +62,24 @@ export async function invite(
  * from the others of its list. So it goes to the largest cluster around, and to a single island
  * only if its list names that, and all of the list have been heard. @throws tc_unavailable
  */
-export function checkChoice(directory: Directory, config: api.VoterConfig): void {
+export async function checkChoice(directory: Directory, config: api.VoterConfig): Promise<void> {
+  if (objectionTo(directory, config) === undefined) return;
+  // The cluster may have been founded since the last look.
+  await directory.pollIslands();
+  const objection = objectionTo(directory, config);
+  if (objection !== undefined) throw failure("tc_unavailable", `this island ${objection}`);
+}
+
+function objectionTo(directory: Directory, config: api.VoterConfig): string | undefined {
   const seen = [...directory.islands.values()].flatMap(({ standing }) => standing.config ?? []);
   const size = Math.max(1, directory.membersOf(config).length);
   if (directory.isOutsider(config) || seen.some((one) => directory.membersOf(one).length > size)) {
-    throw failure("tc_unavailable", "this island waits for the others of its --join list");
+    return "waits for the others of its --join list";
   }
   const { unheard } = directory;
   const hasWitness = config.voters.some(({ store }) => store !== undefined);
-  if (size > 1 || hasWitness || unheard.length === 0) return;
-  throw failure("tc_unavailable", `this island has yet to hear from ${unheard.join(", ")}`);
+  if (size > 1 || hasWitness || unheard.length === 0) return undefined;
+  return `has yet to hear from ${unheard.join(", ")}`;
 }
 
 /** The newcomer's side. */

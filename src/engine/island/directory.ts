@@ -85,6 +85,12 @@ export class Directory {
     return seen.standing.config?.clusterId !== own;
   }
 
+  /** Such a server cannot ask this cluster's voters, even if it leads. */
+  isStrangerAt(endpoint: string): boolean {
+    const seen = [...this.#islands.values()].find(({ standing }) => standing.endpoint === endpoint);
+    return seen !== undefined && this.isStranger(seen.standing.backendHash);
+  }
+
   /** Where a backend may listen: first where its server last answered, then as registered. */
   endpointsOf(backendHash: string): readonly string[] {
     const seen = this.#islands.get(backendHash)?.standing.endpoint;

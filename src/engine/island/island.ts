@@ -132,7 +132,7 @@ export class Island implements api.Islands {
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {
     if (this.parts.standing().config === undefined) {
-      checkChoice(this.directory, checkConfig(request.config));
+      await checkChoice(this.directory, checkConfig(request.config));
     }
     const { config } = await this.#arrival.admit(request);
     this.parts.log("info", "tc.cluster.joined", { cluster_id: config?.clusterId });

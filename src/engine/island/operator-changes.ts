@@ -188,7 +188,8 @@ export class OperatorChanges {
   #asLeader<Result>(change: (config: api.VoterConfig) => Promise<Result>): Promise<Result> {
     const leader = this.#parts.node.liveLeader();
     if (leader === undefined) throw noLeader();
-    if (!leader.isSelf) throw notLeader(leader.endpoint);
+    const { isSelf, endpoint } = leader;
+    if (!isSelf && !this.#with.directory.isStrangerAt(endpoint)) throw notLeader(endpoint);
     return this.#steward.inTurn(async () => {
       await this.#steward.look(true);
       const { config } = this.#parts.standing();

@@ -34,6 +34,7 @@ export class VoteLine {
   #timer: ScheduledCall | undefined;
   #sentAtMs: number | undefined;
   #wasSlow = false;
+  #isStopped = false;
 
   constructor(parts: IslandParts, store: api.VotingStore) {
     this.#parts = parts;
@@ -64,11 +65,12 @@ export class VoteLine {
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
   #sendLater(delayMs: number): void {
-    if (this.#parts.ended.aborted || this.#told.length === 0) return;
+    if (this.#isStopped || this.#parts.ended.aborted || this.#told.length === 0) return;
     this.#timer ??= this.#parts.clock.schedule(delayMs, () => {
       this.#timer = undefined;
       void this.#send();

@@ -23,12 +23,7 @@ export function routeOf({ parts, directory }: Island): Route {
   if (leader === undefined) throw noLeader();
   const { term, endpoint, isSelf } = leader;
   if (isSelf) return { term };
-  // A leader of another cluster, or one that has yet to come over, cannot ask this one's voters.
-  const seen = [...directory.islands.values()].find(
-    ({ standing }) => standing.endpoint === endpoint,
-  );
-  const isStranger = seen !== undefined && directory.isStranger(seen.standing.backendHash);
-  return isStranger ? { term } : { term, leader: endpoint };
+  return directory.isStrangerAt(endpoint) ? { term } : { term, leader: endpoint };
 }
 
 /** Passed on, these would make a client think that this server is a standby, or is stopping. */

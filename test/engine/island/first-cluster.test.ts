@@ -48,3 +48,50 @@ test("an empty store joins a single island only after all of its list have answe
   await rig.agreed();
   expect((await configOf(rig, "b1"))?.islands).toHaveLength(3);
 });
+
+test("the second of two islands is admitted at the first attempt", async () => {
+  const rig = new Islands({ servers: ["a1", "b1"] });
+  await rig.run(rig.start("b1"));
+  await rig.run(rig.start("a1", { passive: true }));
+  await rig.clock.advance(1_500);
+  await rig.run(rig.takeOver("a1"));
+  await rig.agreed();
+  expect(rig.calls.filter(({ name }) => name === "tc.admit")).toHaveLength(1);
+});
+
+test("the voters are recovered although an island leads that belongs to no cluster", async () => {
+  const lists: Record<string, string[]> = { b1: ["b1", "c1"], c1: ["b1", "c1"], a1: ["a1", "c1"] };
+  const rig = new Islands({ servers: ["a1", "b1", "c1"], join: (name) => lists[name] ?? [] });
+  await rig.run(Promise.all([rig.start("b1"), rig.start("c1")]));
+  await rig.agreed();
+  for (const name of ["b1", "c1"]) rig.abort(name);
+  await rig.run(rig.start("a1"));
+  await rig.elected();
+  await rig.run(rig.start("c1"));
+  expect(await rig.elected()).toBe("a1");
+  await rig.until(() =>
+    rig
+      .engine("c1")
+      .islands.status({})
+      .then(({ islands }) => islands.length === 3),
+  );
+  const { config } = await rig.run(rig.engine("c1").islands.recover({}));
+  expect(config?.islands).toEqual([hashOf("c1")]);
+});
+
+test("an outcome that is on its way to an island is not sent again after its removal", async () => {
+  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  rig.abort("b1");
+  await rig.elected();
+  const { promise: timeout, reject } = Promise.withResolvers<void>();
+  rig.intercept = ({ name }) => (name === "tc.vote" ? timeout : undefined);
+  const sent = (): number => rig.calls.filter(({ name }) => name === "tc.vote").length;
+  const { islands, transactions } = rig.engine("a1");
+  await rig.run(transactions.decide({ txnId: rig.txnId(), state: "commit" }));
+  await rig.until(() => sent() > 0);
+  await rig.run(islands.remove({ backendHash: hashOf("b1") }));
+  await rig.clock.advance(200);
+  reject(new Error("no answer"));
+  await rig.clock.advance(10_000);
+  expect(sent()).toBe(1);
+});
