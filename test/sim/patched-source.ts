@@ -27,11 +27,11 @@ export async function patchedCopy(sources: Sources, patches: readonly Patch[]): 
   const load = (file: string): Promise<Exports> => {
     if (!isCopied(file)) return import(path.join(folder, `${file}.ts`));
     const need = (specifier: string): Promise<Exports> =>
-      specifier.startsWith("node:")
+      !specifier.startsWith(".")
         ? import(specifier)
         : load(path.join(file, "..", specifier.slice(0, -".ts".length)));
     const exports =
-      loaded.get(file) ?? new Function("need", bodyOf(sourceOf(folder, file, patches)))(need);
+      loaded.get(file) ?? new Function("$import", bodyOf(sourceOf(folder, file, patches)))(need);
     loaded.set(file, exports);
     return exports;
   };
@@ -54,7 +54,7 @@ function sourceOf(folder: string, file: string, patches: readonly Patch[]): stri
   return source;
 }
 
-/** A module as a function body that gets its imports from `need` and returns its exports. */
+/** A module as a function body that gets its imports from `$import` and returns its exports. */
 function bodyOf(source: string): string {
   const known = bodies.get(source);
   if (known !== undefined) return known;
@@ -62,7 +62,7 @@ function bodyOf(source: string): string {
   const script = stripTypeScriptTypes(source)
     .replace(/^import (\{[^}]*\}|\w+) from (".*");/gm, (_, what: string, from: string) => {
       const pattern = what.startsWith("{") ? what.replaceAll(" as ", ": ") : `{default: ${what}}`;
-      return `const ${pattern} = await need(${from});`;
+      return `const ${pattern} = await $import(${from});`;
     })
     .replace(/^export +((?:async )?(?:class|const|function\*?) (\w+))/gm, (_, head, name) => {
       names.push(name);

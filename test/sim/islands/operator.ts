@@ -69,7 +69,9 @@ export class Operator {
   }
 
   leaderOf(server: Server): Server {
-    const leaders = this.#stage.matesOf(server).filter((mate) => mate.leads);
+    const leaders = this.#stage
+      .matesOf(server)
+      .filter((mate) => mate.leads && mate.disk.standing?.config);
     return leaders.length === 0 ? server : this.#stage.rng.pick(leaders);
   }
 

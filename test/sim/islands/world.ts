@@ -5,20 +5,15 @@ import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-plan.ts";
 import { audit, closeAll, comeToRest, probe } from "./aftermath.ts";
 import { Clients } from "./clients.ts";
+import { Director } from "./director.ts";
 import { makeTrouble } from "./mischief.ts";
 import { Operator } from "./operator.ts";
 import { type IslandCode, type Layout, Stage } from "./stage.ts";
 
-export interface Cast {
-  readonly stage: Stage;
-  readonly clients: Clients;
-  readonly operator: Operator;
-}
-
 /** A directed run: it replaces the random clients and troubles, and leaves the timing to chance. */
 export interface Play {
   readonly layout: Pick<Layout, "joins"> & Partial<Layout>;
-  run(cast: Cast): Promise<unknown>;
+  run(on: Director): Promise<unknown>;
 }
 
 export interface IslandsOptions {
@@ -72,7 +67,10 @@ function drawLayout(rng: Rng): Layout {
 }
 
 /** True if a majority was lost. */
-async function storm({ stage, clients, operator }: Cast, losesMajority: boolean): Promise<boolean> {
+async function storm(
+  { stage, clients, operator }: Director,
+  losesMajority: boolean,
+): Promise<boolean> {
   const nodes = stage.servers.map(({ node }) => node);
   const chaos = new Chaos({ ...stage, nodes });
   const forMs = stage.rng.pick([30_000, 60_000, 90_000]);
@@ -84,11 +82,11 @@ async function storm({ stage, clients, operator }: Cast, losesMajority: boolean)
   return hasLost;
 }
 
-async function playOut(cast: Cast, seed: number, play: Play | undefined): Promise<void> {
-  const { stage, clients, operator } = cast;
+async function playOut(director: Director, seed: number, play: Play | undefined): Promise<void> {
+  const { stage, clients, operator } = director;
   let hasLost = false;
-  if (play === undefined) hasLost = await storm(cast, seed % 8 === 7);
-  else await play.run(cast);
+  if (play === undefined) hasLost = await storm(director, seed % 8 === 7);
+  else await play.run(director);
   stage.heal();
   for (const server of stage.living) {
     if (server.join.join() !== stage.living.map(({ endpoint }) => endpoint).join())
@@ -110,15 +108,15 @@ export async function runIslandsSeed(
   const layout = play === undefined ? drawLayout(rng) : { ...forPlays, ...play.layout };
   const stage = new Stage(rng, layout, { code, trace });
   const { oracle, scheduler } = stage;
-  const cast = { stage, clients: new Clients(stage), operator: new Operator(stage) };
+  const director = new Director(stage, new Clients(stage), new Operator(stage));
   let isOver = false;
-  const playing = playOut(cast, seed, play).finally(() => {
+  const playing = playOut(director, seed, play).finally(() => {
     isOver = true;
   });
   await scheduler.run(runMsMax, () => isOver || oracle.violations.length > 0);
   if (isOver) await playing;
   else if (oracle.violations.length === 0) oracle.violate("progress", "", "the run hangs");
-  const { transfers } = cast.clients;
+  const { transfers } = director.clients;
   const counts = {
     transactions: transfers.length,
     committed: transfers.filter(({ txnId }) => oracle.outcomeOf(txnId) === "commit").length,

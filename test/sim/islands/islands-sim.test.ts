@@ -1,0 +1,19 @@
+import { expect, test } from "vitest";
+import { hunt, patchedIslands } from "./hunt.ts";
+import { islandMutants } from "./mutants.ts";
+import { runIslandsSeed } from "./world.ts";
+
+test("the same seed gives the same trace, also in a copy of the source", async () => {
+  const one = await runIslandsSeed(2);
+  const copy = await runIslandsSeed(2, { code: await patchedIslands([]) });
+  expect(copy.traceHash).toBe(one.traceHash);
+  expect(one.counts.transactions).toBeGreaterThan(5);
+});
+
+test.each(islandMutants)("found within the budget: $name", async (mutant) => {
+  const report = await hunt(mutant);
+  // A patch that only breaks the code proves nothing.
+  expect(report?.violations[0]?.property).toMatch(/^(one |nobody left|progress)/);
+  const { violations } = await runIslandsSeed(report?.seed ?? 0, { play: mutant.play });
+  expect(violations).toEqual([]);
+});

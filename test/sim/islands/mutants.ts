@@ -1,0 +1,201 @@
+/** The rules by which islands agree, each taken away. */
+import type { Patch } from "../patched-source.ts";
+import { plays } from "./plays.ts";
+import type { Play } from "./world.ts";
+
+export interface IslandMutant {
+  readonly name: string;
+  readonly bug: string;
+  /** Where it shows soonest. */
+  readonly play: Play;
+  readonly patches: readonly Patch[];
+}
+
+const [ballots, book, proposer] = ["island/ballots", "island/book", "island/proposer"];
+const [standing, handover, admission] = ["island/standing", "island/handover", "island/admission"];
+const forgetting = "island/forgetting";
+
+export const islandMutants: readonly IslandMutant[] = [
+  {
+    name: "majority",
+    bug: "one voter's word decides",
+    play: plays.unheardCommit,
+    patches: [[proposer, "majorityOf(voters)", "1"]],
+  },
+  {
+    name: "firstBallot",
+    bug: "a rollback is proposed without promises too",
+    play: plays.unheardCommit,
+    patches: [
+      [proposer, 'wanted === "commit"', "true"],
+      ["island/checked-votes", 'state !== "rollback" ||', "true ||"],
+    ],
+  },
+  {
+    name: "ownBallot",
+    bug: "a ballot is only its round",
+    play: plays.sameRound,
+    patches: [[ballots, "half() + half()", '"0".repeat(16)']],
+  },
+  {
+    name: "takeUp",
+    bug: "an attempt proposes what it wants, whatever the promises name",
+    play: plays.unheardCommit,
+    patches: [[proposer, "highest(promises)", "highest([])"]],
+  },
+  {
+    name: "keepPromise",
+    bug: "a voter accepts what is below its promise",
+    play: plays.race,
+    patches: [[ballots, "if (order < 0)", "if (order < 0 && !state)"]],
+  },
+  {
+    name: "onePlan",
+    bug: "a vote is read in one step and written in another",
+    play: plays.race,
+    patches: [
+      [
+        book,
+        "const votes: api.TxnVote[] = [];\n    for (const some",
+        `const read = (view) => ({ txnId }) => this.votes.vote(view, this.#standing(view), txnId);
+        const keep = (view) => ({ kind: "keep", answer: entries.map(read(view)) });
+        request = { ...request, seen: await this.votes.records.change(keep) };
+        const votes = []; for (const some`,
+      ],
+      [book, "this.votes.vote(plan, standing, entry.txnId)", "request.seen[known.indexOf(entry)]"],
+    ],
+  },
+  {
+    name: "ask",
+    bug: "an island rolls back what a lapsed lease has staged without asking",
+    play: plays.lapsedLease,
+    patches: [
+      ["txn/shared-txns", "this.#ask(request, options)", "this.follow(request, request.state, {})"],
+    ],
+  },
+  {
+    name: "storeId",
+    bug: "an emptied store has the id that it had before",
+    play: plays.emptiedVoter,
+    patches: [[standing, "storeId: newId, place", "storeId: place, place"]],
+  },
+  {
+    name: "place",
+    bug: "a copy of a store keeps the vote",
+    play: plays.restoredVoter,
+    patches: [[standing, "stored?.place === place", "stored !== undefined"]],
+  },
+  {
+    name: "oldCopy",
+    bug: "a copy from a time alone is alone, whatever its server's list says",
+    play: plays.oldCopy,
+    patches: [
+      [
+        standing,
+        "standing.config !== undefined || !isOnly",
+        "standing.config || !(isOnly || stored)",
+      ],
+    ],
+  },
+  {
+    name: "oneConfig",
+    bug: "a store goes on voting in epochs that it has left",
+    play: plays.staleVoters,
+    patches: [
+      [
+        standing,
+        "epoch === standing.config?.epoch && isVoting(standing)",
+        "standing.votedEpoch > 0",
+      ],
+    ],
+  },
+  {
+    name: "closeBook",
+    bug: "a voter goes on after it was read for its successors",
+    play: plays.staleVoters,
+    patches: [[book, "now : informed(now, config)", "now : now"]],
+  },
+  {
+    name: "takeBooks",
+    bug: "new voters begin with the votes of one earlier voter",
+    play: plays.commitHandedOver,
+    patches: [
+      [handover, "slice(0, majorityOf(config.voters))", "slice(0, 1)"],
+      [handover, "majorityOf(config.previous)", "1"],
+    ],
+  },
+  {
+    name: "takePromises",
+    bug: "new voters take over what was accepted, and no promises",
+    play: plays.rollbackHandedOver,
+    patches: [[ballots, "([own, handed])", "([own, { ...handed, promised: firstBallot }])"]],
+  },
+  {
+    name: "founding",
+    bug: "a first configuration counts although one of its voters has another",
+    play: plays.rivalFounders,
+    patches: [[handover, "if (failures.length > 0)", "if (false)"]],
+  },
+  {
+    name: "mark",
+    bug: "a voter takes what it has forgotten for something new",
+    play: plays.lateQuestion,
+    patches: [[book, "const known = entries.filter(", "const known = entries; entries.filter("]],
+  },
+  {
+    name: "allDone",
+    bug: "votes are forgotten while an island holds something as old",
+    play: plays.lateQuestion,
+    patches: [[forgetting, "open === 0", "true"]],
+  },
+  {
+    name: "markVote",
+    bug: "a mark counts without the voters, who know of more islands",
+    play: plays.staleForgetting,
+    patches: [[forgetting, "await proposer.acceptMark(config, mark);", ""]],
+  },
+  {
+    name: "ownVoters",
+    bug: "an island that is alone passes decisions on to whoever leads",
+    play: plays.foreignLeader,
+    patches: [
+      [
+        "txn/to-leader",
+        "if (isAlone(config))",
+        `if (leader?.isSelf === false) return { term: leader.term, leader: leader.endpoint };
+        if (isAlone(config))`,
+      ],
+      ["txn/shared-txns", "clusterId === own", "true"],
+    ],
+  },
+  {
+    name: "alone",
+    bug: "an island comes over although it has taken another in since it was invited",
+    play: plays.lateInvitation,
+    patches: [
+      [standing, "!(isAlone(standing.config) && isVoting(standing))", "false"],
+      [standing, "invitation.epoch ??", ""],
+    ],
+  },
+  {
+    name: "named",
+    bug: "an island comes over first, and is named afterwards",
+    play: plays.slowNaming,
+    patches: [
+      ["island/steward", "[...newcomers, ...returned]", "returned"],
+      [standing, "!config.islands.includes(", "false && ("],
+    ],
+  },
+  {
+    name: "outcomes",
+    bug: "what a newcomer has decided is not decided again",
+    play: plays.arrival,
+    patches: [[admission, ".map(decideAgain)", ""]],
+  },
+  {
+    name: "marks",
+    bug: "an island comes over with a transaction that is older than the marks",
+    play: plays.lateArrival,
+    patches: [[admission, "isOlder(txnId, joinsFrom)", "false"]],
+  },
+];

@@ -1,0 +1,215 @@
+/**
+ * Directed runs, for the situations that random troubles take too long to bring about. Unless a
+ * play says otherwise, every server takes itself for the leader. All end like any other run.
+ */
+import type { Outcome } from "../../../src/api/islands.ts";
+import type { Play } from "./world.ts";
+
+const three = { joins: { a: "abc", b: "abc", c: "abc" } };
+/** The fourth has no vote. */
+const four = { joins: { a: "abcd", b: "abcd", c: "abcd", d: "abcd" } };
+const newcomer = { joins: { ...three.joins, d: "d" } };
+const forgetful = { retentionSeconds: 30, forgetIntervalMs: 1_000 };
+
+function play(layout: Play["layout"], run: Play["run"]): Play {
+  return { layout, run };
+}
+
+/** A commit is decided and nobody knows; then c, which has not voted, gives its part up. */
+function unheardCommit(how: "asks" | "lapses"): Play {
+  return play(three, async (on) => {
+    await on.agreed("abc");
+    const transfer = await on.staged("ac", 2);
+    await on.decideUnheard(transfer, "commit", "ab");
+    if (how === "asks") return transfer.decide(on.at("c"), "rollback");
+    return on.clients.begin().enter(on.at("c"), "y", 0);
+  });
+}
+
+/** A commit and another server's request for a promise reach b at about the same time. */
+const race = play(three, async (on) => {
+  await on.agreed("abc");
+  const transfer = await on.staged("ac");
+  const waiting = on.hold("ac", "b", "vote");
+  on.cut("a");
+  void transfer.decide(on.at("a"), "commit");
+  const rollback = transfer.decide(on.at("c"), "rollback");
+  await on.wait(100);
+  waiting.open();
+  await rollback;
+});
+
+/** Two servers are in their first round at once; one has heard of a commit, and one has not. */
+const sameRound = play(three, async (on) => {
+  await on.agreed("abc");
+  const transfer = await on.staged("ac");
+  const apart = on.cut("a");
+  await transfer.decide(on.at("a"), "commit");
+  const proposal = on.hold("c", "b", "proposal");
+  const rollback = transfer.decide(on.at("c"), "rollback");
+  await on.wait(100);
+  apart.lift();
+  on.cut("a", "c");
+  on.hold("a", "b", "outcome");
+  void transfer.decide(on.at("a"), "rollback");
+  await on.wait(100);
+  proposal.open();
+  await rollback;
+});
+
+/** Of the two voters that have accepted a commit, one is away and the other loses its memory. */
+function lostVote(how: "emptied" | "restored"): Play {
+  return play(three, async (on) => {
+    await on.agreed("abc");
+    const backup = on.operator.backUp(on.at("b"));
+    const transfer = await on.staged("ac");
+    await on.decideUnheard(transfer, "commit", "ab");
+    if (how === "emptied") on.operator.empty(on.at("b"));
+    else on.operator.restore(on.at("b"), backup, false);
+    await on.insist(transfer, "c", "rollback");
+  });
+}
+
+/** A copy from the time when b was alone is put back, and cannot reach the others. */
+const oldCopy = play({ joins: { a: "a", b: "b" } }, async (on) => {
+  await on.agreed("b");
+  const backup = on.operator.backUp(on.at("b"));
+  on.rejoin("b", "ab");
+  await on.agreed("ab");
+  const transfer = await on.staged("a");
+  on.cut("b");
+  on.operator.restore(on.at("b"), backup, false);
+  await transfer.decide(on.at("a"), "commit");
+  await on.insist(transfer, "b", "rollback");
+});
+
+/** The new voter commits. Then a, which has missed the change, asks the earlier voters. */
+const staleVoters = play(four, async (on) => {
+  await on.agreed("abcd");
+  const transfer = await on.staged("ad");
+  on.cut("a", "d");
+  on.hold("abc", "abcd", "poll");
+  on.hold("d", "abc", "outcome");
+  await on.nameVoters("d", "d");
+  await transfer.decide(on.at("d"), "commit");
+  await transfer.decide(on.at("a"), "rollback");
+});
+
+/** An outcome is decided and nobody knows; all voters are replaced, and asked for the other one. */
+function replacedVoters(decided: Outcome, asked: Outcome): Play {
+  return play(four, async (on) => {
+    await on.agreed("abcd");
+    const transfer = await on.staged("cd");
+    await on.decideUnheard(transfer, decided, "cb");
+    on.hold("b", "acd", "vote");
+    await on.nameVoters("d", "dvw");
+    await on.insist(transfer, "d", asked);
+  });
+}
+
+/** Only a knows of a; it founds with all three, while b founds with c. */
+const rivalFounders = play({ joins: { a: "abc", b: "bc", c: "bc" } }, async (on) => {
+  on.hold("a", "b", "membership");
+  on.hold("b", "a");
+  const [founding, poll] = [on.hold("a", "bc", "book"), on.hold("b", "c", "poll")];
+  on.hold("abc", "bc", "admit");
+  await on.until(() => on.at("a").disk.standing?.config !== undefined);
+  poll.open();
+  await on.until(() => on.at("b").disk.standing?.config !== undefined);
+  founding.open();
+  await on.wait(100);
+  on.cut("b");
+  await on.wait(1_000);
+  const transfer = on.clients.begin();
+  await transfer.decide(on.at("b"), "rollback");
+  await transfer.decide(on.at("a"), "commit");
+});
+
+/** One transaction is held for long. A late question about another comes by d, which lags. */
+const lateQuestion = play({ ...four, ...forgetful, retentionSeconds: 10 }, async (on) => {
+  await on.agreed("abcd");
+  on.hold("d", "abc", "poll");
+  on.hold("abc", "d", "outcome");
+  const silent = on.hold("d", "abc");
+  const transfer = await on.staged("ab");
+  await transfer.decide(on.at("a"), "commit");
+  await on.staged("bc", 15);
+  await on.wait(35_000);
+  silent.lift();
+  await transfer.decide(on.at("d"), "rollback");
+});
+
+/** While d comes over with a young transaction, a hears nothing of it and goes on forgetting. */
+function staleForgetting(isNamingSlow: boolean): Play {
+  return play({ ...newcomer, ...forgetful }, async (on) => {
+    await on.agreed("abc");
+    on.cut("a", "d");
+    on.hold("a", "bc", "poll");
+    on.hold("bc", "a");
+    if (isNamingSlow) on.hold("bc", "bc", "next");
+    await on.staged("d");
+    on.rejoin("d", "bcd");
+    await on.wait(45_000);
+  });
+}
+
+/** A lone island commits one transaction, holds another for `heldMs`, and then joins. */
+function arrival(heldMs: number): Play {
+  return play({ ...newcomer, ...forgetful }, async (on) => {
+    await on.agreed("abc");
+    const transfer = await on.staged("d");
+    await transfer.decide(on.at("d"), "commit");
+    await on.staged("d", 50);
+    await on.wait(heldMs);
+    on.rejoin("d", "abcd");
+    await on.agreed("abcd");
+    await transfer.decide(on.at("a"), "rollback");
+  });
+}
+
+/** Before it has come over, c is asked for one outcome under another's lead, and for one alone. */
+const foreignLeader = play(
+  { joins: { a: "ab", b: "ab", c: "c" }, allLead: false, leaseMs: 3_000 },
+  async (on) => {
+    await on.agreed("ab");
+    const transfer = await on.staged("c");
+    await on.until(() => on.at("a").leads || on.at("b").leads);
+    for (const kind of ["book", "outcome"] as const) on.hold("ab", "c", kind);
+    on.holdAnswers("ab", "c", "decision");
+    on.rejoin("c", "abc");
+    await on.wait(10_000);
+    await transfer.decide(on.at("c"), "rollback");
+    on.cut("c");
+    await on.wait(10_000);
+    await transfer.decide(on.at("c"), "commit");
+  },
+);
+
+/** An invitation from a reaches b after b has taken c in. */
+const lateInvitation = play({ joins: { a: "a", b: "b", c: "c" } }, async (on) => {
+  await on.agreed("a");
+  const invitation = on.hold("a", "b", "admit");
+  on.hold("b", "a");
+  on.cut("a", "c");
+  on.rejoin("a", "ab");
+  await on.until(() => invitation.held.length > 0);
+  on.rejoin("c", "bc");
+  await on.agreed("bc");
+  invitation.open();
+  await on.wait(100);
+});
+
+export const plays = {
+  unheardCommit: unheardCommit("asks"),
+  lapsedLease: unheardCommit("lapses"),
+  emptiedVoter: lostVote("emptied"),
+  restoredVoter: lostVote("restored"),
+  commitHandedOver: replacedVoters("commit", "rollback"),
+  rollbackHandedOver: replacedVoters("rollback", "commit"),
+  staleForgetting: staleForgetting(false),
+  slowNaming: staleForgetting(true),
+  arrival: arrival(0),
+  lateArrival: arrival(40_000),
+  ...{ race, sameRound, oldCopy, staleVoters, rivalFounders },
+  ...{ lateQuestion, foreignLeader, lateInvitation },
+};
