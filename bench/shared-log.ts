@@ -11,6 +11,8 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { systemRandom } from "../src/host/random.ts";
+import { HttpLockd } from "../src/http/http-lockd.ts";
 import { createClient } from "../src/index.ts";
 import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
 import { parseStoreUrl, type S3Url } from "../src/storage/store-url.ts";
@@ -22,6 +24,7 @@ import { median } from "./support/median.ts";
 
 const [, , secondsText = "4", onlyStore, onlyPart] = process.argv;
 const seconds = Number(secondsText);
+const random = systemRandom();
 const warmUpSeconds = 4;
 const transactionCount = 30;
 const home = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
@@ -93,7 +96,7 @@ function cycles(url: string, put: number): Promise<void> {
   });
 }
 
-/** Two keys, as the library's manual shows it. */
+/** Two keys: as the library's manual shows it, and with the commit in the last update. */
 function transactions(url: string, put: number): Promise<void> {
   return withOwner(url, async (server) => {
     await using client = createClient({ endpoints: server.url });
@@ -101,11 +104,22 @@ function transactions(url: string, put: number): Promise<void> {
       client.transaction(async (tx) => {
         for (const key of await tx.acquireAll(["pair/a", "pair/b"])) await key.save({ at });
       });
-    const before = await lastFrame(server);
-    const ms = await medianOf(transactionCount, transaction);
-    const frames = ((await lastFrame(server)) - before) / transactionCount;
-    const time = `${shown(ms)} ms = ${shown(ms / put)} x a PUT`;
-    console.log(`  transaction of two keys: ${shown(frames)} frames, ${time}`);
+    const lockd = new HttpLockd({ endpoints: server.url });
+    const fourCalls = async (): Promise<void> => {
+      const terms = { owner: "bench", txnId: random.xid() };
+      const first = await lockd.acquire({ key: "pair/a", ...terms });
+      const last = await lockd.acquire({ key: "pair/b", ...terms });
+      await lockd.update(first, Buffer.from("{}"));
+      await lockd.update({ ...last, release: "commit" }, Buffer.from("{}"));
+    };
+    for (const [name, run] of Object.entries({ transaction, fourCalls })) {
+      const before = await lastFrame(server);
+      const ms = await medianOf(transactionCount, run);
+      const frames = ((await lastFrame(server)) - before) / transactionCount;
+      const time = `${shown(ms)} ms = ${shown(ms / put)} x a PUT`;
+      console.log(`  two keys, ${name}: ${shown(frames)} frames, ${time}`);
+    }
+    await lockd.close();
   });
 }
 

@@ -79,6 +79,8 @@ export interface ChangeExtras {
   readonly object?: string | undefined;
   /** Further writes for the same plan as the next record. */
   readonly also?: (view: View, next: KeyRecord) => readonly Write[];
+  /** Writes that follow in the same plan, and see what it has written so far. */
+  readonly sequel?: ((plan: View) => readonly Write[]) | undefined;
   /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */
   readonly asks?: "never" | undefined;
 }

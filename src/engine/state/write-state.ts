@@ -21,9 +21,10 @@ import {
   txnError,
 } from "../lease/lease-rules.ts";
 import { type KeyRecord, recordName, type StoredState } from "../record/key-record.ts";
+import { PlanTooLarge } from "../records/decision.ts";
 import { type CheckedMutate, checkMutate, checkUpdate } from "../requests/checked.ts";
 import { callStore } from "../store-failure.ts";
-import { type Decision, keep, refuse, type Transition } from "../transition.ts";
+import { type ChangeExtras, type Decision, keep, refuse, type Transition } from "../transition.ts";
 import { takeIn } from "./body-intake.ts";
 import { type StageStateRequest, type StateStaged, stageState } from "./stage.ts";
 
@@ -117,20 +118,28 @@ export class StateWriter {
   }
 
   /** Stages a stored state; with `release`, also commits its joint transaction if it has one. */
-  async #stage(
+  #stage(
     { claim, state, release }: StageStateRequest,
     decide: Transition<StateStaged>,
   ): Promise<StateStaged> {
     const { transactions } = this.#parts;
     const object = objectOf(state);
-    const staged = await recording(
-      this.#parts,
-      object,
-      () => transactions().joining.transact(claim, decide, { object }),
-      ({ usesBytes }) => usesBytes,
-    );
-    if (!release || staged.released) return staged;
-    return { ...staged, released: await transactions().commitStaged(claim) };
+    const written = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> => {
+      const change = transactions().joining.transact(claim, decide, { object, sequel });
+      if (sequel === undefined) return change;
+      return change.catch((error: unknown) => {
+        if (!(error instanceof PlanTooLarge)) throw error;
+        return written();
+      });
+    };
+    const staged = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> =>
+      recording(
+        this.#parts,
+        object,
+        () => written(sequel),
+        ({ usesBytes }) => usesBytes,
+      );
+    return release ? transactions().stageLast(claim, staged) : staged();
   }
 
   /** Applies the mutations and stores the result like the body of an update. */

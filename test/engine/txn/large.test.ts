@@ -30,3 +30,21 @@ test("a commit of more messages and keys than fit into one plan reaches all of t
   expect(left).toEqual([]);
   await engine.close();
 });
+
+test.each([
+  [1, true],
+  [count, false],
+])("an update that commits, beside %i other keys, is one write: %s", async (others, isOne) => {
+  const { engine, store } = testEngine();
+  const keys = Array.from({ length: others + 1 }, (_, at) => `k${at}`);
+  const leases = await Promise.all(keys.map((key) => engine.acquire({ key, owner: "w", txnId })));
+  for (const lease of leases.slice(1)) await engine.update(lease, Buffer.from("{}"));
+  const applied = store.applies;
+  const last = await engine.update({ ...leases[0], release: "commit" }, Buffer.from("{}"));
+  expect([last.released, store.applies - applied === 1]).toEqual([true, isOne]);
+  for (const key of keys) {
+    expect(await engine.status({ key })).toMatchObject({ version: 1, held: false });
+  }
+  expect((await engine.transactions.replay({ txnId })).state).toBe("commit");
+  await engine.close();
+});
