@@ -88,7 +88,7 @@ async function commits(leader: Lockd, other: Lockd): Promise<void> {
     const perSecond = kind === "local" ? localRate : await rate(islands, 4_000);
     console.log(
       `commit of two keys, ${kind}: ${ms.toFixed(1)} ms = ${(ms / localMs).toFixed(1)} x local; ` +
-        `64 clients: ${perSecond.toFixed(0)} transactions a second = ${(perSecond / localRate).toFixed(2)} x`,
+        `64 clients: ${perSecond.toFixed(0)}/s = ${(perSecond / localRate).toFixed(2)} x`,
     );
   }
 }

@@ -118,7 +118,7 @@ describe("without faults", () => {
 });
 
 describe("when the leader dies", () => {
-  test("before the commit, the next one commits, and its island follows when it is back", async () => {
+  test("before the commit, the next one commits, and its island follows later", async () => {
     const { rig, leader, other, txnId, both } = await begun();
     rig.abort(leader);
     expect(await decide(rig, other, txnId, "commit")).toBe("tc_not_leader");
@@ -177,7 +177,7 @@ describe("when an island is away", () => {
     expect(await both()).toEqual([txnId, txnId]);
   });
 
-  test("without a majority a key stays held beyond its lease, and its waiter waits quietly", async () => {
+  test("without a majority a key stays held beyond its lease, without a busy wait", async () => {
     const rig = await Islands.founded({ servers: ["a1", "b1"] });
     const txnId = rig.txnId();
     await stage(rig, "b1", txnId, { ttlSeconds: 5 });

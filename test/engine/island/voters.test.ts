@@ -242,7 +242,7 @@ describe("old transactions", () => {
   });
 });
 
-test("after the loss of a majority, what was accepted counts, and the rest is asked for", async () => {
+test("after a lost majority, what was accepted counts and the rest is asked for", async () => {
   const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
   const [accepted, unknown] = [rig.txnId(), rig.txnId()];
   await stage(rig, "c1", accepted, { key: "accepted" });
