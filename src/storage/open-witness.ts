@@ -1,5 +1,5 @@
 /** Opens a store that votes without a server. Every island writes to it, so none claims it. */
-import { failure } from "../api/errors.ts";
+import { failure, LockdError } from "../api/errors.ts";
 import type { Witness } from "../engine/ports/peers.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
@@ -26,6 +26,9 @@ export async function openWitness(
     encryption: { disabled: true },
     log: { settings: { ...settings, ...elsewhere }, catchesUp: true },
     ...(onNotice && { onNotice }),
+  }).catch((error: unknown) => {
+    if (!(error instanceof LockdError && error.code === "store_encrypted")) throw error;
+    throw failure("invalid_voters", `${url} holds encrypted data; name an empty place instead`);
   });
   try {
     return { store, url, place: votingPlace(await placeOf(url), settings) };

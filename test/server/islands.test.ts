@@ -101,6 +101,16 @@ describe("one server", () => {
     expect(await version("a")).toBe(1);
   });
 
+  test("is an island again after a restore", async (context) => {
+    const [source, target] = [await alone(context), await alone(context)];
+    await source.lockd.release(await source.stage("a", newId()));
+    const backup = await (await fetch(`${source.url}/v1/x/backup`)).bytes();
+    expect((await call(`${target.url}/v1/x/restore`, { body: backup })).status).toBe(200);
+    await target.lockd.release(await target.stage("a", newId()));
+    expect(await target.version("a")).toBe(2);
+    await until(async () => (await target.get("tc/leader")).json.leader_endpoint === self);
+  });
+
   test("answers other servers during its drain", async (context) => {
     const settings = { self, "drain-grace": "10m", "shutdown-timeout": "0s" };
     const { lockd, get, stop, stage, said } = await alone(context, settings);
@@ -233,7 +243,9 @@ describe("joining", () => {
     const sites = await IslandSites.make(context, { count: 2, ownCas: true });
     rmSync(trustFileOf(sites.site(0), sites.site(1).ca));
     const settings = { store: "mem://", "tc-fanout-timeout": "10m" };
-    const [b, a] = [await sites.start(1, settings), await sites.start(0, settings)];
+    const launch = { env: { LOCKD_TEST_TC_LEASE_TTL: "500ms" } };
+    const b = await sites.start(1, settings, launch);
+    const a = await sites.start(0, settings, launch);
     const refusal = (server: typeof a) => String(server.said("tc.peer.refused")[0]?.error);
     await until(() => expect(refusal(a)).toContain("this server does not trust that server's CA"));
     await until(() => expect(refusal(b)).toContain("that server does not trust the CA of"));

@@ -1,9 +1,11 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, test } from "vitest";
+import { openStore } from "../../src/storage/open.ts";
 import { openWitness, witnessUrl } from "../../src/storage/open-witness.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
+import { TestCa } from "../support/certificates.ts";
 
 const settings = { env: {}, awsRegion: "eu-north-1", azureKey: "c2VjcmV0" };
 
@@ -50,3 +52,12 @@ test.for(["", "?shared=true"])(
     expect([other.place, (await open()).place]).toEqual([one.place, one.place]);
   },
 );
+
+test("a store with encrypted data is no witness", async (context) => {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-witness-"));
+  context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const [url, bundle] = [`disk://${directory}/store`, `${directory}/server.pem`];
+  writeFileSync(bundle, (await (await TestCa.make()).server()).pem);
+  await (await openStore(url, { gear: "shared", encryption: { bundle } })).close();
+  await expect(openWitness(url, { settings })).rejects.toThrow("name an empty place instead");
+});
