@@ -16,9 +16,7 @@ test("with a witness, a commit outlives a leader killed before telling", async (
     }),
   );
   await sites.untilJoined();
-  const { islands } = sites.client(0);
-  const hashes = (await islands.status({})).islands.map(({ backendHash }) => ({ backendHash }));
-  await until(() => islands.nameVoters({ voters: [...hashes, { store: sites.witnessUrl }] }));
+  await sites.addWitness();
 
   const txnId = systemRandom().xid();
   for (const { directory } of servers) writeFileSync(`${directory}/${txnId}.hold`, "");

@@ -111,6 +111,18 @@ export class IslandSites {
     return lockd;
   }
 
+  /** Lets all islands and the witness vote. Only the leader does that, whichever it is. */
+  async addWitness(): Promise<void> {
+    const clients = this.sites.map((_, index) => this.client(index).islands);
+    await until(async () => {
+      const { islands = [], leaderEndpoint } = (await clients[0]?.status({})) ?? {};
+      const leader = clients[this.sites.findIndex(({ url }) => url === leaderEndpoint)];
+      const hashes = islands.map(({ backendHash }) => ({ backendHash }));
+      const voters = [...hashes, { store: this.witnessUrl }];
+      return leader !== undefined && (await leader.nameVoters({ voters }));
+    });
+  }
+
   /** Until each island reaches all others as members or voters, and knows a leader. */
   async untilJoined(): Promise<void> {
     for (const index of this.sites.keys()) {
