@@ -8,7 +8,8 @@ import { sizeFindings } from "./house-rules/size-rules.ts";
 import { readSources } from "./house-rules/source-tree.ts";
 
 const root = path.join(import.meta.dirname, "..");
-const modules = readSources(root, ["src", "test", "bench", "scripts", "examples", "devenv"]);
+const folders = ["src", "test", "bench", "scripts", "examples", "devenv", "docs/model"];
+const modules = readSources(root, folders);
 const findings = [
   ...importFindings(modules),
   ...engineFindings(modules),

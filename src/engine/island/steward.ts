@@ -240,6 +240,7 @@ export class Steward {
     // A voter that has begun knows every mark that was accepted before the newcomer was named.
     const voter = config.voters
       .flatMap((one) => directory.present(one) ?? [])
+      .filter((one) => one.config?.clusterId === config.clusterId)
       .find((one) => isVoting(one) && one.votedEpoch === config.epoch);
     if (voter === undefined) throw new Error(`no voter of epoch ${config.epoch} answers`);
     if (newcomer.votesFrom > this.#parts.standing().votesFrom) {
