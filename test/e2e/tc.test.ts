@@ -52,6 +52,11 @@ describe("two islands from a shell", () => {
       lockd txn commit -p a@eu`);
     expect(script.stdout, script.stderr).toMatch(/typo 2\ntxn_id=\w+ state=commit\n$/);
     await until(async () => {
+      const txnId = /txn_id=(\w+)/.exec(script.stdout)?.[1];
+      const { stdout } = await lockd(`txn explain ${txnId} --island us`);
+      for (const key of ["default:a@eu", "default:b@us"]) expect(stdout).toContain(key);
+    });
+    await until(async () => {
       const { code, stdout } = await lockd("describe a --all-islands");
       const parts = { eu: { version: 1 }, us: { error: "not_found" } };
       expect({ code, ...JSON.parse(stdout) }).toMatchObject({ code: 3, ...parts });

@@ -10,7 +10,7 @@ import { describeFailure } from "../output/failure-report.ts";
 import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
-import { IslandNames, type KnownBackend, shortHash } from "./island-names.ts";
+import { IslandNames, type KnownBackend } from "./island-names.ts";
 import { clusterInput, connectPeer, type ReachFlags } from "./reach.ts";
 
 export const clusterFlags = {
@@ -108,7 +108,7 @@ export async function atLeader<Result>(
         leaderNamedBy(error) !== undefined ||
         (describeFailure(error).code === "tc_unavailable" &&
           (await statusOf(connection.lockd)).leaderEndpoint === undefined);
-      if (!isSilent && !isElecting) throw withNames(error, status, names);
+      if (!isSilent && !isElecting) throw withNames(error, names);
       if (performance.now() + pollMs > endMs) throw error;
       const why = isSilent
         ? `the leader ${names.server(leader ?? "")} does not answer; waiting for it, or the next`
@@ -120,16 +120,13 @@ export async function atLeader<Result>(
   }
 }
 
-/** Servers know islands by their hashes only. */
-function withNames(error: unknown, { islands }: IslandsStatus, names: IslandNames): unknown {
+function withNames(error: unknown, names: IslandNames): unknown {
   if (!(error instanceof LockdApiError)) return error;
-  const { code } = error;
+  const { code, detail } = error;
   if (code !== "invalid_voters" && code !== "tc_voters_present") return error;
-  const detail = islands.reduce(
-    (text, { backendHash: hash }) => text.replaceAll(shortHash(hash), () => names.label(hash)),
-    error.detail,
-  );
-  return failure(code, detail, { cause: error });
+  // Only the hashes: where an island answers is worth reading.
+  const named = detail.replace(/island [\da-f]{12}\b/g, (hash) => names.inText(hash));
+  return failure(code, named, { cause: error });
 }
 
 function leaderNamedBy(error: unknown): string | undefined {

@@ -1,5 +1,6 @@
 /** From the names that people give islands to backend hashes, and back. */
 import { normalEndpoint } from "../../api/endpoints.ts";
+import { shortHash } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseEndpoints } from "../../http/endpoints.ts";
@@ -10,12 +11,8 @@ import { withoutSecrets } from "../output/plain-text.ts";
 import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
 
-/** Leading characters of a hash that are shown, and the fewest that may stand for it. */
-const hashLength = { shown: 12, least: 4 };
-
-export function shortHash(backendHash: string): string {
-  return backendHash.slice(0, hashLength.shown);
-}
+/** The fewest leading characters that may stand for a hash. */
+const prefixLengthMin = 4;
 
 export async function islandsByName(input: ConnectInput): Promise<readonly NamedIsland[]> {
   return namedIslands(await clientConfig(input), input.env);
@@ -78,9 +75,18 @@ export class IslandNames {
 
   /** `eu (https://eu:9341)`, or the endpoint alone. */
   server(endpoint: string): string {
-    const hash = this.#hashAt([endpoint]);
-    const name = (hash && this.nameOf(hash)) ?? islandAt(this.#named, endpoint)?.name;
+    const name = this.#nameAt(endpoint);
     return name === undefined ? endpoint : `${name} (${endpoint})`;
+  }
+
+  /** Puts names into a text of a server's, which knows islands by hash and endpoint only. */
+  inText(text: string): string {
+    const mention = /island ([\da-f]{12})\b(?: \(https?:[^\s)]+\))?|https?:\/\/[^\s,;)]+/g;
+    return text.replace(mention, (found, short: string | undefined) => {
+      if (short === undefined) return this.#nameAt(found) ?? found;
+      const known = this.#backends.find(({ backendHash }) => backendHash.startsWith(short));
+      return (known && this.nameOf(known.backendHash)) ?? found;
+    });
   }
 
   /**
@@ -94,7 +100,7 @@ export class IslandNames {
     const hashes = [...new Set(this.#backends.map(({ backendHash }) => backendHash))];
     if (hashes.includes(text)) return text;
     const fitting = hashes.filter((hash) => hash.startsWith(text.toLowerCase()));
-    if (text.length < hashLength.least || fitting.length === 0) return this.#hashAt(urlsOf(text));
+    if (text.length < prefixLengthMin || fitting.length === 0) return this.#hashAt(urlsOf(text));
     if (fitting.length === 1) return fitting[0];
     throw new UsageError(`several backend hashes begin with "${text}": ${fitting.join(", ")}`);
   }
@@ -113,6 +119,11 @@ export class IslandNames {
     return new UsageError(
       `"${withoutSecrets(text)}" is no name, endpoint or backend hash of an island; ${hint}`,
     );
+  }
+
+  #nameAt(endpoint: string): string | undefined {
+    const hash = this.#hashAt([endpoint]);
+    return (hash && this.nameOf(hash)) ?? islandAt(this.#named, endpoint)?.name;
   }
 
   #hashOf({ backendHash, endpoints }: NamedIsland): string | undefined {

@@ -1,5 +1,6 @@
 /** Makes a running server known to another, and follows its island into the cluster. */
 import { failure, LockdTransportError } from "../../api/errors.ts";
+import { islandTroubles } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
@@ -15,7 +16,6 @@ import {
   serverBundleFlag,
   statusOf,
 } from "./cluster-command.ts";
-import { obstacleOf } from "./cluster-output.ts";
 import { IslandNames } from "./island-names.ts";
 import { endpointInput, inputAt, serverInput } from "./reach.ts";
 
@@ -122,5 +122,7 @@ function whyNot(
   if (island?.reachable !== true) {
     return `${other} cannot ask it; each server needs a TC client bundle (lockd auth new tcclient)`;
   }
-  return obstacleOf(status, names) ?? "it is still being admitted; the servers log what for";
+  const trouble = islandTroubles(status).find(({ blocks }) => blocks);
+  if (trouble !== undefined) return names.inText(`${trouble.text}; ${trouble.fix}`);
+  return "it is not admitted yet; see tc.*.waiting in the servers' logs";
 }

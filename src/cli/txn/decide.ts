@@ -27,7 +27,7 @@ import {
   txnIdInput,
 } from "./txn-input.ts";
 import { txnLocalOf } from "./txn-locality.ts";
-import { namesText, writeOutcome } from "./txn-output.ts";
+import { namesFor, namesText, writeOutcome } from "./txn-output.ts";
 
 type Call = { readonly signal: AbortSignal; readonly correlationId: string | undefined };
 
@@ -86,11 +86,10 @@ export async function decide(
   call: Call,
   flags: FormFlags,
 ): Promise<void> {
-  const { lockd } = asked.connection;
   const result = await withRetries(() => sendDecision(asked, request, call), call.signal);
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
-  if (formOf(flags) !== "json") await noteParticipants(lockd, result, call);
+  if (formOf(flags) !== "json") await noteParticipants(asked, result, call);
   if (result.state !== request.state) throw decidedOtherwise(result);
 }
 
@@ -127,22 +126,31 @@ export function decidedOtherwise({ txnId, state }: TxnResult): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
+/** Milliseconds for a mere note: explaining asks the other islands, and one may be silent. */
+const noteMsMax = 2_000;
+
 /** Names the affected keys, or says that there were none, so that a wrong id is noticed. */
 async function noteParticipants(
-  lockd: Lockd,
+  asked: Asked,
   { txnId, state }: TxnResult,
   call: Call,
 ): Promise<void> {
-  const txn = await lockd.transactions.explain({ txnId }, call).catch(() => undefined);
+  const { transactions } = asked.connection.lockd;
+  const limited = {
+    ...call,
+    signal: AbortSignal.any([call.signal, AbortSignal.timeout(noteMsMax)]),
+  };
+  const txn = await transactions.explain({ txnId }, limited).catch(() => undefined);
   if (txn === undefined) return;
   const done = state === "commit" ? "committed" : "rolled back";
-  const { participants } = txn;
-  const isShared = txn.shared === true && !(await isLone(lockd));
-  const here = participants.filter(({ key, now }) => key !== "" && now !== "elsewhere");
-  // This island may not know what the others hold.
-  if (isShared) note(`${done} on all its islands; on this one: ${namesText(here) || "nothing"}`);
-  else if (participants.length > 0) note(`${done} and released: ${namesText(participants)}`);
-  else note(`nothing was changed under transaction ${txnId}`);
+  const { participants, islands = [] } = txn;
+  const names = await namesFor(asked, txn);
+  const keys = participants.filter(({ key }) => key !== "");
+  if (keys.length > 0) note(`${done} and released: ${namesText(keys, names)}`);
+  const behind = islands.filter((one) => one.state === "unknown" || one.state === "pending");
+  const labels = behind.map(({ backendHash }) => names?.label(backendHash) ?? backendHash);
+  if (behind.length > 0) note(plainText(`not confirmed yet by ${labels.join(", ")}`));
+  else if (participants.length === 0) note(`nothing was changed under transaction ${txnId}`);
 }
 
 /** Milliseconds before each retry, and for all attempts together. */

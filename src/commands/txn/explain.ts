@@ -3,7 +3,7 @@ import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnArgs, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
-import { explanationText } from "../../cli/txn/txn-output.ts";
+import { explanationText, namesFor } from "../../cli/txn/txn-output.ts";
 
 export default class TxnExplain extends BaseCommand {
   static override summary = "Tell the whole story of one transaction";
@@ -16,8 +16,9 @@ export default class TxnExplain extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnExplain);
     const txnId = txnIdInput(flags, args.txn, process.env);
-    const { lockd } = await this.connect();
-    const txn = await lockd.transactions.explain({ txnId }, this.call);
-    await writeResult(flags, writeMembers(txnCalls.explain.answer, txn), explanationText(txn));
+    const connection = await this.connect();
+    const txn = await connection.lockd.transactions.explain({ txnId }, this.call);
+    const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
+    await writeResult(flags, writeMembers(txnCalls.explain.answer, txn), text);
   }
 }

@@ -44,21 +44,20 @@ describe("the advice of tc list", () => {
   });
 
   it.each<[string, Partial<IslandsStatus>]>([
-    ["runs without --self", { selfEndpoint: undefined }],
+    ["runs without --self", { selfEndpoint: undefined, config: undefined }],
     ["has left", { members: [] }],
+    ["founding waits for us;", { config: undefined, awaited: ["https://us:9341"] }],
+    ["is a standby", { selfEndpoint: "", config: undefined, islands: [] }],
     [
-      "founding waits for us (https://us:9341)",
-      { config: undefined, awaited: ["https://us:9341"] },
+      "us does not answer; start it; if it is gone for good, lockd tc remove us",
+      { islands: usAway },
     ],
-    ["waits to be admitted", { config: undefined, awaited: [] }],
-    ["no answer from us, and no voter is to spare", { islands: usAway }],
     [
-      `no majority, so no transaction over islands is decided: bring back us, ${witness};`,
+      `bring back us or ${witness};`,
       { islands: usAway, witnesses: [{ store: witness, ...seen, reachable: false }] },
     ],
-    ["us is of another cluster", { islands: [island(eu), island(us, { role: "foreign" })] }],
-    ["us is still coming over", { islands: [island(eu), island(us, { role: "joining" })] }],
-    ["lockd tc vote eu us aws://", { config: { ...config, voters: voters.slice(0, 1) } }],
+    ["us belongs to another cluster", { islands: [island(eu), island(us, { role: "foreign" })] }],
+    ["lockd tc vote eu us STORE-URL", { config: { ...config, voters: voters.slice(0, 1) } }],
     ["txn list --in-doubt on us", { islands: [island(eu), island(us, { open: 1 })] }],
   ])("says %j", (text, change) => {
     expect(adviceOf({ ...healthy, ...change }, names)).toContain(text);
@@ -70,7 +69,7 @@ describe("the table of tc list", () => {
     const silent = island(us, { reachable: false, lag: 7, open: 1, inDoubt: 2 });
     const text = clusterText({ ...healthy, islands: [island(eu), silent] }, names, 91_000);
     expect(text).toContain("leader   eu (https://eu:9341), term 3\n");
-    expect(text).toContain("2 of 3 present, 2 needed");
+    expect(text).toContain("2 of 3 answer, 2 needed");
     expect(text).toMatch(/^us +voter +NO, for 1m 30s +7 +2 in doubt, 1 old transaction +ab12ef/m);
   });
 });
