@@ -67,6 +67,8 @@ describe("two islands from a shell", () => {
     const lists = await json("tc list --all-islands");
     expect(lists.eu.endpoints).toEqual([eu.url]);
     expect(lists.us.advice).toContain("has left");
+    const back = await json(`tc announce --self ${us.url} --endpoint ${us.url}`, atUs);
+    expect(back.endpoints).toContain(us.url);
   });
 
   it("go on without the only voter, once an operator has decided what is in doubt", async (context) => {

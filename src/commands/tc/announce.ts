@@ -9,6 +9,7 @@ export default class TcAnnounce extends BaseCommand {
     "who is announced.";
   static override examples = [
     "lockd tc announce --self https://us.example:9341 --endpoint https://eu.example:9341",
+    "lockd tc announce --island eu --server-bundle us.pem --json",
   ];
   static override flags = announceFlags;
 

@@ -11,7 +11,10 @@ export default class TcLeave extends BaseCommand {
     "Send it to the server that leaves, with that server's own bundle. It no longer leads or " +
     "elects, and stays out until lockd tc join or a restart. Its island and the voters stay as " +
     "they are; see lockd tc remove. Prints the members that remain.";
-  static override examples = ["lockd tc leave --endpoint https://us.example:9341"];
+  static override examples = [
+    "lockd tc leave --endpoint https://us.example:9341",
+    "lockd tc leave --island us --server-bundle us.pem",
+  ];
   static override flags = { "server-bundle": serverBundleFlag, ...clusterFlags };
 
   protected override async run(): Promise<void> {

@@ -50,8 +50,8 @@ test("--each connects to every endpoint separately, also those of an island", as
 
 test("--all-islands connects to every island and ignores --server", async () => {
   const both = [
-    ["east", "http://e:1"],
     ["west", "http://w:1,http://w:2"],
+    ["east", "http://e:1"],
   ];
   expect(await each({}, { allIslands: true })).toEqual(both);
   expect(await each({ server: "http://a:1" }, { allIslands: true })).toEqual(both);
