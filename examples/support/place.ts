@@ -36,11 +36,13 @@ export function check(holds: boolean, sentence: string): void {
   console.log(`checked: ${sentence}`);
 }
 
+type Seen<T> = T | undefined | false;
+
 /** Waits for something that other programs make true. */
-export async function until<T>(what: string, look: () => T | undefined | false): Promise<T> {
+export async function until<T>(what: string, look: () => Seen<T> | Promise<Seen<T>>): Promise<T> {
   const from = performance.now();
   for (;;) {
-    const found = look();
+    const found = await look();
     if (found !== undefined && found !== false) return found;
     if (performance.now() - from > stepMsMax) throw new Error(`waited in vain: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 20));
