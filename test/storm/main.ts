@@ -2,6 +2,7 @@
 import { parseArgs } from "node:util";
 import { setup as useOwnCaches } from "../support/caches.ts";
 import { counterStorm } from "./counter-storm.ts";
+import { islandStorm } from "./island-storm.ts";
 import { killStorm } from "./kill-storm.ts";
 import { logStorm } from "./log-storm.ts";
 import { queueStorm } from "./queue-storm.ts";
@@ -26,6 +27,7 @@ const all = {
   counter: () =>
     counterStorm({ processes: Number(values.processes), rounds: Number(values.rounds) }),
   log: () => logStorm({ rounds: Math.ceil(cycles / 10), seed: Number(values.seed), say }),
+  islands: () => islandStorm({ faults: Math.ceil(cycles / 5), seed: Number(values.seed), say }),
 };
 const storms = Object.entries(all).flatMap(([name, storm]) =>
   (values.only ?? name) === name ? [storm] : [],
