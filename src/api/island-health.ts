@@ -71,7 +71,7 @@ export function islandTroubles(status: IslandsStatus): readonly IslandTrouble[] 
   const lacksMajority = quorum.answering < quorum.needed;
   const lacksLeader = status.leaderEndpoint === undefined && hasCompany(status);
   return [
-    ...(lacksMajority ? [noMajority(quorum)] : []),
+    ...(lacksMajority ? [{ ...noMajority(quorum), ...whileCatchingUp(status, quorum) }] : []),
     ...(lacksLeader ? [noLeader] : []),
     ...status.islands.flatMap((island) => {
       const isNamed = lacksMajority && quorum.missing.includes(islandName(island));
@@ -85,7 +85,7 @@ export function islandTroubles(status: IslandsStatus): readonly IslandTrouble[] 
 }
 
 /** True if other islands or a witness belong to this store's cluster. */
-function hasCompany({ config }: IslandsStatus): boolean {
+export function hasCompany({ config }: IslandsStatus): boolean {
   if (config === undefined) return false;
   return config.islands.length > 1 || config.voters.some(({ store }) => store !== undefined);
 }
@@ -129,6 +129,18 @@ export function noMajority(quorum: Quorum): IslandTrouble {
     blocks: true,
     text: `no majority: ${quorumText(quorum)}, and it takes ${needed}`,
     fix: `bring back ${missing.join(" or ")}; if that can never be, lockd tc recover`,
+  };
+}
+
+/** Voters that answer but have not begun are not lost, and must not be recovered from. */
+function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, needed }: Quorum) {
+  const late = [...islands, ...witnesses].filter(
+    (one) => one.reachable && one.role === "catching up",
+  );
+  if (answering + late.length < needed) return undefined;
+  return {
+    text: "the voters have changed, and no majority of them is known to have begun",
+    fix: "that takes seconds; if it lasts, see tc.voters.waiting in the servers' logs",
   };
 }
 

@@ -1,6 +1,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { describe, expect, it, type TestContext } from "vitest";
-import { IslandSites } from "../support/served-islands.ts";
+import { connect } from "../../src/cli/connection/connect.ts";
+import { decideAtLeader } from "../../src/cli/txn/decide-across.ts";
+import { IslandSites, type Site } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { type Ended, Place } from "./lockd-process.ts";
 
@@ -29,6 +31,28 @@ async function operator(context: TestContext) {
 
 const failed = (code: number, text: string) => ({ code, stderr: expect.stringContaining(text) });
 
+/** What a commit falls back on when the server that it asked cannot reach the leader. */
+async function commitAtLeader({ url, directory }: Site, leader: string): Promise<void> {
+  const env = { LOCKD_CONFIG_DIR: directory };
+  const input = { flags: { server: url }, typed: new Set(["server"]), env, takesTcBundle: true };
+  const connection = await connect(input);
+  const { lockd } = connection;
+  try {
+    // Nothing is recorded under such a lease, so only the request says on which island the key is.
+    const lease = await lockd.acquire({ key: "c", owner: "me", ttlSeconds: 600 });
+    await lockd.update(lease, Buffer.from("1"));
+    const participants = [{ namespace: "default", key: "c" }];
+    const request = { txnId: lease.txnId, state: "commit", participants };
+    await until(async () => {
+      const result = await decideAtLeader({ input, connection }, leader, request, {});
+      expect(result?.state).toBe("commit");
+    });
+    await until(async () => expect((await lockd.describe({ key: "c" })).version).toBe(1));
+  } finally {
+    await lockd.close();
+  }
+}
+
 describe("two islands from a shell", () => {
   it("are joined, get a witness, and commit one transaction", async (context) => {
     const { sites, place, lockd, json } = await operator(context);
@@ -43,6 +67,8 @@ describe("two islands from a shell", () => {
     const follower = leader === eu.url ? "us" : "eu";
     const voted = await lockd(`tc vote eu ${us.url} ${sites.witnessUrl} --island ${follower}`);
     expect(voted.stdout, voted.stderr).toContain(`voters   eu, us, ${sites.witnessUrl}\n`);
+
+    await commitAtLeader(follower === "us" ? us : eu, leader);
 
     const script = await place.runScript(`
       eval "$(lockd txn begin --islands --island eu)"
@@ -71,7 +97,7 @@ describe("two islands from a shell", () => {
     expect(back.endpoints).toContain(us.url);
   });
 
-  it("go on without the only voter, once an operator has decided what is in doubt", async (context) => {
+  it("go on without the only voter, as the operator decides", async (context) => {
     const { sites, place, lockd, json } = await operator(context);
     const [eu] = await sites.startAll();
     const script = await place.runScript(`
@@ -98,7 +124,7 @@ describe("two islands from a shell", () => {
     await until(async () => expect(await described()).toMatchObject({ version: 1 }));
   });
 
-  it("lets a client of one namespace decide an id that a lone store has not heard of", async (context) => {
+  it("let a client of one namespace decide an unknown id, while alone", async (context) => {
     const { sites, place, json } = await operator(context);
     const { ca, url } = await sites.start(0, { "tc-join": "", self: "" });
     const bundle = `${place.directory}/narrow.pem`;

@@ -1,6 +1,6 @@
 /** Makes a running server known to another, and follows its island into the cluster. */
 import { failure, LockdTransportError } from "../../api/errors.ts";
-import { islandTroubles } from "../../api/island-health.ts";
+import { hasCompany, islandTroubles } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
@@ -54,23 +54,30 @@ export async function join(
 ) {
   const { lockd: own } = await connect(inputAt(input, [self]));
   try {
-    const { backendHash } = await checkedSelf(own, self);
+    const before = await checkedSelf(own, self);
+    const { backendHash } = before;
+    const theirs = await statusOf(other).catch(explainDistrust);
+    checkIsIsland(theirs, "the other server");
+    // Once announced, the servers of two clusters would elect one leader.
+    if (!isSameCluster(before, theirs) && hasCompany(before) && hasCompany(theirs)) {
+      const why = "each already has other islands or a witness, and clusters never merge";
+      throw failure("tc_not_joined", `${self} was not announced: ${why}`);
+    }
     const request = { selfEndpoint: self };
     // One that has left stays out until it hears this itself; it need not trust its own CA.
     await own.cluster.announce(request, { signal }).catch(() => {});
-    await other.cluster.announce(request, { signal }).catch(explainDistrust);
+    await other.cluster.announce(request, { signal });
     const endMs = performance.now() + waitMs;
     for (;;) {
       const [status, ours] = await Promise.all([statusOf(other), statusOf(own)]);
       const island = status.islands.find(
         (one) => one.backendHash === backendHash || one.endpoint === self,
       );
-      const isForeign = island?.role === "foreign";
-      const isOver = island?.reachable && !isForeign && island.role !== "joining";
+      const isOver = island?.reachable && island.role !== "joining" && isSameCluster(status, ours);
       const isMutual = status.members.every((one) => ours.members.includes(one));
       const isLate = performance.now() + pollMs > endMs;
       if (isOver && (isMutual || isLate)) return { status, island };
-      if (isForeign || isLate) {
+      if (isLate) {
         const why = whyNot(self, { status, ours }, await IslandNames.of(input, { status }));
         throw failure("tc_not_joined", `${self} is announced, but has not come over: ${why}`);
       }
@@ -79,6 +86,12 @@ export async function join(
   } finally {
     await own.close();
   }
+}
+
+/** A standby does not know its cluster, and is given the benefit of the doubt. */
+function isSameCluster(one: IslandsStatus, other: IslandsStatus): boolean {
+  const isUnknown = [one, other].some(({ selfEndpoint, config }) => selfEndpoint === "" && !config);
+  return isUnknown || one.config?.clusterId === other.config?.clusterId;
 }
 
 function explainDistrust(error: unknown): never {
@@ -115,8 +128,8 @@ function whyNot(
   const expected = status.selfEndpoint ? [status.selfEndpoint] : status.members;
   if (!expected.every((one) => ours.members.includes(one))) {
     return (
-      `${other} does not reach it, or is not trusted by it: run lockd tc trust add on the joining ` +
-      "side and send SIGHUP; a server that was refused tries again after a pause"
+      `${other} does not reach it, or is not trusted by it: run lockd tc trust add on the ` +
+      "joining side and send SIGHUP; a server that was refused tries again after a pause"
     );
   }
   if (island?.reachable !== true) {

@@ -185,3 +185,28 @@ test("a typed client bundle needs a server; with a chosen store it is noted", as
   expect(await isNoted({}, { LOCKD_CLIENT_BUNDLE: bundle })).toBe(false);
   expect(await isNoted({ bundle: at("server.pem") })).toBe(false);
 });
+
+test("what acquire exported for one server is not presented to another", async () => {
+  put({
+    "client.pem": user,
+    "a.pem": user,
+    "config.yaml": "client: {islands: {a: {server: a, bundle: a.pem}, b: {server: b}}}",
+    "contexts.json": JSON.stringify({ contexts: { c: { server: "c" } } }),
+  });
+  const exported = { LOCKD_CLIENT_SERVER: "a", LOCKD_CLIENT_BUNDLE: at("a.pem") };
+  expect(await used({}, exported)).toBe("a.pem");
+  for (const flags of [{ island: "b" }, { island: "c" }, { context: "c" }]) {
+    const { credentials, mode } = await connected(flags, exported);
+    expect(credentials?.source).toBe(at("client.pem"));
+    expect(mode).toMatchObject({ endpoints: flags.island ?? flags.context });
+  }
+});
+
+test("an exported bundle gives way to the TC client bundle of its own CA only", async () => {
+  const exported = { LOCKD_CLIENT_BUNDLE: at("x.pem"), LOCKD_CLIENT_ADDED: "LOCKD_CLIENT_BUNDLE" };
+  put({ "x.pem": user, "tc-client-far.pem": await (await TestCa.make()).tcClient() });
+  expect(await used(host, exported, true)).toBe("x.pem");
+  put({ "tc-client.pem": tc });
+  expect(await used(host, exported, true)).toBe("tc-client.pem");
+  expect(await used(host, { LOCKD_CLIENT_BUNDLE: at("x.pem") }, true)).toBe("x.pem");
+});

@@ -56,6 +56,10 @@ describe("the advice of tc list", () => {
       `bring back us or ${witness};`,
       { islands: usAway, witnesses: [{ store: witness, ...seen, reachable: false }] },
     ],
+    [
+      "the voters have changed",
+      { islands: [eu, us].map((hash) => island(hash, { role: "catching up" })) },
+    ],
     ["us belongs to another cluster", { islands: [island(eu), island(us, { role: "foreign" })] }],
     ["lockd tc vote eu us STORE-URL", { config: { ...config, voters: voters.slice(0, 1) } }],
     ["txn list --in-doubt on us", { islands: [island(eu), island(us, { open: 1 })] }],
