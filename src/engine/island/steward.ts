@@ -158,7 +158,13 @@ export class Steward {
   /** A founding needs all its voters, and one may have been emptied or have founded with others. */
   async #giveUpFounding(config: api.VoterConfig): Promise<boolean> {
     const { book, random, standing, log } = this.#parts;
-    if (config.epoch > 1 || !isAmong(config.voters, standing())) return false;
+    if (config.epoch > 1) return false;
+    // A store that was moved since is no voter any more, and needs proof that nobody has begun.
+    const hasRival = config.voters.some((voter) => {
+      const { clusterId } = this.#with.directory.present(voter)?.config ?? config;
+      return clusterId !== config.clusterId;
+    });
+    if (!hasRival && !isAmong(config.voters, standing())) return false;
     const fates = config.voters.map((voter) => {
       const seen = this.#with.directory.sighting(voter);
       return seen?.isReachable === true ? partInFounding(config, voter, seen.standing) : "unknown";

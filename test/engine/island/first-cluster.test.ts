@@ -95,3 +95,26 @@ test("an outcome that is on its way to an island is not sent again after its rem
   await rig.clock.advance(10_000);
   expect(sent()).toBe(1);
 });
+
+test("a store that was moved still gives up a founding that has lost to a rival", async () => {
+  const servers = ["a1", "b1", "c1"];
+  let suffix = "";
+  const rig = new Islands({
+    servers,
+    join: (name) => (name === "a1" ? servers : ["b1", "c1"]),
+    island: (name) => ({ place: name + suffix }),
+  });
+  rig.intercept = ({ from, name }) => {
+    const isPoll = name === "tc.standing";
+    if (from === "a1" ? !isPoll : isPoll) throw new Error("lost");
+  };
+  await rig.run(Promise.all(servers.map((name) => rig.start(name))));
+  await rig.until(() => configOf(rig, "a1"));
+  rig.abort("a1");
+  rig.intercept = undefined;
+  await rig.agreed();
+  suffix = ", moved";
+  await rig.run(rig.start("a1"));
+  await rig.agreed();
+  expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
+});
