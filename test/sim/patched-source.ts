@@ -64,6 +64,13 @@ function bodyOf(source: string): string {
       const pattern = what.startsWith("{") ? what.replaceAll(" as ", ": ") : `{default: ${what}}`;
       return `const ${pattern} = await $import(${from});`;
     })
+    .replace(/^export \{([^}]*)\}(?: from (".*"))?;/gm, (_, list: string, from?: string) => {
+      const owner = from === undefined ? "" : `(await $import(${from})).`;
+      for (const [, name, alias = name] of list.matchAll(/(\w+)(?: as (\w+))?/g)) {
+        names.push(`${alias}: ${owner}${name}`);
+      }
+      return "";
+    })
     .replace(/^export +((?:async )?(?:class|const|function\*?) (\w+))/gm, (_, head, name) => {
       names.push(name);
       return head;

@@ -130,6 +130,6 @@ function never(): Promise<never> {
   return new Promise(() => {});
 }
 
-function overWire<T>(fields: Fields<T>, value: T): T {
+export function overWire<T>(fields: Fields<T>, value: T): T {
   return readMembers(fields, JSON.parse(JSON.stringify(writeMembers(fields, value))));
 }

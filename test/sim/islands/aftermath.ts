@@ -139,6 +139,8 @@ export async function closeAll(stage: Stage): Promise<void> {
   const open = new Set(stage.living);
   for (const server of open) void server.close().then(() => open.delete(server));
   await stage.until(() => open.size === 0, 30_000);
+  // Closing does not wait for a witness that fails, whose read is tried a few more times.
+  await stage.scheduler.sleep(400);
   for (const { name } of open) stage.oracle.violate("progress", name, "it does not close");
   for (const { name, node } of stage.living) {
     if (node.timers > 0)

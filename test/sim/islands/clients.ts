@@ -4,7 +4,7 @@ import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
 import { Transfer } from "./transfer.ts";
 
-export const accounts = ["x", "y", "z"];
+export const accounts = ["u", "x", "y", "z"];
 
 export class Clients {
   readonly transfers: Transfer[] = [];
@@ -43,7 +43,10 @@ export class Clients {
     // Asked anew each time: an island that was alone may have come over to others.
     const anywhere = (): Server => rng.pick([home, ...this.#stage.matesOf(home)]);
     const isWhole = await this.#stageAll(transfer, home, anywhere);
-    if (rng.chance(0.15)) await scheduler.sleep(rng.between(0, 12_000));
+    for (let pauses = rng.pick([0, 0, 0, 0, 0, 0, 1, 2]); pauses > 0; pauses -= 1) {
+      await scheduler.sleep(rng.between(0, 8_000));
+      if (rng.chance(0.5)) await transfer.keepAlive();
+    }
     const afterwards = async (mostMs: number): Promise<void> => {
       await scheduler.sleep(rng.between(0, mostMs));
       if (rng.chance(0.3)) await transfer.replay(anywhere());
@@ -52,7 +55,7 @@ export class Clients {
         await transfer.decide(anywhere(), state);
       }
     };
-    const rivals = [20, 3_000, 30_000].filter(() => rng.chance(0.2)).map(afterwards);
+    const rivals = [10, 3_000, 30_000].filter(() => rng.chance(0.3)).map(afterwards);
     const state = isWhole && rng.chance(0.85) ? "commit" : "rollback";
     for (let tries = rng.pick([0, 1, 1, 2, 3, 3, 3]); tries > 0; tries -= 1) {
       const byPart = transfer.parts.length > 0 && rng.chance(0.5);

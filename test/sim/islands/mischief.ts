@@ -29,8 +29,11 @@ export async function makeTrouble(stage: Stage, operator: Operator, forMs: numbe
     }
     const isWhole = stage.servers.length === stage.living.length;
     if (!troubles.strikes("voters-named") || server.isGone) continue;
+    const name = () =>
+      operator.nameVoters(operator.leaderOf(server), drawVoters(stage, operator, server));
+    // Sometimes two operators at once.
     const change = isWhole
-      ? operator.nameVoters(operator.leaderOf(server), drawVoters(stage, operator, server))
+      ? Promise.all([name(), rng.chance(0.3) && name()])
       : operator.removeGone(server);
     naming = change.then(() => {
       naming = undefined;

@@ -11,6 +11,7 @@ export class Operator {
   readonly #stage: Stage;
   /** Until then a change that was asked for may still be proposed. */
   #busyUntilMs = 0;
+  #changes = 0;
   #places = 0;
 
   constructor(stage: Stage) {
@@ -38,7 +39,8 @@ export class Operator {
   canSpare(server: Server): boolean {
     const config = this.configOf(server);
     const mates = this.#stage.matesOf(server).filter((mate) => mate !== server);
-    if (config === undefined || this.#stage.scheduler.now < this.#busyUntilMs) return false;
+    const isBusy = this.#changes > 0 || this.#stage.scheduler.now < this.#busyUntilMs;
+    if (config === undefined || isBusy) return false;
     // Without its memory, a store goes to the largest cluster that it hears of.
     if (2 * mates.length < this.#stage.living.length) return false;
     const disks = config.voters.map((voter) => this.diskOf(voter, config));
@@ -60,8 +62,9 @@ export class Operator {
       this.#stage.witnesses.has(name) ? { store: name } : { backendHash: name },
     );
     const reply = await this.#stage.call(at, `tc vote ${voters}`, async ({ islands }) => {
-      this.#busyUntilMs = Number.POSITIVE_INFINITY;
+      this.#changes += 1;
       await islands.nameVoters({ voters: holders }).finally(() => {
+        this.#changes -= 1;
         this.#busyUntilMs = this.#stage.scheduler.now + (this.#stage.layout.hasFaults ? 3_000 : 0);
       });
     });
@@ -132,7 +135,10 @@ export class Operator {
   /** Nobody can tell a restored store about what has been forgotten since its copy was made. */
   async resolveForgotten(server: Server): Promise<void> {
     const marks = this.#stage.matesOf(server).map(({ disk }) => disk.standing?.votesFrom ?? 0);
-    for (const txnId of server.losses === 0 ? [] : server.disk.held) {
+    // Without a cluster it can ask nobody, and is not admitted with what is too old to join.
+    const { config, joinsFrom = 0 } = server.disk.standing ?? {};
+    if (config === undefined) marks.push(joinsFrom);
+    for (const txnId of server.losses === 0 && config !== undefined ? [] : server.disk.held) {
       if (!isOlder(txnId, Math.max(...marks))) continue;
       const state = this.#stage.oracle.outcomeOf(txnId) ?? "rollback";
       await this.#stage.call(server, `resolve ${txnId}`, ({ transactions }) =>

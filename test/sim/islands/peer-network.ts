@@ -6,6 +6,7 @@ import { failure, LockdApiError, LockdError } from "../../../src/api/errors.ts";
 import type { PlainOperation } from "../../../src/api/operations/operation.ts";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../../src/engine/ports/peers.ts";
+import { overWire } from "../../support/island-network.ts";
 import type { Server } from "./server.ts";
 import type { Stage } from "./stage.ts";
 
@@ -112,7 +113,7 @@ export class PeerNetwork {
     const run = async (): Promise<Reply> => {
       if (!to.isActive && operation.standby !== true) throw failure("node_passive", "starting");
       const answer = await operation.run(to.node.engine, JSON.parse(request), { caller });
-      return { answer: JSON.stringify(answer) };
+      return { answer: JSON.stringify(overWire(operation.answer, answer)) };
     };
     const failed = (error: unknown): Reply => {
       if (!(error instanceof LockdError)) this.#stage.oracle.crashed(to.name, error);
@@ -138,6 +139,9 @@ export class PeerNetwork {
     if (troubles.strikes("peer-lost")) return;
     let mostMs = troubles.strikes("peer-slow") ? 1_000 : 5;
     if (troubles.strikes("peer-late")) mostMs = lateMsMax;
+    if (message.name === this.#stage.layout.laggard && troubles.strikes("laggard")) {
+      mostMs = rng.pick([300, 2_000, 6_000]);
+    }
     scheduler.after(rng.between(0.2, mostMs), arrive);
   }
 }

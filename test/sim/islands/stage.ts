@@ -25,6 +25,8 @@ export interface Layout {
   /** Of the leader; a membership lasts three times as long. */
   readonly leaseMs: number;
   readonly allLead: boolean;
+  /** An operation whose messages are often slow. */
+  readonly laggard?: string;
   readonly hasWrongClocks: boolean;
   /** False for a play, which makes its own troubles. */
   readonly hasFaults: boolean;

@@ -98,6 +98,15 @@ export class Transfer {
     return taken !== undefined;
   }
 
+  /** Renews the leases of its keys, and with them the transaction. */
+  async keepAlive(): Promise<void> {
+    for (const part of this.parts) {
+      if (part.kind !== "entry") continue;
+      const request = { ...part.lease, ttlSeconds: this.ttlSeconds };
+      await this.#call(part.server, "keepalive", (engine) => engine.keepAlive(request));
+    }
+  }
+
   /** These three return the outcome if the answer names it. */
   decide(server: Server, state: Outcome): Promise<Outcome | undefined> {
     const { txnId } = this;

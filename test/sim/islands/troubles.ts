@@ -8,6 +8,8 @@ const usualRates = {
   "peer-slow": 0.04,
   "peer-late": 0.01,
   "peer-doubled": 0.03,
+  /** Of the one operation that the seed picks on, so that others overtake it. */
+  laggard: 0.3,
   /** One direction of one link, for a while. */
   cut: 0.08,
   /** Two groups of servers, for longer than a membership lasts. */

@@ -61,6 +61,7 @@ function drawLayout(rng: Rng): Layout {
     ...(rng.chance(0.5) ? retention : day),
     leaseMs: rng.pick([6_000, 15_000]),
     allLead: rng.chance(0.3),
+    laggard: rng.pick(["tc.vote", "tc.vote", "tc.book", "tc.standing", "tc.admit", "txn.close"]),
     hasWrongClocks: rng.chance(0.4),
     hasFaults: true,
   };
