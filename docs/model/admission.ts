@@ -54,7 +54,7 @@ export function* invite(sight: Sight, config: VoterConfig, newcomer: Standing): 
 
 function* comeOver(store: Store, invitation: Invitation): Steps {
   const { world } = store;
-  const { storeId, joinsFrom, since } = invitation;
+  const { storeId, joinsFrom, since, epoch, config } = invitation;
   const change = (next: (now: Standing) => Standing): Standing | undefined =>
     unlessRefused(() => store.change(storeId, next));
   const before = change((now) => arrived(store, now, invitation) && marked(now, { joinsFrom }));
@@ -71,7 +71,13 @@ function* comeOver(store: Store, invitation: Invitation): Steps {
   if (!hasDecided || !world.keeps("readAgain")) {
     yield world.weather.slowKind === "invitation";
     const from = store.clusterId;
-    if (change((now) => arrived(store, now, invitation))) {
+    const arrive = (now: Standing): Standing => {
+      const next = arrived(store, now, invitation);
+      const isInOrder = epoch === (now.config?.epoch ?? 0) && config.islands.includes(store.name);
+      store.invitedTo = isInOrder ? config : undefined;
+      return next;
+    };
+    if (change(arrive)) {
       world.judge.cameOver(from, store.standing);
     }
   }

@@ -19,9 +19,12 @@ export function matesOf({ world, name, clusterId }: Store): readonly Store[] {
   return world.islands.filter((one) => one.name !== name && one.clusterId === clusterId);
 }
 
-/** The last store of a cluster is spared: with it, every outcome would be gone. */
+/** One store of a cluster is spared, and no copy hides it: or else the rest found a new one. */
 function mayBeDamaged(store: Store): boolean {
-  return matesOf(store).some((one) => !one.isAway) && store.world.recoveries === 0;
+  const { stores, recoveries } = store.world;
+  const isSound = (mate: Store): boolean =>
+    !mate.isAway && stores.every((one) => one === mate || one.name !== mate.name);
+  return recoveries === 0 && matesOf(store).some(isSound);
 }
 
 function damage(store: Store, what: string): void {

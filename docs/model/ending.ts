@@ -51,7 +51,9 @@ function catchUp(home: Store): void {
 }
 
 /** `lockd txn resolve --force`, for a part that has come back from before the marks. */
-function mayBeForced({ isExcused, world, standing }: Store, txnId: string): boolean {
+function mayBeForced(home: Store, txnId: string): boolean {
+  const { world, standing } = home;
+  const isExcused = home.isExcused || world.judge.wasDropped(home);
   const mark = standing.config === undefined ? "joinsFrom" : "votesFrom";
   return isExcused && world.stores.some((one) => isOlder(txnId, one.standing[mark]));
 }

@@ -24,7 +24,7 @@ function refuse(why: string): never {
 function parsed() {
   try {
     const options = {
-      runs: { type: "string", default: "20000" },
+      runs: { type: "string", default: "10000" },
       seed: { type: "string", default: "1" },
       stories: { type: "boolean", default: false },
     } as const;

@@ -50,6 +50,8 @@ export class Store {
   isOverruled = false;
   /** It was damaged or given up, so the others may forget what it holds. */
   isExcused = false;
+  /** The configuration to which it came over, if the invitation was in order. */
+  invitedTo: api.VoterConfig | undefined;
 
   /** Names from W on are witnesses. */
   constructor(world: World, name: string) {
