@@ -29,7 +29,7 @@ export interface DecisionRequest {
    */
   readonly only?: "expired" | "decided" | undefined;
   /** Throws unless the caller may decide for the recorded participants; asked at the write. */
-  readonly permit?: ((recorded: readonly Participant[], isShared: boolean) => void) | undefined;
+  readonly permit?: Permit | undefined;
   /** What the caller says: whether the transaction may span islands. */
   readonly shared?: boolean | undefined;
   /** What its lease says, which counts only if nothing else is known. */
@@ -37,6 +37,13 @@ export interface DecisionRequest {
   /** Of a shared transaction: it is not decided here, but follows this. */
   readonly outcome?: KnownOutcome | undefined;
 }
+
+/** `isSettled`: the voters' outcome is recorded here, so that the request decides nothing. */
+export type Permit = (
+  recorded: readonly Participant[],
+  isShared: boolean,
+  isSettled?: () => boolean,
+) => void;
 
 /** The outcome of a shared transaction, and what is written in the plan that records it. */
 export type KnownOutcome = (view: View) => {

@@ -132,12 +132,13 @@ async function askIsland({ transactions, member }: IslandPart, asking: Asking): 
 }
 
 /** True if the request surely did not reach the voters. */
-function isRefusal(error: unknown): boolean {
+export function isRefusal(error: unknown): boolean {
   if (!(error instanceof LockdError) || error.outcomeUnknown) return false;
   return error instanceof LockdApiError && [400, 401, 403].includes(error.status);
 }
 
-function mayPass(error: unknown): boolean {
+/** True for failures after which a decision is asked for again. */
+export function mayPass(error: unknown): boolean {
   return isTransient(error) || (error instanceof LockdApiError && openCodes.has(error.code));
 }
 

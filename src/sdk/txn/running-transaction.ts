@@ -159,13 +159,17 @@ export class RunningTransaction implements Transaction {
       return await decideSurely({ ...asking, transactions: client.lockd.transactions, request });
     }
     const parts = this.#parts.flatMap((part) => {
-      const { transactions } = part.client.lockd;
       const { member } = part;
-      return member ? [{ transactions, member, participants: part.participants() }] : [];
+      if (member === undefined) return [];
+      return [{ transactions: part.decision(state), member, participants: part.participants() }];
     });
     // No island was admitted, so none has heard of the transaction.
     if (parts.length === 0) return state;
-    return await decideOverIslands({ ...asking, txnId, state, parts });
+    const outcome = await decideOverIslands({ ...asking, txnId, state, parts });
+    if (parts.some(({ transactions }) => transactions.wasRefused)) {
+      await this.#each((part) => part.releaseAll(outcome === "rollback" || undefined));
+    }
+    return outcome;
   }
 }
 

@@ -1,19 +1,24 @@
 import type { CarrierCall } from "../../api/carrier-call.ts";
 import {
+  ForbiddenError,
   failure,
   LockdApiError,
   LockdConfigError,
   type LockdError,
   SessionClosedError,
 } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import type { MessageAddress } from "../../api/queues.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
+import { withNewestTag } from "../queue/queue-terms.ts";
 import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
 import type { BodyInput, Call, CallOptions } from "../types.ts";
+import type { HolderStep } from "./holder-decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** Milliseconds. Default lease time of a transaction's keys, and its default deadline. */
@@ -138,6 +143,16 @@ export class TransactionMessages {
     return sent === undefined ? held : [...held, sent];
   }
 
+  /** The acks or nacks of the deliveries, any of which decides the transaction. */
+  settlings(state: Outcome): readonly HolderStep[] {
+    const { queues } = this.#client.lockd;
+    const settle = state === "commit" ? "ack" : "nack";
+    return this.#held.map(
+      (message) => (call) =>
+        withNewestTag<MessageAddress, unknown>(message.address(), (to) => queues[settle](to, call)),
+    );
+  }
+
   /** Await this before deciding: a renewal after the decision would reopen the transaction. */
   async beforeDecision(): Promise<void> {
     this.#isOver = true;
@@ -259,7 +274,11 @@ export class TransactionMessages {
       timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
     });
     const request = { txnId, state: "pending", expiresAtUnix, txnLocal: admit === undefined };
-    const { state } = await lockd.transactions.decide(request, call);
+    const { state } = await lockd.transactions.decide(request, call).catch((error: unknown) => {
+      // Without the right to coordinate, the transaction's leases keep it open on all islands.
+      if (admit && error instanceof ForbiddenError) return request;
+      throw error;
+    });
     if (state === "pending") return heldSince(sentAt, keptMs);
     throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
   }

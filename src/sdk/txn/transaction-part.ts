@@ -1,5 +1,6 @@
 import type { CarrierCall } from "../../api/carrier-call.ts";
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { acquireLease } from "../acquire.ts";
@@ -8,6 +9,7 @@ import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
 import type { CallOptions, UpdateResult } from "../types.ts";
+import { HolderDecision } from "./holder-decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
@@ -101,6 +103,19 @@ export class TransactionPart implements TransactionCalls {
   participants(): readonly KeyAddress[] {
     const keys = [...this.#granted.values(), ...this.#unheard.values()].map(participantOf);
     return [...keys, ...this.messages.participants()];
+  }
+
+  /** How this island is asked for `state`, whatever our certificate may do there. */
+  decision(state: Outcome): HolderDecision {
+    const { lockd } = this.client;
+    const rollback = state === "rollback" || undefined;
+    const releases = [...this.#granted.values()]
+      .filter(({ lease }) => rollback || lease.dirty)
+      .map(({ lease }) => ({ ...lease.address(), rollback }))
+      .map((request) => (call: CarrierCall) => lockd.release(request, call));
+    const steps = [...this.messages.settlings(state), ...releases];
+    const participants = this.participants();
+    return new HolderDecision({ transactions: lockd.transactions, participants, steps });
   }
 
   /** As `#release`, for all keys. */

@@ -2,8 +2,10 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
 import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
+import { permissionsFor } from "../../../src/api/operations/operation.ts";
+import { txnCalls } from "../../../src/api/operations/transactions.ts";
 import type { DecideRequest } from "../../../src/api/transactions.ts";
-import { untilAborted } from "../../../src/host/pause.ts";
+import { pause, untilAborted } from "../../../src/host/pause.ts";
 import { clientOver } from "../../../src/sdk/client.ts";
 import type { Transaction } from "../../../src/sdk/txn/txn-types.ts";
 import type { LockdClient } from "../../../src/sdk/types.ts";
@@ -150,26 +152,15 @@ describe("the commit", () => {
     expect([await centsAt(here), runs.count]).toEqual([-5, 1]);
   });
 
-  test("says that the outcome is unknown when no answer comes, and nothing runs again", async () => {
+  test("has an unknown outcome when no answer comes, and nothing runs again", async () => {
     const { rig, here, there, runs, transfer } = await founded();
     here.decide = (request) => here.real(request).then(() => Promise.reject(lostAnswer()));
-    there.decide = () => Promise.reject(apiErrorOf("tc_forbidden", "not trusted"));
+    there.decide = () => Promise.reject(apiErrorOf("unauthorized", "who", { status: 401 }));
     await expect(rig.run(transfer())).rejects.toMatchObject({
       outcomeUnknown: true,
       message: expect.stringContaining("txn.replay"),
     });
     expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 1]);
-  });
-
-  test("that every island refuses leaves nothing staged", async () => {
-    const { rig, here, there, runs, transfer } = await founded();
-    for (const site of [here, there]) {
-      site.decide = () => Promise.reject(apiErrorOf("tc_forbidden", "not trusted"));
-    }
-    const refused = { code: "tc_forbidden", outcomeUnknown: false };
-    await expect(rig.run(transfer())).rejects.toMatchObject(refused);
-    expect([await centsAt(there), runs.count]).toEqual([0, 1]);
-    await there.client.acquire({ ...owner, key: "account", ttlMs: 1_000 });
   });
 
   test("that meets a rollback runs the function again", async () => {
@@ -184,6 +175,93 @@ describe("the commit", () => {
     here.decide = (request) => emptied.transactions.decide(request);
     await rig.run(transfer());
     expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
+  });
+});
+
+describe("a certificate that may not coordinate", () => {
+  const caller: LockdCall["caller"] = {
+    identity: "CN=user",
+    nodeId: undefined,
+    require: (needed) => {
+      if (needed.some((one) => "role" in one)) throw failure("tc_forbidden", "not trusted");
+    },
+  };
+
+  async function ordinary() {
+    const made = await founded({ servers: ["a1", "b1", "c1"] });
+    const { rig, here, there, leader, other } = made;
+    const decideAt =
+      (name: string): Decide =>
+      async (request) => {
+        if (!rig.running.includes(name)) throw new LockdTransportError("transport", "refused");
+        caller?.require(permissionsFor(txnCalls.decide, request));
+        return await rig.engine(name).transactions.decide(request, { caller });
+      };
+    [here.decide, there.decide] = [decideAt(leader), decideAt(other)];
+    return made;
+  }
+
+  test("commits by a release, also when the leader is killed", async () => {
+    const { rig, leader, here, there, transfer } = await ordinary();
+    await rig.run(transfer((tx) => tx.on(there.client).acquire("rates")));
+    expect([await centsAt(here), await centsAt(there)]).toEqual([-5, 5]);
+    await there.client.acquire({ ...owner, key: "rates", ttlMs: 1_000 });
+    await rig.run(transfer(() => rig.abort(leader)));
+    expect(await centsAt(there)).toBe(10);
+  });
+
+  test.each([true, false])("settles a message, however long it takes: %s", async (commits) => {
+    const { rig, here, there } = await ordinary();
+    await there.client.enqueue("in", "1");
+    const work = async (tx: Transaction) => {
+      await tx.on(there.client).dequeueWithState("in");
+      await tx.enqueue("out", "2");
+      await pause(rig.clock, 7_000, undefined);
+      if (!commits) throw new Error("no");
+    };
+    const done = rig.run(here.client.transaction(work, { islands: true, ttlMs: 3_000 }));
+    await (commits ? done : expect(done).rejects.toThrow(/^no$/));
+    await rig.clock.advance(1_000);
+    expect((await here.client.dequeue("out", owner)) !== null).toBe(commits);
+    expect((await there.client.dequeue("in", owner)) === null).toBe(commits);
+  });
+
+  test("learns of a rollback that its release no longer reports", async () => {
+    const { rig, here, there, runs, transfer } = await ordinary();
+    const overtake = async ({ txnId, attempt }: Transaction) => {
+      if (attempt > 1) return;
+      await here.real({ txnId, state: "rollback" });
+      // The key remembers only its last few lost leases.
+      for (let count = 0; count < 5; count += 1) {
+        const ids = { txnId: rig.txnId(), txnLocal: true };
+        const lease = await here.client.acquire({ ...owner, ...ids, key: "account", ttlMs: 9_000 });
+        await lease.save({ cents: 99 });
+        await here.real({ ...ids, state: "rollback" });
+      }
+    };
+    await rig.run(transfer(overtake));
+    expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 2]);
+  });
+
+  test("is told what it needs when it only enqueues", async () => {
+    const { rig, here } = await ordinary();
+    const done = here.client.transaction((tx) => tx.enqueue("out", "1"), { islands: true });
+    await expect(rig.run(done)).rejects.toThrow("needs a TC client bundle");
+  });
+
+  test("may ask for an outcome only once it stands, and of this island alone", async () => {
+    const { rig, other, there, transfer } = await ordinary();
+    const asked = { txnId: "", state: "commit" };
+    await rig.run(
+      transfer(async ({ txnId }) => {
+        asked.txnId = txnId;
+        await expect(there.decide(asked)).rejects.toMatchObject({ code: "tc_forbidden" });
+      }),
+    );
+    expect(await rig.run(there.decide(asked))).toMatchObject({ state: "commit" });
+    const participants = [{ namespace: "default", key: "k", backendHash: `not-${other}` }];
+    const naming = there.decide({ ...asked, participants });
+    await expect(naming).rejects.toMatchObject({ code: "tc_forbidden" });
   });
 });
 
