@@ -146,7 +146,8 @@ export class Directory {
   #original(same: readonly Sighted[]): readonly Sighted[] {
     const voters = this.#parts.standing().config?.voters ?? [];
     const own = same.find(({ endpoint }) => endpoint === this.#parts.node.self);
-    const one = own ?? same.find((island) => isAmong(voters, island)) ?? same[0];
+    const voter = same.find((island) => isAmong(voters, island));
+    const one = own ?? voter ?? same.find(({ config }) => config !== undefined) ?? same[0];
     if (one === undefined || same.length === 1) return same;
     if (same.some(({ storeId }) => storeId !== one.storeId)) {
       const endpoints = same.map(({ endpoint }) => endpoint).join(" ");
