@@ -42,6 +42,9 @@ export interface TransactionParts {
   readonly directory: string;
 }
 
+/** With `coordinator`, that client decides in place of our own. */
+type IslandTerms = DecisionTerms & { readonly coordinator?: Lockd };
+
 type Held = LeaseAddress & OnIsland;
 
 /** The leases and messages that the command works under, and the limits of the decision. */
@@ -228,7 +231,7 @@ export class CommandTransaction {
     }
   }
 
-  async #decideOver(islands: TxnIslands, state: Outcome, terms: DecisionTerms): Promise<TxnState> {
+  async #decideOver(islands: TxnIslands, state: Outcome, terms: IslandTerms): Promise<TxnState> {
     const { leases = [], correlationId } = terms;
     const parts = await Promise.all(
       this.#places(leases).map((place) => this.#partOn(islands, place, terms)),
@@ -247,7 +250,7 @@ export class CommandTransaction {
       return outcome;
     } catch (error) {
       if (state === "commit" && error instanceof ForbiddenError) {
-        return await this.#commitUnchanged(leases, error);
+        return await this.#commitUnchanged(islands, terms, error);
       }
       this.#mayBeCommitted ||= state === "commit";
       if (state === "commit" || !wasRefused()) throw error;
@@ -260,7 +263,7 @@ export class CommandTransaction {
     }
   }
 
-  async #partOn(islands: TxnIslands, place: OnIsland, terms: DecisionTerms) {
+  async #partOn(islands: TxnIslands, place: OnIsland, terms: IslandTerms) {
     const { leases = [], messages = [] } = terms;
     const { member } = islands.home;
     const hashOf = ({ island }: OnIsland): string => (island ?? member).backendHash;
@@ -268,7 +271,7 @@ export class CommandTransaction {
     const isHome = backendHash === member.backendHash;
     const keys = [...this.keys.keys, ...leases].filter((key) => hashOf(key) === backendHash);
     const holding = {
-      lockd: await this.#lockdOf(place),
+      lockd: (isHome ? terms.coordinator : undefined) ?? (await this.#lockdOf(place)),
       keys,
       ack: isHome ? terms.ack : undefined,
     };
@@ -280,17 +283,24 @@ export class CommandTransaction {
   }
 
   /** We may not decide, and hold no changed key whose release would. @throws if that matters */
-  async #commitUnchanged(leases: readonly Held[], refusal: ForbiddenError): Promise<TxnState> {
+  async #commitUnchanged(
+    islands: TxnIslands,
+    terms: IslandTerms,
+    refusal: Error,
+  ): Promise<TxnState> {
+    const { leases = [] } = terms;
     const recorded = await this.recorded(leases);
     if (recorded === undefined && !this.keys.hasMessages) {
       await this.#release(leases, false);
       return "commit";
     }
+    const coordinator = terms.coordinator === undefined ? await islands.coordinator() : undefined;
+    if (coordinator) return await this.#decideOver(islands, "commit", { ...terms, coordinator });
     await this.#release(leases, true).catch(() => {});
     if (recorded === "commit" || recorded === "rollback") return recorded;
     const detail =
       "over islands this certificate commits only by releasing a key that it can read and has " +
-      "changed; change one, or have the islands trust its CA for coordinating";
+      "changed; change one, or provide a TC client bundle (client.islands.NAME.tc-bundle)";
     throw failure("tc_forbidden", detail, { cause: refusal });
   }
 }

@@ -5,14 +5,14 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
-import { failure, LockdError } from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { closeTimeoutMsDefault } from "../../host/common-options.ts";
 import { islandsCommitMsMax } from "../../sdk/txn/own-txn.ts";
 import type { ConnectInput, Connection, Mode } from "../connection/connect.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
-import { UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
 import { CommandTransaction } from "./command-transaction.ts";
 import { killAt, type LeaseSet, type LeaseTiming, RunClock, takeLeases, termAt } from "./leases.ts";
@@ -245,7 +245,11 @@ async function commit(run: EndedRun, supervised: Supervised, ended: string): Pro
     if (state === "rollback" && transaction.keys.rolledBack) return exitCode;
     // A recorded commit whose answer was merely lost is a success.
     if (state !== "commit" || !error.outcomeUnknown) {
-      run.say(`${ended}, but ${outcomeText(transaction, state)}: ${error.message}`);
+      const isRefused = !transaction.txnLocal && error instanceof ForbiddenError;
+      const outcome = outcomeText(transaction, state ?? (isRefused ? "rollback" : undefined));
+      // Over islands, the error itself would only repeat that the outcome is unknown.
+      const isRepeat = !transaction.txnLocal && error.outcomeUnknown && error.cause !== undefined;
+      run.say(`${ended}, but ${outcome}: ${isRepeat ? reasonOf(error.cause) : error.message}`);
       const code = exitCodeOf(error);
       return code === exitCodes.error ? exitCodes.unavailable : code;
     }

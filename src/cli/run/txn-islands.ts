@@ -20,6 +20,7 @@ export class TxnIslands {
   /** By backend hash. */
   readonly #reached = new Map<string, Promise<Lockd>>();
   readonly #opened: Connection[] = [];
+  #coordinator: Promise<Lockd | undefined> | undefined;
   #home: TxnIsland | undefined;
 
   /** `own` is the command's connection, which stays its to close. */
@@ -60,6 +61,24 @@ export class TxnIslands {
     const reached = this.#reached.get(place.backendHash) ?? this.#connect(place);
     this.#reached.set(place.backendHash, reached);
     return reached;
+  }
+
+  /**
+   * The own island with a TC client bundle, as `lockd txn commit` would find it; if there is one.
+   */
+  coordinator(): Promise<Lockd | undefined> {
+    this.#coordinator ??= connect({
+      ...this.#input,
+      takesTcBundle: true,
+      needsTcBundle: true,
+    }).then(
+      (connection) => {
+        this.#opened.push(connection);
+        return connection.credentials === undefined ? undefined : connection.lockd;
+      },
+      () => undefined,
+    );
+    return this.#coordinator;
   }
 
   async close(): Promise<void> {

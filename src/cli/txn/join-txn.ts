@@ -1,4 +1,4 @@
-/** What a command checks before it adds a key or a message to a transaction that it did not begin. */
+/** What a command checks before it adds a key or a message to another's transaction. */
 import { LockdConfigError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Connection, Mode } from "../connection/connect.ts";
