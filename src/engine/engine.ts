@@ -120,6 +120,7 @@ export class Engine implements api.ServedLockd {
       resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
       erased: (name, last) => {
         this.#leases.made?.erased(name);
+        this.#leased.made?.note(name, last, { lease: undefined });
         if (last !== undefined) discard(referencedObjects(last));
       },
     });

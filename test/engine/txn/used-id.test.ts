@@ -115,3 +115,11 @@ test("a repeated acquire gets the same lease with the same new id", async () => 
   expect(again).toMatchObject({ leaseId: first.leaseId, txnId: first.txnId, replayed: true });
   expect(first.txnId).not.toBe(txnId);
 });
+
+test("the lease of a state that went with its message does not keep the id in use", async () => {
+  const { engine } = testEngine();
+  await engine.queues.enqueue({ queue: "in" }, Buffer.from("x"));
+  await engine.queues.dequeue({ queue: "in", owner: "w", txnId, withState: true });
+  await engine.transactions.decide({ txnId, state: "commit" });
+  expect((await engine.acquire({ key: "a", owner: "w", txnId })).txnId).not.toBe(txnId);
+});
