@@ -128,10 +128,12 @@ export abstract class BaseCommand {
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 
-  /** Connects to the store or server that the flags select; closed when the command ends. */
+  /** Connects to the store or server that the flags select; closed at the next, or at the end. */
   protected async connect(input: ConnectInput = this.input): Promise<Connection> {
     const takesTcBundle = input.takesTcBundle ?? this.context.id.startsWith("txn:");
-    this.#connection = await connect({ ...input, takesTcBundle });
+    const connection = await connect({ ...input, takesTcBundle });
+    await this.#connection?.lockd.close();
+    this.#connection = connection;
     if (excluding.has(this.context.id)) await noteUnreliable(this.#connection.mode);
     return this.#connection;
   }
@@ -144,8 +146,6 @@ export abstract class BaseCommand {
     if (!this.input.typed.has("all-islands")) return await part();
     const { runOnAllIslands } = await import("./connection/all-islands.ts");
     await runOnAllIslands(this.input, form, async (input) => {
-      await this.#connection?.lockd.close();
-      this.#connection = undefined;
       this.input = input;
       await part();
     });

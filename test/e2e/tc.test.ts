@@ -71,6 +71,7 @@ describe("two islands from a shell", () => {
     await commitAtLeader(follower === "us" ? us : eu, leader);
 
     const script = await place.runScript(`
+      export LOCKD_CLIENT_RETRIES=30
       eval "$(lockd txn begin --islands --island eu)"
       eval "$(lockd acquire a --island eu --ttl 10m)"; echo 1 | lockd update
       eval "$(lockd acquire b --island us --ttl 10m)"; echo 2 | lockd update
@@ -101,6 +102,7 @@ describe("two islands from a shell", () => {
     const { sites, place, lockd, json } = await operator(context);
     const [eu] = await sites.startAll();
     const script = await place.runScript(`
+      export LOCKD_CLIENT_RETRIES=30
       eval "$(lockd txn begin --islands)"; echo $LOCKD_CLIENT_TXN_ID
       eval "$(lockd acquire a --island us --ttl 10m)"; echo 1 | lockd update >/dev/null
       eval "$(lockd txn begin --islands)"; echo $LOCKD_CLIENT_TXN_ID

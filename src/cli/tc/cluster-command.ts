@@ -11,7 +11,7 @@ import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { IslandNames, type KnownBackend } from "./island-names.ts";
-import { clusterInput, connectPeer, type ReachFlags } from "./reach.ts";
+import { clusterInput, connectPeer, inputAt, type ReachFlags } from "./reach.ts";
 
 export const clusterFlags = {
   endpoint: Flags.string({
@@ -50,9 +50,16 @@ export interface ClusterView {
 export abstract class ClusterCommand extends BaseCommand {
   protected async view(flags: ReachFlags, { withRegistry = false } = {}): Promise<ClusterView> {
     const input = await clusterInput(this.input, flags);
-    const connection = await this.connect(input);
+    let connection = await this.connect(input);
+    let status = await statusOf(connection.lockd);
+    const { leaderEndpoint: leader, selfEndpoint, islands } = status;
+    if (selfEndpoint === "" && islands.length === 0 && leader !== undefined) {
+      if (!input.typed.has("json")) note(plainText(`note: that is a standby; asking ${leader}`));
+      const { credentials } = connection;
+      connection = await this.connect({ ...inputAt(input, [leader]), credentials });
+      status = await statusOf(connection.lockd);
+    }
     const { lockd, mode } = connection;
-    const status = await statusOf(lockd);
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
     const asked = mode.kind === "server" ? mode.endpoints : undefined;
     const names = await IslandNames.of(input, { status, asked, others: backends });
@@ -76,21 +83,28 @@ export async function statusOf(lockd: Lockd): Promise<IslandsStatus> {
   }
 }
 
-/** @throws tc_unavailable for a server that takes no part in any cluster */
+/** @throws tc_not_configured for a server that takes no part in any cluster */
 export function checkIsIsland({ selfEndpoint }: IslandsStatus, who = "this server"): void {
   if (selfEndpoint !== undefined) return;
   throw failure("tc_not_configured", `${who} runs without --self, and belongs to no cluster`);
+}
+
+/** Rethrows; a server without `--self` says `tc_unavailable` too, though no retry will help. */
+export async function explainUnavailable(lockd: Lockd, error: unknown): Promise<never> {
+  const isUnavailable = describeFailure(error).code === "tc_unavailable";
+  const status = isUnavailable ? await statusOf(lockd).catch(() => undefined) : undefined;
+  if (status !== undefined) checkIsIsland(status);
+  throw error;
 }
 
 export const pollMs = 250;
 
 /** Does `change` at the leader, and waits while there is none or it does not answer. */
 export async function atLeader<Result>(
-  { input, connection, status, names }: ClusterView,
+  { input, connection, names }: ClusterView,
   { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal },
   change: (lockd: Lockd) => Promise<Result>,
 ): Promise<Result> {
-  checkIsIsland(status);
   const endMs = performance.now() + waitMs;
   let noted = "";
   for (;;) {

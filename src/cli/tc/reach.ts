@@ -1,7 +1,8 @@
 /** How commands reach the servers of a cluster, the leader among them. */
 import type { Credentials } from "../../api/credentials.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
-import { alsoTrusting, readCredentials } from "../../security/client-credentials.ts";
+import { readBundleFile } from "../../security/bundle-file.ts";
+import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
 import {
@@ -89,7 +90,7 @@ export async function serverInput(given: ConnectInput, flags: ReachFlags): Promi
   const input = await clusterInput(given, flags);
   if (input.flags["disable-mtls"] === true) return input;
   const file = (await serverPlaces(input.flags, input.env)).bundle(flags["server-bundle"]);
-  return { ...input, credentials: readCredentials(file) };
+  return { ...input, credentials: credentialsIn(readBundleFile(file, "server"), file) };
 }
 
 /**

@@ -5,7 +5,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
 import { isoTime, plainLines } from "../../cli/output/plain-text.ts";
-import { clusterFlags } from "../../cli/tc/cluster-command.ts";
+import { clusterFlags, explainUnavailable } from "../../cli/tc/cluster-command.ts";
 import { clusterInput } from "../../cli/tc/reach.ts";
 
 export default class TcLeader extends BaseCommand {
@@ -23,7 +23,9 @@ export default class TcLeader extends BaseCommand {
     const { flags } = await this.parse(TcLeader);
     await this.onIslands(formOf(flags), async () => {
       const { lockd } = await this.connect(await clusterInput(this.input, flags));
-      const leader = await lockd.cluster.leader({}, this.call);
+      const leader = await lockd.cluster
+        .leader({}, this.call)
+        .catch((error: unknown) => explainUnavailable(lockd, error));
       if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
       const json = writeMembers(clusterCalls.leader.answer, leader);
       const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };

@@ -1,7 +1,12 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { formOf, note } from "../../cli/output/output.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
-import { clusterFlags, serverBundleFlag, statusOf } from "../../cli/tc/cluster-command.ts";
+import {
+  clusterFlags,
+  explainUnavailable,
+  serverBundleFlag,
+  statusOf,
+} from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { serverInput } from "../../cli/tc/reach.ts";
 
@@ -21,7 +26,9 @@ export default class TcLeave extends BaseCommand {
     const { flags } = await this.parse(TcLeave);
     const { lockd } = await this.connect(await serverInput(this.input, flags));
     // It may have to tell the others several times.
-    const { endpoints } = await lockd.cluster.leave({}, { ...this.call, timeoutMs: 60_000 });
+    const { endpoints } = await lockd.cluster
+      .leave({}, { ...this.call, timeoutMs: 60_000 })
+      .catch((error: unknown) => explainUnavailable(lockd, error));
     await writeEndpoints(flags, endpoints);
     const { selfEndpoint: asked } = await statusOf(lockd).catch(() => ({ selfEndpoint: "" }));
     if (!asked) return;

@@ -3,7 +3,13 @@ import type { TxnOutcome } from "../../api/islands.ts";
 import { Flags } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
-import { atLeader, ClusterCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
+import {
+  atLeader,
+  ClusterCommand,
+  checkIsIsland,
+  leaderFlags,
+  yesFlag,
+} from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../cli/tc/recover.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
@@ -34,6 +40,7 @@ export default class TcRecover extends ClusterCommand {
     const waitMs = parseTimeLimit(flags.wait, "--wait");
     const choices = choicesInput(flags);
     const view = await this.view(flags);
+    checkIsIsland(view.status);
     await confirm(recoverQuestion(view), flags.yes);
     const call = this.interruptibleCall();
     const outcomes: TxnOutcome[] = [];

@@ -1,7 +1,13 @@
 import { Args } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
-import { atLeader, ClusterCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
+import {
+  atLeader,
+  ClusterCommand,
+  checkIsIsland,
+  leaderFlags,
+  yesFlag,
+} from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
 
@@ -28,6 +34,7 @@ export default class TcRemove extends ClusterCommand {
     const { flags, args } = await this.parse(TcRemove);
     const waitMs = parseTimeLimit(flags.wait, "--wait");
     const view = await this.view(flags, { withRegistry: true });
+    checkIsIsland(view.status);
     const backendHash = await view.names.hashOf(args.member, this.input);
     const label = plainText(view.names.label(backendHash));
     await confirm(`Give up ${label} for good? It will be told no more outcomes.`, flags.yes);

@@ -1,6 +1,11 @@
 import { expandStoreUrl } from "../../cli/connection/config-file.ts";
 import { Args } from "../../cli/flags.ts";
-import { atLeader, ClusterCommand, leaderFlags } from "../../cli/tc/cluster-command.ts";
+import {
+  atLeader,
+  ClusterCommand,
+  checkIsIsland,
+  leaderFlags,
+} from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
@@ -35,6 +40,7 @@ export default class TcVote extends ClusterCommand {
       throw new UsageError(`${argv.length} voters are named, and it takes an odd number; ${way}`);
     }
     const view = await this.view(flags);
+    checkIsIsland(view.status);
     const voters: { backendHash?: string; store?: string }[] = [];
     for (const text of argv) {
       const isWitness = /^(?!https?:)[a-z0-9]+:\/\//i.test(text);
