@@ -98,8 +98,9 @@ export class Steward {
     const hasAllBegun = config?.voters.every((voter) => this.#hasBegun(voter, config));
     const urls = new Set(witnesses.flatMap(({ store }) => store ?? []));
     // A witness is asked seldom, since each request is paid for. But it may be the only one left
-    // that knows of newer voters.
-    const isNeeded = isDue || !hasAllBegun || this.#isOutdated;
+    // that knows of newer voters, and while a voter is away, people must see if it answers.
+    const isOneAway = config?.voters.some((voter) => directory.present(voter) === undefined);
+    const isNeeded = isDue || !hasAllBegun || isOneAway || this.#isOutdated;
     this.#isOutdated = false;
     const wanted = hasAllBegun ? config?.voters.flatMap(({ store }) => store ?? []) : [...urls];
     if (isNeeded)

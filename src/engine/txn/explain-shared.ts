@@ -48,7 +48,8 @@ export function explainShared(inquiry: Inquiry): api.TxnExplanation {
           { outcome: outcome ?? state, isSure: outcome !== undefined },
           participants,
         );
-  const count = counted(participants.length, "participant");
+  const atLeast = islands.some((one) => one.failure !== undefined) ? "at least " : "";
+  const count = atLeast + counted(participants.length, "participant");
   const story = [
     ...(createdAtUnix === undefined ? [] : [`began at ${time(createdAtUnix)} and has ${count}`]),
     ...islands.map((answer) => islandSentence(answer, status)),

@@ -80,7 +80,13 @@ function holderLines({ state, glyphs }: Drawing, status: IslandsStatus, nowMs: n
     { title: "ANSWERS", width: 11, from: 52, cell: answers },
     { title: "EPOCH", width: 5, from: 76, ...number, cell: ({ epoch }) => String(epoch || "-") },
     { title: "LAG", width: 4, from: 66, ...number, cell: ({ lag }) => count(lag, "caution") },
-    { title: "DOUBT", width: 5, from: 59, ...number, cell: (one) => count(one.inDoubt, "bad") },
+    {
+      title: "DOUBT",
+      width: 5,
+      from: 59,
+      ...number,
+      cell: (one) => count(one.reachable ? one.inDoubt : undefined, "bad"),
+    },
   ];
   const { head, row } = table(columns, state.size.columns);
   return [head, ...[...status.islands, ...status.witnesses].map(row)];

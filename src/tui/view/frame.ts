@@ -51,8 +51,16 @@ function bodyLines(drawing: Drawing): readonly Line[] {
   if (overlay?.kind === "confirm") return questionBody(state, overlay);
   if (overlay !== undefined) return sheetBody(state, overlay);
   if (screen === "overview") return overviewBody(drawing);
-  if (screen === "cluster") return [...serverTable(drawing), emptyLine, ...coordination(drawing)];
-  return listBody(drawing, screen);
+  return screen === "cluster" ? clusterBody(drawing) : listBody(drawing, screen);
+}
+
+/** This screen does not scroll, so it says when it is cut off. */
+function clusterBody(drawing: Drawing): readonly Line[] {
+  const lines = [...serverTable(drawing), emptyLine, ...coordination(drawing)];
+  const room = bodyRows(drawing.state);
+  if (lines.length <= room) return lines;
+  const more = `${lines.length - room + 1} more lines in a taller window`;
+  return [...lines.slice(0, room - 1), line(" ", span(more, "caution"))];
 }
 
 /** In local mode there is no election, so there are no terms or members to show. */
@@ -160,7 +168,8 @@ function oneServer(drawing: Drawing, server: ServerState): Line {
   const { columns } = drawing.state.size;
   const parts = [clean(server.label)];
   if (look !== undefined) {
-    parts.push(look.mode);
+    // An island is always a server, and the room is needed for its leader.
+    if (look.islands === undefined) parts.push(look.mode);
     if (look.version !== undefined) parts.push(`lockd ${look.version}`);
     if (look.uptimeMs !== undefined) parts.push(`up ${ageText(look.uptimeMs)}`);
   }

@@ -1,6 +1,7 @@
 /** What people are told about a transaction over islands, and about the islands. */
 import { describe, expect, test } from "vitest";
 import { islandTroubles } from "../../../src/api/island-health.ts";
+import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
 import { decide, roles, stage } from "./story.ts";
@@ -105,7 +106,9 @@ describe("without a majority", () => {
     expect(txn.story.join("\n")).not.toContain("will be rolled back");
     const { transactions } = await engine.transactions.list({ inDoubt: true });
     expect(transactions).toMatchObject([{ txnId, waitsFor: txn.waitsFor }]);
-    expect(await engine.status({ key: "k" })).toMatchObject({ held: true, inDoubt: true, txnId });
+    const status = await engine.status({ key: "k" });
+    expect(status).toMatchObject({ held: true, inDoubt: true, txnId });
+    expect(statusText(status)).toMatch(new RegExp(`IN DOUBT.*lockd txn explain ${txnId}`, "s"));
     await expect(
       rig.run(engine.acquire({ key: "k", owner: "x", blockSeconds: -1 })),
     ).rejects.toThrow(`until transaction ${txnId} is no longer in doubt`);
@@ -142,6 +145,16 @@ describe("troubles", () => {
     await rig.until(async () =>
       /waits for \S+b1/.test((await troublesAt(rig, "a1"))[0]?.text ?? ""),
     );
+  });
+
+  test("while an island is away, the loss of the witness shows within seconds", async () => {
+    const { rig } = await begun();
+    rig.abort("a1");
+    rig.down("witness");
+    const kinds = async () => (await troublesAt(rig, "b1")).map(({ kind }) => kind);
+    await rig.until(async () => (await kinds()).includes("no majority"), 15_000);
+    rig.heal();
+    await rig.until(async () => (await kinds()).join() === "away", 15_000);
   });
 
   test("two islands are told to take a witness, until they have one", async () => {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { IslandsStatus } from "../../../src/api/islands.ts";
 import { cellWidth } from "../../../src/cli/output/cells.ts";
 import { frameLines } from "../../../src/tui/view/frame.ts";
 import { asciiGlyphs, lineText, unicodeGlyphs } from "../../../src/tui/view/line.ts";
@@ -55,6 +56,71 @@ const overlays: readonly (Overlay | undefined)[] = [
   { kind: "detail", subject, detail: undefined, failure: undefined, top: 0 },
   { kind: "detail", subject, detail: undefined, failure: { code: "c", detail: "d" }, top: 0 },
 ];
+
+describe("on an island", () => {
+  const seen = { role: "voter", reachable: true, seenAtMs: madeUpNowMs, epoch: 2 } as const;
+  const island = (name: string) => {
+    return {
+      ...seen,
+      backendHash: name,
+      endpoint: `https://${name}:1`,
+      open: 0,
+      inDoubt: 3,
+      lag: 7,
+    };
+  };
+  const store = "aws://third/place";
+  const voters = [{ backendHash: "eu" }, { backendHash: "us" }, { store }].map((one, at) => {
+    return { ...one, storeId: String(at) };
+  });
+  const well: IslandsStatus = {
+    ...{ backendHash: "eu", selfEndpoint: "https://eu:1", joinsFrom: 0, votesFrom: 0 },
+    config: { clusterId: "0", epoch: 2, islands: ["eu", "us"], voters, previous: [] },
+    ...{ leaderEndpoint: "https://us:1", term: 9, leaderExpiresAtMs: madeUpNowMs + 12_000 },
+    members: ["https://eu:1", "https://us:1"],
+    islands: [island("eu"), island("us")],
+    witnesses: [{ ...seen, store }],
+  };
+  const away = { reachable: false, seenAtMs: madeUpNowMs - 40_000 };
+  const blocked: IslandsStatus = {
+    ...well,
+    islands: [island("eu"), { ...island("us"), ...away }],
+    witnesses: [{ ...seen, ...away, store }],
+  };
+  const cluster = (islands: IslandsStatus, size: Made = {}): DashboardState => {
+    const look = { tc: { mode: "islands" }, islands } as const;
+    return { ...made({ ...size, look }), screen: "cluster" };
+  };
+
+  test("the cluster screen has leader, voters and counts, and the lease counts down", () => {
+    const state = cluster(well);
+    expect(text(state).split("\n")[1]).toMatch(/live {2}leader us:1$/);
+    expect(text(state)).toMatch(
+      /https:\/\/us:1 +voter +yes +2 +7 +3\n.*aws:\/\/third\/place +voter/,
+    );
+    expect(text({ ...state, nowMs: madeUpNowMs + 2_000 })).toContain("us:1, term 9, 10s left");
+  });
+
+  test("what blocks is in the header, and is explained, also in speech", () => {
+    const state = cluster(blocked);
+    expect(text(state).split("\n")[1]).toMatch(/no majority$/);
+    expect(text(state)).toMatch(/no, 40s.*1 of 3 voters answer.*bring back island us/s);
+    expect(spokenLines(state).join()).toContain("Problem: no majority");
+    expect(text(cluster(blocked, { rows: 14 }))).toContain("more lines in a taller window");
+  });
+
+  test("an island of another cluster is named", () => {
+    const islands = [...well.islands, { ...island("far"), role: "foreign" } as const];
+    expect(text(cluster({ ...well, islands }))).toContain("belongs to another cluster");
+  });
+
+  test("all but the table of servers fits a narrow window", () => {
+    for (let columns = 40; columns <= 110; columns += 1) {
+      const [, header = "", , , , ...rest] = text(cluster(blocked, { columns })).split("\n");
+      for (const one of [header, ...rest]) expect(cellWidth(one), one).toBeLessThanOrEqual(columns);
+    }
+  });
+});
 
 describe("every frame", () => {
   test.each(screenNames)("%s fits every window exactly", (screen) => {
