@@ -9,7 +9,7 @@ import { LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 
-test("a user of one island sees the other's part, and the state of the cluster", async (context) => {
+test("a user of one island sees the other's part, and the cluster", async (context) => {
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
   await sites.startAll({ "tc-require-spiffe": "true" });
   const user = sites.client(0, sites.site(0).clientBundle);

@@ -168,7 +168,10 @@ export class Islands extends IslandNetwork {
         if (!this.isDown("witness") && !life.death.signal.aborted) return store;
         throw new StoreFailure("closed", "the witness is down");
       };
-      const calls = { apply: async (plan: Parameters<typeof apply>[0]) => reached().apply(plan) };
+      const calls = {
+        apply: async (plan: Parameters<typeof apply>[0]) => reached().apply(plan),
+        get: async (name: string) => reached().get(name),
+      };
       return { store: storeWith(store, calls), url, place: url };
     };
     const engine = new Engine({
