@@ -104,7 +104,7 @@ describe("one server", () => {
   test("is an island again after a restore", async (context) => {
     const [source, target] = [await alone(context), await alone(context)];
     await source.lockd.release(await source.stage("a", newId()));
-    const backup = await (await fetch(`${source.url}/v1/x/backup`)).bytes();
+    const backup = Buffer.from(await (await fetch(`${source.url}/v1/x/backup`)).arrayBuffer());
     expect((await call(`${target.url}/v1/x/restore`, { body: backup })).status).toBe(200);
     await target.lockd.release(await target.stage("a", newId()));
     expect(await target.version("a")).toBe(2);
