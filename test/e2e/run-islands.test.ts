@@ -30,10 +30,10 @@ test("keys and messages on two islands have one fate", { timeout: 120_000 }, asy
     until(async () => {
       expect((await clients[island].queues.stats({ queue })).pendingCandidates).toBe(count);
     });
-  const succeeds = async (script: string): Promise<string> => {
-    const { code, stderr } = await place.runScript(script);
+  const env = place.named();
+  const succeeds = async (script: string): Promise<void> => {
+    const { code, stderr } = await place.runProgram(["/bin/sh", "-ec", script], { env });
     expect(code, stderr).toBe(0);
-    return stderr;
   };
   const both = "echo 1 | lockd update; echo 2 | lockd update --island us";
   await clients[1].queues.enqueue({ queue: "in" }, Buffer.from("x"));
