@@ -46,8 +46,9 @@ export async function twoIslands(directory: string, use: Use): Promise<[Island, 
     ];
     const start = (): Program => use(new Program(lockd, words, env));
     const server = start();
+    // A transaction runs again only after a confirmed rollback, which may wait for an election.
     const clientWith = (bundle: string): LockdClient =>
-      use(createClient({ endpoints: url, bundlePath: pem(bundle) }));
+      use(createClient({ endpoints: url, bundlePath: pem(bundle), closeTimeoutMs: 60_000 }));
     const clients = { client: clientWith("client"), operator: clientWith("tc-client") };
     const restart = (): void => {
       made.server = start();

@@ -9,7 +9,9 @@ test("an ordinary certificate commits keys and messages over two islands", async
   await sites.startAll({ "tc-require-spiffe": "true" });
   const clientAt = (index: number) => {
     const { url, clientBundle } = sites.site(index);
-    const client = createClient({ endpoints: url, bundlePath: clientBundle });
+    // On a busy machine a rollback may have to wait for an election.
+    const patient = { closeTimeoutMs: 60_000 };
+    const client = createClient({ endpoints: url, bundlePath: clientBundle, ...patient });
     context.onTestFinished(() => client.close());
     return client;
   };
