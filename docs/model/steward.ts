@@ -85,7 +85,10 @@ function* found({ home, seen }: Sight): Steps {
 
 function* giveUpFounding({ home, seen }: Sight, config: VoterConfig): Steps<boolean> {
   const { world } = home;
-  if (config.epoch > 1 || !isAmong(config.voters, home.standing)) return false;
+  const isRival = (voter: Voter): boolean =>
+    (present({ home, seen }, voter)?.config ?? config).clusterId !== config.clusterId;
+  const mayJudge = isAmong(config.voters, home.standing) || config.voters.some(isRival);
+  if (config.epoch > 1 || !mayJudge) return false;
   const fates = config.voters.map((voter) => {
     const standing = seen.get(voter.backendHash ?? voter.store ?? "");
     return standing ? partInFounding(config, voter, standing) : "unknown";

@@ -238,6 +238,20 @@ describe("when an island is away", () => {
     await rig.until(() => alarms().some(({ fields }) => fields.state === "commit"));
     expect(await shown(rig, "b1")).toBeUndefined();
   });
+
+  test("a leader that was forced passes on the voters' outcome, not its own", async () => {
+    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const { leader, other } = await roles(rig);
+    const others = rig.running.filter((name) => name !== leader);
+    const txnId = rig.txnId();
+    for (const server of [leader, other]) await stage(rig, server, txnId);
+    for (const server of others) rig.abort(server);
+    await rig.run(rig.engine(leader).transactions.resolve({ txnId, state: "commit", force: true }));
+    for (const server of others) await rig.run(rig.start(server));
+    expect(await rig.elected()).toBe(leader);
+    expect(await decide(rig, other, txnId, "rollback")).toBe("rollback");
+    expect(await shown(rig, other)).toBeUndefined();
+  });
 });
 
 describe("leases and messages", () => {
