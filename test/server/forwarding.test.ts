@@ -29,6 +29,12 @@ async function behindImpostor(context: TestContext, handle: RequestListener) {
   return { fleet, impostor, standby: await fleet.start({ ha }) };
 }
 
+test("a standby does not pass itself off as the owner to other islands", async (context) => {
+  const { standby } = await behindImpostor(context, (_request, response) => response.end("{}"));
+  expect((await call(`${standby.url}/v1/describe?key=k`)).status).toBe(200);
+  expect((await call(`${standby.url}/v1/tc/standing`, { body: "" })).status).toBe(503);
+});
+
 test("state and queries pass through a standby", async (context) => {
   const fleet = new Fleet(context);
   const [, standby] = [await fleet.start(), await fleet.start({ ha })];
