@@ -20,7 +20,7 @@ import {
 } from "./http-options.ts";
 import { notTheOwner } from "./not-the-owner.ts";
 import { headerText, readAnswer } from "./read-answer.ts";
-import { type CallProgress, persist } from "./retry.ts";
+import { awaitLeader, type CallProgress, persist } from "./retry.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
 import { type CallDetails, type WireCall, wireCall } from "./wire-call.ts";
 
@@ -141,7 +141,10 @@ export class HttpCarrier {
     const { correlationId } = progress.call;
     if (correlationId !== undefined) wire.headers.push("x-correlation-id", correlationId);
     const attempt = () => this.#attempt(wire, progress, read);
-    return persistent ? await persist(this.options, wire, progress, attempt) : await attempt();
+    const sent = persistent ? () => persist(this.options, wire, progress, attempt) : attempt;
+    // A change that also commits may be refused after it was staged.
+    const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
+    return onlyStages ? await awaitLeader(this.options, wire, progress, sent) : await sent();
   }
 
   async #attempt<Result>(

@@ -9,15 +9,15 @@
  * | acquire that waits | a held key, a busy or failing server              | until its wait ends |
  * |                    | no endpoint could be reached                      | `failureRetries`    |
  * | persistent ones    | no endpoint could be reached, or all were passive | `failureRetries`    |
+ * | one that stages    | the islands have no leader                        | for an election     |
  *
- * `failover.ts` implements the first three rows, `acquireWaiting` and `persist` the rest; all other
- * failures go to the caller. Update, mutate, transaction decisions and enqueue with a dedupe key
- * persist. The operation table (`src/api/operations`) says which calls are `repeatable` and
- * `persistent`, and `src/host/backoff.ts` how long the pauses are.
+ * `failover.ts` implements the first three rows, `acquireWaiting`, `persist` and `awaitLeader` the
+ * rest; all other failures go to the caller. Update, mutate, transaction decisions and enqueue with
+ * a dedupe key persist. The operation table (`src/api/operations`) says which calls are
+ * `repeatable` and `persistent` or `stages`, and `src/host/backoff.ts` how long the pauses are.
  *
- * `tc_unavailable`, `tc_not_leader` and `txn_fanout_failed` go to the caller too. Another endpoint
- * of the island would say the same, and an election outlasts these retries, so callers repeat a
- * decision at their own pace.
+ * Of a decision, `tc_unavailable`, `tc_not_leader` and `txn_fanout_failed` go to the caller too.
+ * Its outcome may be open, and callers repeat it at their own pace.
  *
  * The library repeats larger steps: `src/sdk/acquire-for-update.ts` its function, `src/sdk/txn`
  * transactions, `src/sdk/queue` subscriptions. For a store on this machine,
@@ -36,6 +36,9 @@ import type { WireCall } from "./wire-call.ts";
 
 /** Pause of a waiting acquire while the store changes hands, whatever the servers' hint says. */
 const successorPollMs = 250;
+
+/** Two servers take the longest to replace a leader: 45 s. */
+const election = { msMax: 60_000, pollMs: 1_000 };
 
 /** The state of one call across all its attempts. */
 export interface CallProgress {
@@ -127,6 +130,37 @@ export async function persist<T>(
     if (pauseMs >= leftMs) throw failure;
     await pause(clock, pauseMs, progress.signal);
   }
+}
+
+/**
+ * Repeats a call that would join a transaction over islands until they have a leader again. That is
+ * safe also for an increment, since an island stages nothing before it has told the leader.
+ */
+export async function awaitLeader<T>(
+  { clock, failureRetries }: ResolvedHttpOptions,
+  { body }: WireCall,
+  progress: CallProgress,
+  attempt: () => Promise<T>,
+): Promise<T> {
+  let endMs: number | undefined;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!lacksLeader(error) || body?.sendable === false) throw error;
+      if (failureRetries === 0 || progress.closing.aborted) throw error;
+      endMs ??= Math.min(clock.monotonicMs() + election.msMax, progress.deadlineMs ?? Infinity);
+      if (clock.monotonicMs() + election.pollMs >= endMs) throw error;
+    }
+    await pause(clock, election.pollMs, progress.signal);
+  }
+}
+
+/** Without a hint, `tc_unavailable` is of a kind that no election ends. */
+function lacksLeader(error: unknown): boolean {
+  if (!(error instanceof LockdApiError)) return false;
+  if (error.code === "tc_unavailable") return (error.retryAfterMs ?? 0) > 0;
+  return error.code === "tc_not_leader";
 }
 
 /** True if the server has given up the store, or is about to. */

@@ -22,7 +22,13 @@ const listing: is.Fields<api.ListAttachmentsRequest> = { ...lease, public: is.op
 const version = { ...is.count, omitEmpty: true, orHeader: "X-Key-Version" } as const;
 
 /** Common to the calls that change attachments. */
-const changing = { access: "write", load: "lock", changes: true, bare: true } as const;
+const changing = {
+  access: "write",
+  load: "lock",
+  changes: true,
+  stages: true,
+  bare: true,
+} as const;
 
 const plainCalls = {
   list: plain<api.ListAttachmentsRequest, api.AttachmentList>({

@@ -194,6 +194,7 @@ const update: Operation<api.UpdateRequest, api.UpdateResult> = {
   path: "/v1/update",
   sends: "application/json",
   access: "write",
+  stages: true,
   persistent: true,
   request: {
     ...lease,
@@ -210,6 +211,7 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
   name: "mutate",
   path: "/v1/mutate",
   access: "write",
+  stages: true,
   persistent: true,
   request: {
     ...lease,
@@ -226,6 +228,7 @@ const remove: Operation<api.RemoveRequest, api.RemoveResult> = {
   name: "remove",
   path: "/v1/remove",
   access: "write",
+  stages: true,
   request: { ...lease, ...conditions },
   answer: {
     removed: is.flag,
@@ -239,6 +242,7 @@ const updateMetadata: Operation<api.UpdateMetadataRequest, api.UpdateMetadataRes
   name: "metadata",
   path: "/v1/metadata",
   access: "write",
+  stages: true,
   request: {
     ...lease,
     ifVersion: conditions.ifVersion,
