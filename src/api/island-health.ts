@@ -1,5 +1,11 @@
 /** What keeps islands from deciding, and what to do about it. Pure. */
-import type { IslandSighting, IslandsStatus, Voter, VoterSighting } from "./islands.ts";
+import type {
+  IslandSighting,
+  IslandsStatus,
+  Voter,
+  VoterSighting,
+  WitnessSighting,
+} from "./islands.ts";
 
 /** Leading characters of an island's hash that are enough to recognize it. */
 export function shortHash(backendHash: string): string {
@@ -80,6 +86,7 @@ export function islandTroubles(status: IslandsStatus): readonly IslandTrouble[] 
     ...status.witnesses
       .filter(({ reachable }) => !reachable && !lacksMajority)
       .map(({ store }) => silentWitness(store)),
+    ...status.witnesses.flatMap((witness) => silentElsewhere(status, witness)),
     ...(config.islands.length === 2 && config.voters.length === 1 ? [noWitness(status)] : []),
   ];
 }
@@ -103,7 +110,7 @@ const noLeader: IslandTrouble = {
   text: "no leader is known",
   fix:
     "an election takes up to a minute; if it lasts, see that the servers reach and trust each " +
-    "other (lockd tc list, and tc.leader.* in their logs)",
+    "other, and that no two share a bundle (tc.* in the log of each)",
 };
 
 function notFounded({ awaited = [] }: IslandsStatus): IslandTrouble {
@@ -165,6 +172,18 @@ function islandTrouble(island: IslandSighting): readonly IslandTrouble[] {
 function silentWitness(store: string): IslandTrouble {
   const fix = "see tc.witness.silent in the server's log; lockd tc vote names another one";
   return { kind: "away", blocks: false, text: `the witness ${store} does not answer`, fix };
+}
+
+/** All seems well here, until this island is lost and the others need the witness. */
+function silentElsewhere(
+  { islands }: IslandsStatus,
+  { store, reachable, silentTo = [] }: WitnessSighting,
+): readonly IslandTrouble[] {
+  const names = islands.filter(({ backendHash }) => silentTo.includes(backendHash)).map(islandName);
+  if (!reachable || names.length === 0) return [];
+  const text = `${names.join(" and ")} cannot use the witness ${store}`;
+  const fix = "every server needs its credentials; see tc.witness.silent in the log there";
+  return [{ kind: "away", blocks: false, text, fix }];
 }
 
 function noWitness({ config, islands }: IslandsStatus): IslandTrouble {

@@ -137,6 +137,8 @@ export interface StoreStanding extends Marks {
   /** Transactions over islands that need attention there. */
   readonly inDoubt: number;
   readonly held: readonly string[] | undefined;
+  /** The witnesses that did not answer this island when it last asked. */
+  readonly silentWitnesses?: readonly string[] | undefined;
 }
 
 /** Lets an island that is new, or has been alone, into a cluster that names it. */
@@ -173,6 +175,8 @@ export interface IslandSighting extends VoterSighting, Pick<StoreStanding, "open
 
 export interface WitnessSighting extends VoterSighting {
   readonly store: string;
+  /** Backend hashes of the other islands that say that it does not answer them. */
+  readonly silentTo?: readonly string[] | undefined;
 }
 
 /** The islands as one server sees them. */

@@ -48,6 +48,7 @@ const standing: is.Fields<api.StoreStanding> = {
   open: is.count,
   inDoubt: is.count,
   held: is.optionalTexts,
+  silentWitnesses: is.optionalTexts,
 };
 
 const sighting: is.Fields<api.VoterSighting> = {
@@ -68,7 +69,11 @@ export const sightings = {
     inDoubt: is.count,
     lag: is.count,
   }),
-  witnesses: is.listOf<api.WitnessSighting>({ store: is.text, ...sighting }),
+  witnesses: is.listOf<api.WitnessSighting>({
+    store: is.text,
+    ...sighting,
+    silentTo: is.optionalTexts,
+  }),
 };
 
 export const islandsStatus: is.Fields<api.IslandsStatus> = {

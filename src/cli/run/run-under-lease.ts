@@ -219,7 +219,11 @@ async function rollBack(run: EndedRun, ended: string, isLost: boolean): Promise<
   if (state === "commit") {
     run.say(`${ended}, but it had committed transaction ${transaction.txnId} itself`);
   } else if (state === undefined) {
-    const until = isLost ? "" : `; ${leases.names} stays held until its lease ends`;
+    const held =
+      terms.leases.length > 1
+        ? "stay held until their leases end"
+        : "stays held until its lease ends";
+    const until = isLost ? "" : `; ${leases.names} ${held}`;
     run.say(`${ended}; what it changed in lockd is not committed${until}`);
   } else if (isLost) run.say(`${ended}; nothing that it changed in lockd is committed`);
 }

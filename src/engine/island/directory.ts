@@ -28,6 +28,8 @@ type RemoteIsland = Pick<Islands, "vote" | "book" | "standing" | "admit" | "clos
 
 export class Directory {
   readonly witnesses: Witnesses;
+  /** URLs of the witnesses that failed the last poll, whether or not they have ever answered. */
+  readonly #silent = new Set<string>();
   /** The servers of `--join` that did not answer the last poll. */
   awaited: readonly string[] = [];
   readonly #parts: IslandParts;
@@ -53,6 +55,12 @@ export class Directory {
   /** The servers of `--join` that have not answered since this one started. */
   get unheard(): readonly string[] {
     return this.#parts.node.join.filter((endpoint) => !this.#heard.has(endpoint));
+  }
+
+  /** Those that vote, and did not answer when last asked. */
+  get silentWitnesses(): readonly string[] {
+    const voters = this.#parts.standing().config?.voters ?? [];
+    return [...this.#silent].filter((url) => voters.some(({ store }) => store === url));
   }
 
   /** The islands that were last seen in this cluster. */
@@ -162,6 +170,7 @@ export class Directory {
     const before = this.#witnesses.get(url);
     try {
       const standing = await this.witnesses.at(url).standing({});
+      this.#silent.delete(url);
       this.#witnesses.set(url, {
         standing,
         seenAtMs: this.#parts.clock.wallMs(),
@@ -170,7 +179,8 @@ export class Directory {
       return standing;
     } catch (error) {
       if (before !== undefined) this.#witnesses.set(url, { ...before, isReachable: false });
-      const level = before?.isReachable === false ? "debug" : "warn";
+      const level = this.#silent.has(url) ? "debug" : "warn";
+      this.#silent.add(url);
       this.#parts.log(level, "tc.witness.silent", { store: url, error: String(error) });
       return undefined;
     }

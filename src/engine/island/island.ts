@@ -127,7 +127,8 @@ export class Island implements api.Islands {
   async standing({ withHeld }: api.StandingRequest): Promise<api.StoreStanding> {
     const held = withHeld === true ? await this.#txns.held() : undefined;
     const counts = { open: this.#open, inDoubt: this.#txns.inDoubt(), held };
-    return { ...standingOf(this.parts.standing()), ...counts };
+    const { silentWitnesses } = this.directory;
+    return { ...standingOf(this.parts.standing()), ...counts, silentWitnesses };
   }
 
   async admit(request: api.AdmitRequest): Promise<api.StoreStanding> {

@@ -20,7 +20,12 @@ export function islandsStatus({ parts, directory, proposer }: Island): api.Islan
   });
   const witnesses = (config?.voters ?? []).flatMap((voter): api.WitnessSighting[] => {
     const { store } = voter;
-    return store ? [{ store, ...sightingOf(config, voter, directory.sighting(voter)) }] : [];
+    if (!store) return [];
+    const silentTo = answering
+      .filter(([hash, { standing }]) => hash !== own && standing.silentWitnesses?.includes(store))
+      .map(([hash]) => hash);
+    const seen = sightingOf(config, voter, directory.sighting(voter));
+    return [{ store, ...seen, ...(silentTo.length > 0 ? { silentTo } : {}) }];
   });
   return {
     backendHash: own,

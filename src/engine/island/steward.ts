@@ -31,6 +31,9 @@ export interface StewardParts {
   readonly handover: Handover;
 }
 
+/** How old the news of a witness may be while every voter answers. */
+const witnessPollMs = 60_000;
+
 export class Steward {
   readonly #parts: IslandParts;
   readonly #with: StewardParts;
@@ -84,7 +87,7 @@ export class Steward {
     const { directory } = this.#with;
     const { standing, book, forgetIntervalMs, clock } = this.#parts;
     const isDue = thorough || clock.monotonicMs() >= this.#witnessesAt;
-    if (isDue) this.#witnessesAt = this.#later(forgetIntervalMs);
+    if (isDue) this.#witnessesAt = this.#later(Math.min(forgetIntervalMs, witnessPollMs));
     const learn = (seen: api.StoreStanding | undefined) =>
       book.change(undefined, (now) => {
         const { config, votesFrom = 0 } = seen ?? {};

@@ -53,7 +53,9 @@ export async function fanOut(
   const result = reasons.length === 0 ? "success" : "error";
   meter.observe("txn.fanout.duration_ms", [state, result], options.clock.monotonicMs() - startedMs);
   if (reasons.length === 0) return { done, error: undefined };
-  const detail = `transaction ${txnId}: txn fanout failed: ${reasons.sort().join("; ")}`;
+  const detail =
+    `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not yet ` +
+    `everywhere: txn fanout failed: ${reasons.sort().join("; ")}`;
   return { done, error: failure("txn_fanout_failed", detail) };
 }
 

@@ -169,6 +169,8 @@ describe("when an island is away", () => {
     const { rig, leader, other, txnId, both } = await begun();
     rig.abort(other);
     expect(await decide(rig, leader, txnId, "commit")).toBe("txn_fanout_failed");
+    const again = rig.engine(leader).transactions.decide({ txnId, state: "commit" });
+    await expect(rig.run(again)).rejects.toThrow(/is committed, but not yet everywhere/);
     const inDoubt = async () =>
       (await rig.engine(leader).transactions.list({ inDoubt: true })).transactions;
     expect(await inDoubt()).toMatchObject([{ txnId, state: "commit", shared: true }]);

@@ -20,6 +20,45 @@ async function troublesAt(rig: Islands, server: string) {
   return islandTroubles(await rig.engine(server).islands.status({}));
 }
 
+describe("a witness that fails", () => {
+  test("is missed within a minute", async () => {
+    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+    rig.down("witness");
+    await rig.clock.advance(70_000);
+    expect((await troublesAt(rig, "a1"))[0]?.text).toMatch(/witness .* does not answer/);
+  });
+
+  test("is missed at once when an island is away too", async () => {
+    const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true });
+    rig.down("witness");
+    rig.abort("b1");
+    await rig.clock.advance(15_000);
+    expect((await troublesAt(rig, "a1"))[0]?.kind).toBe("no majority");
+  });
+
+  test("for one island only shows on the others, and is logged once", async () => {
+    let isDenied = false;
+    const openWitness = () => Promise.reject(new Error("access denied"));
+    const rig = await Islands.founded({
+      servers: ["a1", "b1"],
+      witness: true,
+      island: (server) => (server === "b1" && isDenied ? { openWitness } : {}),
+    });
+    expect(await troublesAt(rig, "a1")).toEqual([]);
+    rig.abort("b1");
+    isDenied = true;
+    await rig.run(rig.start("b1"));
+    await rig.elected();
+    await rig.clock.advance(15_000);
+    const texts = (await troublesAt(rig, "a1")).map(({ text }) => text);
+    expect(texts).toEqual([expect.stringMatching(/b1.test\) cannot use the witness mem:/)]);
+    const warned = rig.logs.filter(
+      ({ level, event }) => level === "warn" && event === "tc.witness.silent",
+    );
+    expect(warned).toHaveLength(1);
+  });
+});
+
 describe("explain", () => {
   test("an island that holds nothing tells all, asks each once and changes nothing", async () => {
     const { rig, txnId, explain } = await begun({ servers: ["a1", "b1", "c1"], witness: false });
