@@ -554,7 +554,11 @@ export const errorRegistry = {
     "decide through the coordinator",
   ),
   tc_term_stale: conflict("the term is older than one already seen", "ask the current leader"),
-  tc_not_leader: conflict("this node is not the leader", "ask the leader named in the answer"),
+  tc_not_leader: conflict(
+    "this node is not the leader, or cannot reach it",
+    "ask the leader named in the answer; if that is down, try again when another is elected",
+    { exit: exitCodes.unavailable },
+  ),
   tc_unavailable: unavailable(
     "no coordinator is reachable; the outcome is unknown",
     "send the same request again",
