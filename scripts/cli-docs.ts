@@ -37,7 +37,7 @@ const guides: Readonly<Record<string, readonly string[]>> = {
   dev: ["tui.md"],
   serve: ["operations.md", "security.md"],
   auth: ["security.md"],
-  tc: ["security.md"],
+  tc: ["islands.md", "security.md"],
   encrypt: ["encryption.md"],
   verify: ["operations.md"],
   config: ["operations.md"],

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import { pause, within } from "../../../src/engine/ports/clock.ts";
 import { asServer, endpointOf, hashOf, Islands, witnessUrl } from "../../support/islands.ts";
+import { backupOf, restored } from "../backup/restored-store.ts";
 import { decide, participant, said, shown, stage } from "./story.ts";
 
 async function votersOf(rig: Islands, server: string): Promise<readonly string[]> {
@@ -144,6 +145,16 @@ describe("an island that was alone", () => {
       [],
       txnId,
     ]);
+  });
+
+  test("leaves no vote in a backup, and what was undecided is rolled back there", async () => {
+    const rig = await apart();
+    const txnId = rig.txnId();
+    await stage(rig, "b1", txnId);
+    const { engine } = await restored(await backupOf(rig.engine("b1")));
+    expect((await engine.islands.status({})).config).toBeUndefined();
+    expect(await engine.status({ key: "k" })).toMatchObject({ held: false, version: 0 });
+    expect((await engine.transactions.decide({ txnId, state: "commit" })).state).toBe("rollback");
   });
 
   test("keeps what it has decided, and brings along what it has not", async () => {
