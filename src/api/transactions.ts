@@ -145,6 +145,8 @@ export interface TxnIdRequest {
 }
 
 export interface ExplainRequest extends TxnIdRequest {
+  /** True: if this island does not know the id, no other is asked. */
+  readonly txnLocal?: boolean | undefined;
   /** Between islands: only this island's part of the shared transaction, without asking others. */
   readonly clusterId?: string | undefined;
 }

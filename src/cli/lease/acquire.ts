@@ -85,7 +85,7 @@ async function joinedId(flags: TxnFlags, env: NodeJS.ProcessEnv, lockd: Lockd) {
   const own = ownTxnId(env);
   const ofShell = firstGiven(env.LOCKD_CLIENT_TXN_ID, env.LOCKD_TXN_ID, own);
   if (own !== undefined && ofShell === own) return own;
-  if (ofShell !== undefined && !(await isOver(lockd, ofShell))) return ofShell;
+  if (ofShell !== undefined && !(await isOver(lockd, ofShell, env))) return ofShell;
   return own;
 }
 
@@ -103,9 +103,11 @@ export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): 
 }
 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
-async function isOver(lockd: Lockd, txnId: string): Promise<boolean> {
+async function isOver(lockd: Lockd, txnId: string, env: NodeJS.ProcessEnv): Promise<boolean> {
   try {
-    return (await txnState(lockd.transactions, txnId)) !== "pending";
+    return (
+      (await txnState(lockd.transactions, txnId, {}, txnLocalOf(undefined, env))) !== "pending"
+    );
   } catch (error) {
     // Not recorded yet, or unknown to this server; the acquire will report any real problem.
     if (error instanceof LockdError) return false;

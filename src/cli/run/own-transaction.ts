@@ -64,12 +64,15 @@ export async function txnState(
   transactions: Transactions,
   txnId: string,
   call?: LockdCall,
+  txnLocal?: boolean,
 ): Promise<TxnState> {
-  const { state } = await transactions.explain({ txnId }, call).catch((error: unknown) => {
-    // A replay needs rights on the transaction's own namespaces only, and does only what is due.
-    if (error instanceof ForbiddenError) return transactions.replay({ txnId }, call);
-    throw error;
-  });
+  const { state } = await transactions
+    .explain({ txnId, txnLocal }, call)
+    .catch((error: unknown) => {
+      // A replay needs rights on the transaction's own namespaces only, and does only what is due.
+      if (error instanceof ForbiddenError) return transactions.replay({ txnId }, call);
+      throw error;
+    });
   return state;
 }
 

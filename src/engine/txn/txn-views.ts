@@ -98,7 +98,7 @@ export class TxnViews {
 
   async explain(request: api.ExplainRequest, call?: LockdCall): Promise<api.TxnExplanation> {
     const txnId = checkTxnId(request.txnId);
-    const { log, shell, shared, settings } = this.#parts;
+    const { log, shell, shared, settings, leased } = this.#parts;
     const own = await this.#own(txnId);
     if (request.clusterId !== undefined) {
       shared().checkCluster(request.clusterId);
@@ -110,7 +110,10 @@ export class TxnViews {
     const status = await this.#islands().status({});
     const { config } = status;
     const island = this.#parts.island();
-    const reaches = island !== undefined && config !== undefined;
+    // Every release asks this of its lease's id, and local work must not wait for other islands.
+    const isLeasedHere = leased.expiresAtUnix(txnId) > 0 && leased.isShared(txnId) !== true;
+    const isLocalOne = own === undefined && (request.txnLocal === true || isLeasedHere);
+    const reaches = island !== undefined && config !== undefined && !isLocalOne;
     if ((config !== undefined && isAlone(config)) || (own === undefined && !reaches)) {
       return own ?? explainMarker(await log.remembered(txnId), []);
     }

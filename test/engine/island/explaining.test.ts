@@ -60,6 +60,17 @@ describe("a witness that fails", () => {
 });
 
 describe("explain", () => {
+  test("asks no other island about a plain lease, or an id that is called local", async () => {
+    const rig = await Islands.founded({ servers: ["a1", "b1"] });
+    const engine = rig.engine("b1");
+    const { txnId } = await engine.acquire({ key: "k", owner: "test" });
+    const before = rig.calls.length;
+    for (const request of [{ txnId }, { txnId: rig.txnId(), txnLocal: true }]) {
+      await expect(engine.transactions.explain(request)).rejects.toThrow("txn_not_found");
+    }
+    expect(rig.calls.slice(before)).toEqual([]);
+  });
+
   test("an island that holds nothing tells all, asks each once and changes nothing", async () => {
     const { rig, txnId, explain } = await begun({ servers: ["a1", "b1", "c1"], witness: false });
     const before = rig.calls.length;
