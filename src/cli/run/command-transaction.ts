@@ -9,13 +9,13 @@ import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import { HolderDecision, type HolderStep } from "../../sdk/txn/holder-decision.ts";
 import {
   decideOverIslands,
   decideSurely,
   islandsCommitMsMax,
   mintTxnId,
 } from "../../sdk/txn/own-txn.ts";
-import { HolderCommit } from "./commit-as-holder.ts";
 import { KeptKeys } from "./kept-keys.ts";
 import { type HeldLease, type RunClock, renewShare } from "./leases.ts";
 import { notesName, type OnIsland, txnState } from "./own-transaction.ts";
@@ -67,8 +67,6 @@ export class CommandTransaction {
   /** The keys that nested commands acquired in this transaction. */
   readonly keys: KeptKeys;
   readonly #parts: TransactionParts;
-  /** True while a commit over islands may have taken effect unseen. */
-  #mayBeCommitted = false;
 
   /** Only makes an id: the store learns of the transaction with its first acquire or dequeue. */
   constructor(parts: TransactionParts) {
@@ -234,9 +232,8 @@ export class CommandTransaction {
   async #decideOver(islands: TxnIslands, state: Outcome, terms: IslandTerms): Promise<TxnState> {
     const { leases = [], correlationId } = terms;
     const parts = await Promise.all(
-      this.#places(leases).map((place) => this.#partOn(islands, place, terms)),
+      this.#places(leases).map((place) => this.#partOn(islands, place, state, terms)),
     );
-    const wasRefused = (): boolean => parts.some(({ transactions }) => transactions.wasRefused);
     try {
       const outcome = await decideOverIslands({
         txnId: this.txnId,
@@ -246,39 +243,40 @@ export class CommandTransaction {
         call: { correlationId },
         msMax: terms.msMax ?? (state === "commit" ? islandsCommitMsMax : rollbackMsMax),
       });
-      if (wasRefused()) await this.#release(leases, outcome === "rollback").catch(() => {});
+      const wasRefused = parts.some(({ transactions }) => transactions.wasRefused);
+      if (wasRefused) await this.#release(leases, outcome === "rollback").catch(() => {});
       return outcome;
     } catch (error) {
-      if (state === "commit" && error instanceof ForbiddenError) {
-        return await this.#commitUnchanged(islands, terms, error);
-      }
-      this.#mayBeCommitted ||= state === "commit";
-      if (state === "commit" || !wasRefused()) throw error;
-      await this.#release(leases, true);
-      // A release succeeds also if a commit has ended the lease before.
-      const recorded = await this.recorded(leases);
-      if (recorded === "commit" || recorded === "rollback") return recorded;
-      if (this.#mayBeCommitted) throw error;
-      return "rollback";
+      if (state !== "commit" || !(error instanceof ForbiddenError)) throw error;
+      return await this.#commitUnchanged(islands, terms, error);
     }
   }
 
-  async #partOn(islands: TxnIslands, place: OnIsland, terms: IslandTerms) {
+  async #partOn(islands: TxnIslands, place: OnIsland, state: Outcome, terms: IslandTerms) {
     const { leases = [], messages = [] } = terms;
     const { member } = islands.home;
     const hashOf = ({ island }: OnIsland): string => (island ?? member).backendHash;
     const backendHash = hashOf(place);
     const isHome = backendHash === member.backendHash;
     const keys = [...this.keys.keys, ...leases].filter((key) => hashOf(key) === backendHash);
-    const holding = {
-      lockd: (isHome ? terms.coordinator : undefined) ?? (await this.#lockdOf(place)),
-      keys,
-      ack: isHome ? terms.ack : undefined,
-    };
+    const lockd = await this.#lockdOf(place);
+    const rollback = state === "rollback";
+    const ack = isHome && !rollback ? terms.ack : undefined;
+    // Only the release of a changed key commits. An ack does in any case.
+    const deciding = rollback ? keys : ack === undefined ? await changedKeys(lockd, keys) : [];
+    const releases = deciding.map(
+      (key): HolderStep =>
+        (call) =>
+          lockd.release({ ...key, rollback }, call),
+    );
+    const own = isHome ? [...keys, ...messages] : keys;
+    const participants = own.map(({ namespace, key }) => ({ namespace, key }));
+    const { transactions } = (isHome ? terms.coordinator : undefined) ?? lockd;
+    const steps = ack === undefined ? releases : [ack];
     return {
-      transactions: new HolderCommit(holding),
+      transactions: new HolderDecision({ transactions, participants, steps }),
       member: { ...member, backendHash },
-      participants: isHome ? [...keys, ...messages] : keys,
+      participants,
     };
   }
 
@@ -299,8 +297,20 @@ export class CommandTransaction {
     await this.#release(leases, true).catch(() => {});
     if (recorded === "commit" || recorded === "rollback") return recorded;
     const detail =
-      "over islands this certificate commits only by releasing a key that it can read and has " +
+      "over islands this certificate commits only by releasing a key that it has " +
       "changed; change one, or provide a TC client bundle (client.islands.NAME.tc-bundle)";
     throw failure("tc_forbidden", detail, { cause: refusal });
   }
+}
+
+/** Milliseconds for asking whether a key has changes; short, as its island may be away. */
+const statusMsMax = 2_000;
+
+/** The keys with staged changes, and those of which that cannot be found out. */
+async function changedKeys(lockd: Pick<Lockd, "status">, keys: readonly Held[]): Promise<Held[]> {
+  const signal = AbortSignal.timeout(statusMsMax);
+  const found = await Promise.allSettled(
+    keys.map(({ namespace, key }) => lockd.status({ namespace, key }, { signal })),
+  );
+  return keys.filter((_, at) => found[at]?.status !== "fulfilled" || found[at].value.staged);
 }
