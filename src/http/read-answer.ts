@@ -134,7 +134,7 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
   const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
   if (isAbsent && !must) {
     if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
-    return kind === "list" ? [] : absent;
+    return kind === "list" && !field.optional ? [] : absent;
   }
   const { wanted, is } = forms[kind];
   if (!is(value)) throw wrong(wire, wanted, value);
