@@ -61,7 +61,8 @@ export async function decideAtLeader(
       call,
     );
   } catch (error) {
-    if (error instanceof LockdError && error.code !== "interrupted") return undefined;
+    const isFinal = /^(interrupted|txn_fanout_failed)$/;
+    if (error instanceof LockdError && !isFinal.test(error.code)) return undefined;
     throw error;
   } finally {
     await peer?.lockd.close();

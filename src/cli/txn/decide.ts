@@ -172,7 +172,10 @@ export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal
 }
 
 function isTransient(error: unknown): boolean {
-  return mayRetry(error) || (error instanceof LockdError && error.code === "tc_not_leader");
+  const code = error instanceof LockdError ? error.code : undefined;
+  // That names the outcome, and the server goes on telling the island by itself.
+  if (code === "txn_fanout_failed") return false;
+  return mayRetry(error) || code === "tc_not_leader";
 }
 
 /** The result of a dry run. */

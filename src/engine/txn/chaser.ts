@@ -132,7 +132,9 @@ export class Chaser implements IslandTxns {
       const stuck = await firstFailure(line, island.parts.ended);
       if (stuck === undefined || island.parts.ended.aborted) return;
       failed.set(waitsFor, stuck.txnId);
-      meter.log("warn", "txn.in_doubt", {
+      // The fan-out has warned of that itself.
+      const isSaid = (stuck.error as { code?: string }).code === "txn_fanout_failed";
+      meter.log(isSaid ? "debug" : "warn", "txn.in_doubt", {
         txn_id: stuck.txnId,
         waiting: all.length,
         error: String(stuck.error),

@@ -42,10 +42,11 @@ export async function fanOut(
   const tellGroup = async ([hash, group]: (typeof groups)[number]): Promise<void> => {
     const missed = island ? await tell(parts, island, told, group) : [nowhere];
     if (missed.length === 0) done.push(...group);
+    const level = meter.isNewlyMissed(txnId, hash, missed.length > 0) ? "warn" : "debug";
     for (const { endpoint, reason, kind } of missed) {
       meter.count("txn.fanout.failed", [state, hash, kind]);
       const fields = { txn_id: txnId, state, backend_hash: hash, endpoint, error: reason };
-      meter.log("warn", "txn.coordinator.fanout.failed", fields);
+      meter.log(level, "txn.coordinator.fanout.failed", fields);
       reasons.push(`${endpoint} (backend ${hash}): ${reason}`);
     }
   };

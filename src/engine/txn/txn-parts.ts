@@ -132,12 +132,16 @@ const timed = {
 
 const sys = "txn.core";
 
+/** Untold outcomes that are remembered; those beyond are warned of at each attempt. */
+const missedMax = 100_000;
+
 /** Counts, times and logs what happens to transactions. */
 export class TxnMeter {
   readonly #clock: Clock;
   readonly #telemetry: Telemetry;
   readonly #meter: Meter;
   readonly #node: ClusterNode | undefined;
+  readonly #missed = new Set<string>();
 
   constructor(ports: Pick<EngineOptions, "clock" | "telemetry" | "island">, meter: Meter) {
     this.#node = ports.island?.node;
@@ -159,6 +163,15 @@ export class TxnMeter {
     const lacksTerm = this.#node !== undefined && fields.txn_id !== undefined && !fields.tc_term;
     const all = lacksTerm ? { ...fields, tc_term: this.#node?.liveLeader()?.term ?? 0 } : fields;
     this.#telemetry[level](sys, event, all);
+  }
+
+  /** Notes an attempt to tell an island the outcome; true for the first one that fails. */
+  isNewlyMissed(txnId: string, backendHash: string, isMissed: boolean): boolean {
+    const name = `${txnId} ${backendHash}`;
+    const isNew = isMissed && !this.#missed.has(name);
+    if (!isMissed) this.#missed.delete(name);
+    else if (this.#missed.size < missedMax) this.#missed.add(name);
+    return isNew;
   }
 
   /** Reports a record or marker that is skipped because it cannot be read. */

@@ -174,6 +174,11 @@ describe("when an island is away", () => {
     const inDoubt = async () =>
       (await rig.engine(leader).transactions.list({ inDoubt: true })).transactions;
     expect(await inDoubt()).toMatchObject([{ txnId, state: "commit", shared: true }]);
+    await rig.clock.advance(30_000);
+    const warnings = rig.logs.filter(
+      ({ level, fields }) => level === "warn" && fields.txn_id === txnId,
+    );
+    expect(warnings.map(({ event }) => event)).toEqual(["txn.coordinator.fanout.failed"]);
     await rig.run(rig.start(other));
     await rig.until(async () => (await inDoubt()).length === 0, 30_000);
     expect(await both()).toEqual([txnId, txnId]);
