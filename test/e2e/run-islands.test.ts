@@ -38,7 +38,7 @@ test("keys and messages on two islands have one fate", { timeout: 120_000 }, asy
   const both = "echo 1 | lockd update; echo 2 | lockd update --island us";
   await clients[1].queues.enqueue({ queue: "in" }, Buffer.from("x"));
 
-  const [, , , , stranger] = await Promise.all([
+  const [, , , , stranger, local] = await Promise.all([
     succeeds(`lockd run kept --also kept@us --ttl 2m -- sh -ec '${both}'`),
     succeeds(
       `lockd run undone --also undone@us --ttl 2m -- sh -ec '${both}; exit 3' || [ $? = 3 ]`,
@@ -57,6 +57,12 @@ test("keys and messages on two islands have one fate", { timeout: 120_000 }, asy
         LOCKD_CLIENT_TXN_CLUSTER: "another",
       },
     }),
+    place.runProgram(
+      ["/bin/sh", "-c", "lockd run home --ttl 2m -- lockd acquire far --island us"],
+      {
+        env,
+      },
+    ),
   ]);
 
   await ends("kept", 1);
@@ -66,5 +72,6 @@ test("keys and messages on two islands have one fate", { timeout: 120_000 }, asy
   await ready(1, "in", 0);
   expect(await clients[0].status({ key: "worked" })).toMatchObject({ version: 1, held: false });
   expect(stranger).toMatchObject({ code: 2, stderr: expect.stringContaining("not_one_cluster") });
+  expect(local).toMatchObject({ code: 2, stderr: expect.stringContaining("add --islands") });
   expect((await clients[0].status({ key: "lost" })).fencingToken).toBe(0);
 });

@@ -47,6 +47,12 @@ export function ownTxnId(env: Env): string | undefined {
   return firstGiven(env[ownTxnVariable]);
 }
 
+/** The command around this one that decides the transaction, if any does. */
+export function holderOf(txnId: string, env: Env): OwnKey["holder"] | undefined {
+  if (txnId === ownTxnId(env)) return "lockd work";
+  return path.basename(env[runKeysVariable] ?? "") === notesName(txnId) ? "lockd run" : undefined;
+}
+
 /**
  * Refuses to let a command decide its message's transaction: that would commit half of its work and
  * leave the rest outside any transaction. @throws UsageError

@@ -5,7 +5,7 @@ import type { Connection, Mode } from "../connection/connect.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { withoutSecrets, withoutToken } from "../output/plain-text.ts";
-import { ownClusterVariable, ownTxnId } from "../run/own-transaction.ts";
+import { holderOf, ownClusterVariable, ownTxnId } from "../run/own-transaction.ts";
 import { UsageError } from "../usage-error.ts";
 import { txnClusterVariable, txnLocalOf } from "./txn-locality.ts";
 
@@ -36,7 +36,8 @@ export interface Joining {
 
 /**
  * Refuses a store that would take an id over islands for a transaction of its own, and warns of
- * the same for a local id. `mayExport` says that the command tells the shell which cluster it met.
+ * the same for a local id, or refuses it under a run or worker on another island of the cluster.
+ * `mayExport` says that the command tells the shell which cluster it met.
  * @throws not_one_cluster, UsageError
  */
 export async function joinTxn(
@@ -47,7 +48,7 @@ export async function joinTxn(
 ): Promise<Joining> {
   if (txnId === undefined) return { txnLocal: undefined };
   const { txnLocal, begunIn } = kindOf(txnId, env);
-  if (txnLocal === true) warnOfOtherPlace(txnId, mode, env);
+  if (txnLocal === true) await checkPlace({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
   const { OneCluster } = await import("../../sdk/txn/one-cluster.ts");
   const { RunClock } = await import("../run/leases.ts");
@@ -77,13 +78,30 @@ function kindOf(txnId: string, env: Env) {
   return { txnLocal: begunIn === undefined, begunIn };
 }
 
-function warnOfOtherPlace(txnId: string, mode: Mode, env: Env): void {
+async function checkPlace(
+  { lockd, mode }: Pick<Connection, "lockd" | "mode">,
+  txnId: string,
+  env: Env,
+  call: LockdCall,
+): Promise<void> {
   const usual = firstGiven(env.LOCKD_CLIENT_SERVER, env.LOCKD_CLIENT_STORE);
   if (usual === undefined || mode.source.startsWith("LOCKD_CLIENT_")) return;
   const places = (text: string): string[] =>
     text.split(",").map((one) => withoutToken(one.trim()).replace(/^https?:\/\/|\/+$/g, ""));
   const own = places(mode.kind === "server" ? mode.endpoints : mode.storeUrl);
   if (places(usual).some((place) => own.includes(place))) return;
+  const holder = holderOf(txnId, env);
+  // A server that does not tell is taken for an unrelated one.
+  const status = holder && (await lockd.islands.status({}, call).catch(() => undefined));
+  const home = status?.islands.find(({ endpoint }) =>
+    places(endpoint ?? "").some((place) => place !== "" && places(usual).includes(place)),
+  );
+  if (home !== undefined && home.backendHash !== status?.backendHash) {
+    throw new UsageError(
+      `${placeText(mode)} is another island, and the transaction of the ${holder} around this ` +
+        `command is local to ${withoutSecrets(usual)}; add --islands to that ${holder}`,
+    );
+  }
   note(
     `warning: transaction ${txnId} is local to ${withoutSecrets(usual)}; if ${placeText(mode)} ` +
       "is another island, what is done there is committed apart from it; for one outcome use " +

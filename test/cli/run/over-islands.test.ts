@@ -11,6 +11,7 @@ import type { TxnIsland } from "../../../src/cli/run/txn-islands.ts";
 import { keepingPlan } from "../../../src/cli/run/watchdog.ts";
 import { joinTxn } from "../../../src/cli/txn/join-txn.ts";
 import { txnLocalOf } from "../../../src/cli/txn/txn-locality.ts";
+import { endpointOf, Islands } from "../../support/islands.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 const notes = vi.hoisted((): string[] => []);
@@ -91,6 +92,21 @@ test("a store that is no island refuses an id over islands, and warns of a local
   expect(notes).toEqual([]);
   await joinTxn(connection, txnId, { ...env, LOCKD_CLIENT_SERVER: "eu:9341" });
   expect(notes).toEqual([expect.stringContaining("is local to eu:9341")]);
+});
+
+test.for([
+  ["lockd run", { LOCKD_RUN_KEYS: `/notes/${txnId}.keys` }],
+  ["lockd work", { LOCKD_WORK_TXN_ID: txnId }],
+] as const)("a local %s refuses another island, but no stranger", async ([holder, around]) => {
+  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  const connection = { lockd: rig.engine("b1"), mode: modeOf("us") };
+  const join = (home: string, more: object = around) =>
+    joinTxn(connection, txnId, { LOCKD_CLIENT_TXN_ID: txnId, LOCKD_CLIENT_SERVER: home, ...more });
+  await expect(join(endpointOf("a1"))).rejects.toThrow(`add --islands to that ${holder}`);
+  expect(notes).toEqual([]);
+  expect(await join("https://stranger:9341")).toEqual({ txnLocal: true });
+  expect(await join(endpointOf("b1"))).toEqual({ txnLocal: true });
+  expect(await join(endpointOf("a1"), {})).toEqual({ txnLocal: true });
 });
 
 test("the watchdog renews each lease on its own island", () => {
