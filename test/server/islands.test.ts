@@ -225,6 +225,15 @@ describe("joining", () => {
     await expect(sites.start(0)).rejects.toThrow("--join needs a TC client bundle");
   });
 
+  test("an island that is served without --self is warned of", async (context) => {
+    const sites = await IslandSites.make(context, { count: 2 });
+    const servers = await sites.startAll();
+    await Promise.all(servers.map(({ stop }) => stop()));
+    const { said } = await sites.start(0, { self: "", "tc-join": "" });
+    await until(() => expect(said("tc.self.missing")).toHaveLength(1));
+    expect(servers.flatMap((server) => server.said("tc.self.missing"))).toEqual([]);
+  });
+
   test("trusts a single certificate, and can demand that it is a server's", async (context) => {
     const sites = await IslandSites.make(context, { count: 2, ownCas: true });
     const [own, other] = [sites.site(0), sites.site(1)];

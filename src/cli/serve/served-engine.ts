@@ -125,12 +125,23 @@ async function targetOf(engine: Engine, store: Store, parts: EngineParts): Promi
   const mark = await readRestoreMark(store);
   if (mark === undefined || mark.isWhole) {
     if (island !== undefined) await engine.startIsland().then(island.started);
+    else await warnIfIsland(engine, observers.telemetry);
     return await observers.lockd(engine);
   }
   const reason = (): Error => unfinished(store.label, mark);
   const fields = { error: reason().message };
   observers.telemetry.error("server.lifecycle.core", "restore.unfinished", fields);
   return onlyRestorable(engine, reason);
+}
+
+/** For a server without `--self`. A record that cannot be read is for its users to report. */
+async function warnIfIsland(engine: Engine, telemetry: Telemetry): Promise<void> {
+  const { config } = (await engine.islands.status({}).catch(() => undefined)) ?? {};
+  if (config === undefined || config.islands.length < 2) return;
+  const advice =
+    "this store is one of several islands; transactions over islands fail here until it is " +
+    "served with --self and --join again";
+  telemetry.warn("tc.cluster", "tc.self.missing", { cluster_id: config.clusterId, advice });
 }
 
 /** Closing the result closes the store. @throws store errors */

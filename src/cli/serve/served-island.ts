@@ -127,8 +127,8 @@ export class ServedIsland {
   #failed(endpoint: string, error: unknown): void {
     const { code, detail } = error as Partial<LockdApiError>;
     const advice =
-      "that server needs --tc-allow-default-ca if both have one CA, and else this one's CA " +
-      "from 'lockd tc trust add'";
+      "that server needs --self, and then --tc-allow-default-ca if both have one CA, or else " +
+      "this one's CA from 'lockd tc trust add'";
     const refused = `${endpoint} refuses this server: ${detail}; ${advice}`;
     const reason = code === "tc_forbidden" ? refused : reasonOf(error);
     if (this.#plan.join.includes(endpoint)) this.#failures.set(endpoint, reason);

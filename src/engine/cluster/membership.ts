@@ -95,10 +95,7 @@ export class Membership {
   admit({ identity, endpoint }: Member): number {
     const { self, clock, telemetry, ended } = this.#parts;
     if (identity === this.#identity) {
-      if (endpoint !== self) {
-        const advice = "give each server its own bundle, and announce it by its --self";
-        telemetry.warn(sys, "tc.cluster.identity.shared", { identity, endpoint, advice });
-      }
+      if (endpoint !== self) this.#warnOfTwin(endpoint);
       this.#updatedAtMs = clock.wallMs();
       if (this.hasLeft && !ended.aborted) this.#return();
     } else {
@@ -293,7 +290,11 @@ export class Membership {
   }
 
   #answered(endpoint: string, named: readonly string[]): void {
+    const { self } = this.#parts;
     const known = this.#contacts();
+    // A server lists whoever has just announced itself, unless it takes the caller for itself.
+    const wasListed = this.#answers.get(endpoint)?.includes(self) ?? true;
+    if (wasListed && !named.includes(self)) this.#warnOfTwin(endpoint);
     this.#silent.delete(endpoint);
     this.#answers.set(endpoint, named);
     // So one member is enough to find all.
@@ -304,6 +305,12 @@ export class Membership {
     this.#former.delete(former.identity);
     this.#leases.set(former.identity, this.#leaseOf(former));
     this.#changed();
+  }
+
+  #warnOfTwin(endpoint: string): void {
+    const advice = "give each server its own bundle, and announce it by its --self";
+    const fields = { identity: this.#identity, endpoint, advice };
+    this.#parts.telemetry.warn(sys, "tc.cluster.identity.shared", fields);
   }
 
   /** Takes those that were told out of `untold`, and notes there why the others were not. */

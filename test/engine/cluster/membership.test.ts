@@ -196,3 +196,15 @@ test("an identity has one endpoint, and comes from the certificate alone", async
     ...["tc_cluster_identity_missing", "tc_cluster_identity_missing"],
   ]);
 });
+
+test("a server that is taken for the one it calls warns of the shared bundle too", async () => {
+  const rig = new Islands({ servers: ["a1", "b1"], join: (name) => (name === "b1" ? ["a1"] : []) });
+  await rig.start("a1");
+  const first = rig.node("a1");
+  const admit = first.announce.bind(first);
+  first.announce = (request) => admit(request, asServer("a1"));
+  await rig.run(rig.start("b1"));
+  await rig.clock.advance(10_000);
+  const warned = rig.logs.filter(({ event }) => event === "tc.cluster.identity.shared");
+  expect(warned.filter(({ server }) => server === "b1")).toHaveLength(1);
+});
