@@ -1,5 +1,6 @@
 /** From the names that people give islands to backend hashes, and back. */
 import { normalEndpoint } from "../../api/endpoints.ts";
+import { LockdTransportError } from "../../api/errors.ts";
 import { shortHash } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
@@ -92,7 +93,7 @@ export class IslandNames {
   /**
    * The hash for a name, an endpoint, a hash or its beginning; undefined if nothing fits. An island
    * whose name gives no known endpoint is asked.
-   * @throws UsageError when several fit, or that island does not tell
+   * @throws UsageError when several fit, or that island does not tell; transport errors
    */
   async find(text: string, input: ConnectInput): Promise<string | undefined> {
     const named = this.#named.find(({ name }) => name === text);
@@ -141,6 +142,10 @@ async function askHash(input: ConnectInput, name: string): Promise<string> {
   try {
     return (await lockd.islands.status({})).backendHash;
   } catch (error) {
+    if (error instanceof LockdTransportError && !error.fatal) {
+      const text = `island "${name}" does not answer (${describeFailure(error).detail})`;
+      throw new LockdTransportError("transport", text, { endpoints: error.endpoints });
+    }
     throw new UsageError(
       `island "${name}" does not tell its backend hash (${describeFailure(error).detail}); ` +
         `name it by the hash that lockd tc list shows, or set client.islands.${name}.backend-hash`,

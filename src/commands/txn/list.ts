@@ -5,7 +5,7 @@ import { Flags } from "../../cli/flags.ts";
 import { firstGiven } from "../../cli/lease/lease-input.ts";
 import { noteDamaged, writeList } from "../../cli/output/output.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
-import { listText } from "../../cli/txn/txn-output.ts";
+import { listText, namesForList } from "../../cli/txn/txn-output.ts";
 import { parseWhole } from "../../cli/values.ts";
 
 export default class TxnList extends BaseCommand {
@@ -33,10 +33,11 @@ export default class TxnList extends BaseCommand {
       limit: parseWhole(flags.limit, "--limit", 1),
       cursor: firstGiven(flags.cursor),
     };
-    const { lockd } = await this.connect();
-    const page = await lockd.transactions.list(request, this.call);
+    const connection = await this.connect();
+    const page = await connection.lockd.transactions.list(request, this.call);
     const json = writeMembers(txnCalls.list.answer, page);
-    await writeList(flags, json, listText(page), "no such transaction is recorded");
+    const names = await namesForList({ input: this.input, connection }, page);
+    await writeList(flags, json, listText(page, names), "no such transaction is recorded");
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));
   }
 }
