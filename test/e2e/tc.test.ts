@@ -68,6 +68,11 @@ describe("two islands from a shell", () => {
     const voted = await lockd(`tc vote eu ${us.url} ${sites.witnessUrl} --island ${follower}`);
     expect(voted.stdout, voted.stderr).toContain(`voters   eu, us, ${sites.witnessUrl}\n`);
 
+    await until(async () => {
+      const { code, stdout } = await lockd("check islands --island us");
+      expect([code, stdout]).toEqual([0, expect.stringContaining("ISLANDS OK")]);
+    });
+
     await commitAtLeader(follower === "us" ? us : eu, leader);
 
     const script = await place.runScript(`
