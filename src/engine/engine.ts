@@ -50,6 +50,7 @@ import { StateWriter } from "./state/write-state.ts";
 import { keyPhases } from "./sweep/sweep-keys.ts";
 import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
 import { EngineTransactions } from "./txn/engine-transactions.ts";
+import type { IslandCode } from "./txn/island-code.ts";
 import { LeasedTxns } from "./txn/joining.ts";
 
 const noCall: api.LockdCall = {};
@@ -182,8 +183,8 @@ export class Engine implements api.ServedLockd {
   }
 
   /** With `EngineOptions.island`: to be awaited before the first call. @throws store errors */
-  startIsland(): Promise<void> {
-    return this.transactions.across.start();
+  startIsland(code: IslandCode): Promise<void> {
+    return this.transactions.across.start(code);
   }
 
   get meter(): Meter {

@@ -71,6 +71,7 @@ test("an inline command loads no HTTP library while nobody owns the store", () =
   const files = loadedBy(["status", "k"]);
   expect(files.some((file) => file.includes("better-sqlite3"))).toBe(true);
   expect(files.filter((file) => rest.test(file) || file.includes("node-dispatcher"))).toEqual([]);
+  expect(files.filter((file) => /engine\/(cluster\/|island\/island\.ts)/.test(file))).toEqual([]);
 });
 
 /** Names of the classes of which lockd made an object while it ran with these words. */

@@ -34,6 +34,7 @@ const holders = {
   ownCoordinator: await ca.tcClient(),
   ownServer: server,
   trustedCoordinator: visiting(await island.tcClient()),
+  trustedServer: visiting(await island.server()),
   trustedReader: visiting(await island.client({ n: "r" })),
   withoutClaims: await ca.client({}),
   withoutUris: await ca.leaf({}),
@@ -44,7 +45,13 @@ const holders = {
 };
 type Holder = keyof typeof holders;
 
-const unlimited: Holder[] = ["admin", "ownCoordinator", "ownServer", "trustedCoordinator"];
+const unlimited: Holder[] = [
+  "admin",
+  "ownCoordinator",
+  "ownServer",
+  "trustedCoordinator",
+  "trustedServer",
+];
 const readers: Holder[] = ["reader", "trustedReader", "auditor"];
 
 /** Who passes each rule, written by hand; everybody else must be refused. */
@@ -59,8 +66,11 @@ const allowed: Readonly<Record<string, readonly Holder[]>> = {
   "read in all": [...unlimited, "auditor"],
   "write in all": [...unlimited, "narrowedAdmin"],
   "read and write somewhere": [...unlimited, "member", "neighbour", "narrowedAdmin"],
-  "coordinator, read and write somewhere": ["trustedCoordinator"],
-  "coordinator, read and write in all": ["trustedCoordinator"],
+  "any somewhere": [...unlimited, ...readers, "writer", "member", "neighbour", "narrowedAdmin"],
+  coordinator: ["trustedCoordinator", "trustedReader", "trustedServer"],
+  server: ["trustedServer"],
+  "coordinator, read and write somewhere": ["trustedCoordinator", "trustedServer"],
+  "coordinator, read and write in all": ["trustedCoordinator", "trustedServer"],
 };
 
 const refusals = new Set(["namespace_forbidden", "invalid_namespace_claims", "tc_forbidden"]);
@@ -95,7 +105,7 @@ test.each(Object.keys(holders) as Holder[])("every route, called by: %s", async 
     const sent = { method, ...(method === "POST" && { body }), ...asking };
     const refusal = await refusalOf(agent, url, sent);
     if (refusal === undefined) passed.push(`${route}: ${needs}`);
-    else if (!needs.startsWith("coordinator")) {
+    else if (!/^(coordinator|server)/.test(needs)) {
       const isVoid = holder === "malformed";
       expect(refusal).toBe(isVoid ? "invalid_namespace_claims" : "namespace_forbidden");
     }

@@ -5,6 +5,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { clusterCalls } from "../../src/api/operations/cluster.ts";
+import { islandCalls } from "../../src/api/operations/islands.ts";
 import type { BodyStream } from "../../src/engine/ports/store.ts";
 import { routes } from "../../src/server/router.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -136,7 +138,8 @@ const answeringAtOnce = [
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge"],
   ...["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/rollback", "/v1/txn/replay"],
   ...["/v1/x/txn/list", "/v1/x/txn/explain", "/v1/x/status", "/v1/x/overview", "/v1/x/names"],
-  ...["/v1/x/restore", "/healthz", "/readyz"],
+  ...["/v1/x/restore", "/healthz", "/readyz", "/v1/txn/resolve"],
+  ...Object.values({ ...clusterCalls, ...islandCalls }).map(({ path }) => path),
 ];
 
 test("every route is among those whose answers are broken off here", () => {

@@ -17,6 +17,7 @@ import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../../src/engine/ports/telemetry.ts";
+import { islandCode } from "../../src/engine/txn/island-code.ts";
 import { XidSource } from "../../src/ids/xid.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
@@ -185,7 +186,7 @@ export class Islands extends IslandNetwork {
         ...{ place: hashOf(name), isRestored: false, ...this.#options.island?.(name) },
       },
     });
-    await engine.startIsland();
+    await engine.startIsland(islandCode);
     life.engine = engine;
   }
 

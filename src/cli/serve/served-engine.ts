@@ -124,8 +124,11 @@ async function targetOf(engine: Engine, store: Store, parts: EngineParts): Promi
   );
   const mark = await readRestoreMark(store);
   if (mark === undefined || mark.isWhole) {
-    if (island !== undefined) await engine.startIsland().then(island.started);
-    else await warnIfIsland(engine, observers.telemetry);
+    if (island === undefined) await warnIfIsland(engine, observers.telemetry);
+    else {
+      const { islandCode } = await import("../../engine/txn/island-code.ts");
+      await engine.startIsland(islandCode).then(island.started);
+    }
     return await observers.lockd(engine);
   }
   const reason = (): Error => unfinished(store.label, mark);

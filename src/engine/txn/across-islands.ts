@@ -4,13 +4,14 @@ import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { toOperate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
-import { Island } from "../island/island.ts";
+import type { Island } from "../island/island.ts";
 import { noIslands } from "../island/no-island.ts";
 import { noLeader } from "../island/refusals.ts";
-import { Chaser } from "./chaser.ts";
+import type { Chaser } from "./chaser.ts";
 import { checkDecide } from "./checked-txn.ts";
 import type { Coordinator, Settled } from "./coordinator.ts";
 import type { DecisionRequest } from "./decide-txn.ts";
+import type { IslandCode } from "./island-code.ts";
 import type { Recovery } from "./recovery.ts";
 import { SharedTxns } from "./shared-txns.ts";
 import type { TxnParts } from "./txn-parts.ts";
@@ -20,24 +21,20 @@ const here = { isTolerant: true, localOnly: true } as const;
 
 export class AcrossIslands {
   readonly shared: SharedTxns;
-  /** These two exist in a server with `--self`. */
-  readonly island: Island | undefined;
-  readonly chaser: Chaser | undefined;
+  /** These three exist in a server with `--self`, from `start` on. */
+  island: Island | undefined;
+  chaser: Chaser | undefined;
+  code: IslandCode | undefined;
   readonly #parts: TxnParts;
   readonly #coordinator: Coordinator;
   readonly #recovery: Recovery;
   #chasing: Promise<void> | undefined;
 
   constructor(parts: TxnParts, coordinator: Coordinator, recovery: Recovery) {
-    const { options, settings, votes } = parts;
-    const { island } = options;
     this.#parts = parts;
     this.#coordinator = coordinator;
     this.#recovery = recovery;
     this.shared = new SharedTxns(parts, coordinator);
-    if (island === undefined) return;
-    this.chaser = new Chaser(parts, recovery);
-    this.island = new Island({ ...options, ...settings, island }, votes, this.chaser, parts.meter);
   }
 
   get islands(): Islands {
@@ -51,13 +48,17 @@ export class AcrossIslands {
     return config === undefined || config.islands.length > 1;
   }
 
-  async start(): Promise<void> {
-    const { island, chaser } = this;
-    if (island === undefined || chaser === undefined) return;
+  async start(code: IslandCode): Promise<void> {
+    const { options, settings, votes, meter } = this.#parts;
+    if (options.island === undefined) return;
+    const chaser = new code.Chaser(this.#parts, this.#recovery);
+    const terms = { ...options, ...settings, island: options.island };
+    const island = new code.Island(terms, votes, chaser, meter);
+    [this.island, this.chaser, this.code] = [island, chaser, code];
     let counted = 0;
     const changed = (): void => {
       const { term = 0 } = island.parts.node.liveLeader() ?? {};
-      if (term > counted) this.#parts.meter.count("tc.elections");
+      if (term > counted) meter.count("tc.elections");
       counted = Math.max(counted, term);
       chaser.wake();
     };

@@ -1,7 +1,6 @@
 /** Lists and explains transactions. Changes nothing. */
 import { failure } from "../../api/errors.ts";
 import { islandTroubles, voterName } from "../../api/island-health.ts";
-import type { Islands } from "../../api/islands.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { toCoordinate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
@@ -10,8 +9,8 @@ import { isAlone } from "../island/voters.ts";
 import { txnReplayRecordsMax } from "../limits.ts";
 import { recordName } from "../record/key-record.ts";
 import { scanPages, unlessDamaged } from "../store-failure.ts";
+import type { AcrossIslands } from "./across-islands.ts";
 import type { Applier } from "./applier.ts";
-import { askAround } from "./ask-around.ts";
 import { checkList, checkTxnId } from "./checked-txn.ts";
 import { awaitedOf, explainShared } from "./explain-shared.ts";
 import {
@@ -28,12 +27,12 @@ import { isDecided, type Participant, type TxnRecord, txnName, txnPrefix } from 
 export class TxnViews {
   readonly #parts: TxnParts;
   readonly #applier: Applier;
-  readonly #islands: () => Islands;
+  readonly #across: AcrossIslands;
 
-  constructor(parts: TxnParts, applier: Applier, islands: () => Islands) {
+  constructor(parts: TxnParts, applier: Applier, across: AcrossIslands) {
     this.#parts = parts;
     this.#applier = applier;
-    this.#islands = islands;
+    this.#across = across;
   }
 
   async list(request: api.TxnListRequest): Promise<api.TxnListResult> {
@@ -84,7 +83,7 @@ export class TxnViews {
   async #withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]> {
     const waits = ({ shared, inDoubt }: api.TxnSummary): boolean => shared === true && inDoubt;
     if (!all.some(waits)) return all;
-    const troubles = islandTroubles(await this.#islands().status({}));
+    const troubles = islandTroubles(await this.#across.islands.status({}));
     const awaited = awaitedOf(troubles.find(({ blocks }) => blocks));
     return all.map((txn) => {
       if (!waits(txn)) return txn;
@@ -107,18 +106,18 @@ export class TxnViews {
       throw failure("txn_not_found", `this island holds nothing of transaction ${txnId}`);
     }
     if (own !== undefined && own.shared !== true) return own;
-    const status = await this.#islands().status({});
+    const status = await this.#across.islands.status({});
     const { config } = status;
-    const island = this.#parts.island();
+    const { island, code } = this.#across;
     // Every release asks this of its lease's id, and local work must not wait for other islands.
     const isLeasedHere = leased.expiresAtUnix(txnId) > 0 && leased.isShared(txnId) !== true;
     const isLocalOne = own === undefined && (request.txnLocal === true || isLeasedHere);
-    const reaches = island !== undefined && config !== undefined && !isLocalOne;
+    const reaches = island && code && config && !isLocalOne;
     if ((config !== undefined && isAlone(config)) || (own === undefined && !reaches)) {
       return own ?? explainMarker(await log.remembered(txnId), []);
     }
     const { islands, voters } = reaches
-      ? await askAround(island, config, txnId, own)
+      ? await code.askAround(island, config, txnId, own)
       : { islands: [{ backendHash: settings.backendHash, found: own }], voters: [] };
     const story = explainShared({ txnId, status, islands, voters, nowUnix: shell.nowUnix() });
     if (mayCoordinate(call)) return story;

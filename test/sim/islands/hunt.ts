@@ -11,7 +11,7 @@ const budget = 30;
 
 const sources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src/engine"),
-  roots: ["engine"],
+  roots: ["engine", "txn/island-code"],
   isCopied: (file) => /^(engine$|island\/|txn\/)/.test(file),
 };
 

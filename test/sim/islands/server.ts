@@ -114,7 +114,7 @@ export class Server {
       const { process } = this.node;
       process.deliver(process.life, () => {
         void membership.start();
-        engine.startIsland().then(started, () => this.reboot(500));
+        engine.startIsland(code.islandCode).then(started, () => this.reboot(500));
       });
     });
     return engine;

@@ -1,6 +1,7 @@
 /** All that one run consists of: servers, witnesses, networks, and the oracle that watches them. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
+import type { islandCode } from "../../../src/engine/txn/island-code.ts";
 import { Faults } from "../faults.ts";
 import { CallerGone, Links } from "../links.ts";
 import type { Rng } from "../rng.ts";
@@ -15,6 +16,7 @@ import { drawTroubles, drawUsualFaults, type Trouble } from "./troubles.ts";
 /** The product, or a copy with a seeded bug. */
 export interface IslandCode {
   readonly Engine: typeof Engine;
+  readonly islandCode: typeof islandCode;
 }
 
 export interface Layout {

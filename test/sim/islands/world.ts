@@ -1,5 +1,7 @@
 /** One run of several islands: money moves between them through all faults, then all is checked. */
+
 import { Engine } from "../../../src/engine/engine.ts";
+import { islandCode } from "../../../src/engine/txn/island-code.ts";
 import { Chaos } from "../chaos.ts";
 import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-plan.ts";
@@ -103,7 +105,7 @@ async function playOut(director: Director, seed: number, play: Play | undefined)
 /** Runs one seed to its end, or to its first violation. */
 export async function runIslandsSeed(
   seed: number,
-  { trace = false, code = { Engine }, play }: IslandsOptions = {},
+  { trace = false, code = { Engine, islandCode }, play }: IslandsOptions = {},
 ): Promise<IslandsReport> {
   const rng = new Rng(seed, "islands");
   const layout = play === undefined ? drawLayout(rng) : { ...forPlays, ...play.layout };
