@@ -103,7 +103,7 @@ async function alone(): Promise<void> {
   ];
   for (const server of servers) onTestFinished(() => server.stop());
   for (const cycle of ["threeCalls", "jointly"] as const) {
-    const ratios = Array.from({ length: 5 }, () => {
+    const ratios = Array.from({ length: 9 }, () => {
       const [plain, lone] = servers.map((server) =>
         loadApart(server, { cycle, seconds: 2, connections: 64 }),
       );
@@ -113,10 +113,12 @@ async function alone(): Promise<void> {
   }
 }
 
-async function idlePercent(server: Measured): Promise<string> {
-  const before = server.cpuMicros();
+/** Of a minute, after the collections that follow a load. */
+async function idlePercents(servers: readonly Measured[]): Promise<string[]> {
   await sleep(20_000);
-  return ((server.cpuMicros() - before) / 200_000).toFixed(2);
+  const before = servers.map((server) => server.cpuMicros());
+  await sleep(60_000);
+  return servers.map((one, at) => ((one.cpuMicros() - (before[at] ?? 0)) / 600_000).toFixed(2));
 }
 
 async function untilLed(island: Lockd, endpoint: string): Promise<void> {
@@ -136,7 +138,6 @@ async function cluster(): Promise<void> {
   if (onlyPart === "commits") return;
   const inDoubt = onlyPart !== "leader";
   if (inDoubt) {
-    console.log(`idle: ${await idlePercent(surviving)} % CPU`);
     // Only the leader votes now, so nothing can be decided without it.
     const { backendHash } = await leader.islands.status({});
     await leader.islands.nameVoters({ voters: [{ backendHash }] });
@@ -152,7 +153,10 @@ async function cluster(): Promise<void> {
   console.log(`new leader after kill -9: ${((performance.now() - from) / 1_000).toFixed(0)} s`);
   if (!inDoubt) return;
   const { transactions } = await other.transactions.list({ inDoubt: true, limit: 1_000 });
-  console.log(`${transactions.length} in doubt: ${await idlePercent(surviving)} % CPU`);
+  const plain = await startLockd(`disk://${sites.directory}/idle`);
+  onTestFinished(() => plain.stop());
+  const [own, yardstick] = await idlePercents([surviving, plain]);
+  console.log(`${transactions.length} in doubt: ${own} % CPU; an empty server: ${yardstick} %`);
 }
 
 try {

@@ -116,7 +116,9 @@ export class Chaser implements IslandTxns {
 
   async #round(island: Island): Promise<void> {
     const { shell, meter } = this.#parts;
-    const records = await this.#records();
+    // This runs every few seconds, for as long as anything is in doubt.
+    const known = this.#parts.log.inMemory()?.filter(({ shared }) => shared === true);
+    const records = known ?? (await this.#records());
     const doubtful = records.filter((record) => isInDoubt(record, shell.nowUnix()));
     this.#inDoubt = new Set([...doubtful.map(({ txnId }) => txnId), ...this.overdue().keys()]).size;
     // A former leader may have decided without telling, and this island may not have voted.
