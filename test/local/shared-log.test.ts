@@ -300,9 +300,15 @@ test.concurrent("sessions and streams move to the next server", async (context) 
     await value.ack();
     return text;
   };
+  const isOpen = Promise.withResolvers<void>();
   const watching = (async () => {
-    for await (const { available } of client.watch("idle")) if (available) return;
+    for await (const { available } of client.watch("idle")) {
+      isOpen.resolve();
+      if (available) return;
+    }
   })();
+  // Only a stream that is open moves; its first event shows that it is.
+  await Promise.race([isOpen.promise, watching]);
   await client.enqueue("jobs", "1");
   expect(await next()).toBe("1");
 
