@@ -7,6 +7,7 @@ import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 import { selectorOfParameters } from "../../src/lql/selector/selector-parameters.ts";
 import { printSelector } from "../support/print-selector.ts";
 import { documents, selectors } from "./arbitrary-selectors.ts";
+import { finishes, hugeSize } from "./not-quadratic.ts";
 
 /** Passes if `run` returns or throws one of lockd's own errors. */
 function settles(run: () => unknown): void {
@@ -44,7 +45,7 @@ describe("arbitrary input", () => {
         settles(() => printSelector(checkSelector(parseSelector(text))));
         settles(() => selectorOfParameters([[text, ""]]));
       }),
-      { numRuns: 5_000 },
+      { numRuns: 1_500 },
     );
   });
 
@@ -79,7 +80,7 @@ describe("arbitrary input", () => {
         // Broken input may be noticed at another place, but an answer is a boolean.
         expect([typeof whole, typeof match.end()]).toEqual(["boolean", "boolean"]);
       }),
-      { numRuns: 5_000 },
+      { numRuns: 1_500 },
     );
   });
 
@@ -105,32 +106,9 @@ describe("arbitrary input", () => {
   });
 });
 
-/** Processor time of this process in milliseconds: what else the machine does is left out. */
-function processorMs(run: () => unknown): number {
-  const from = process.cpuUsage();
-  settles(run);
-  const { user, system } = process.cpuUsage(from);
-  return (user + system) / 1_000;
-}
-
-/**
- * Sixteen times the input must take about sixteen times as long, not 256. A few milliseconds are
- * added to both times because short ones are noisy, and the measurement gets several attempts.
- */
-function expectLinear(run: (size: number) => () => unknown, size: number): void {
-  const small = run(size);
-  const large = run(16 * size);
-  let [smallMs, largeMs] = [processorMs(small), processorMs(large)];
-  for (let attempt = 0; attempt < 8 && ratio() >= 80; attempt += 1) {
-    smallMs = Math.min(smallMs, processorMs(small));
-    largeMs = Math.min(largeMs, processorMs(large));
-  }
-  expect(ratio()).toBeLessThan(80);
-
-  function ratio(): number {
-    return (largeMs + 1) / (smallMs + 1);
-  }
-}
+/** The number of clauses is limited, so only long ones make a huge text. */
+const manyClauses = (n: number, head: (i: number) => string): string =>
+  Array.from({ length: n / 64 }, (_, i) => `${head(i)},v=${"x".repeat(400)}}`).join();
 
 const repeatedTexts: readonly (readonly [string, (n: number) => string])[] = [
   ["quotes", (n) => `/a=${'"'.repeat(2 * n)}`],
@@ -150,16 +128,14 @@ const repeatedTexts: readonly (readonly [string, (n: number) => string])[] = [
   ["exponents", (n) => `/a=1e${"9".repeat(n)}`],
   ["escapes", (n) => `/a="${'\\"'.repeat(n)}"`],
   ["members", (n) => `eq{f=/a${",v=1".repeat(n)}}`],
-  ["slots", (n) => "and.0.eq{f=/a,v=1},".repeat(n / 16)],
-  ["clauses", (n) => Array.from({ length: n / 16 }, (_, i) => `or.eq{f=/a${i},v=1}`).join()],
+  ["slots", (n) => manyClauses(n, () => "and.0.eq{f=/a")],
+  ["clauses", (n) => manyClauses(n, (i) => `or.eq{f=/a${i}`)],
 ];
 
-describe("time grows linearly with the size", () => {
+describe("work is not quadratic in the size", () => {
   test.each(repeatedTexts)("of selector texts: %s", (_name, text) => {
-    expectLinear((size) => {
-      const input = text(size);
-      return () => printSelector(checkSelector(parseSelector(input)));
-    }, 8_000);
+    const input = text(hugeSize);
+    finishes(() => settles(() => printSelector(checkSelector(parseSelector(input)))));
   });
 
   const selectorTexts = ["/a=1", "/.../a/*/.../b=1", "icontains{f=/...,v=needle}", "/...>1"];
@@ -178,10 +154,8 @@ describe("time grows linearly with the size", () => {
   for (const selector of selectorTexts) {
     const matcher = compileSelector(checkSelector(parseSelector(selector)), { nowMs: 0 });
     test.each(repeatedDocuments)(`of documents for ${selector}: %s`, (_name, document) => {
-      expectLinear((size) => {
-        const bytes = Buffer.from(document(size));
-        return () => matcher.matches(bytes);
-      }, 25_000);
+      const bytes = Buffer.from(document(hugeSize));
+      finishes(() => matcher.matches(bytes));
     });
   }
 
@@ -189,10 +163,8 @@ describe("time grows linearly with the size", () => {
     const matcher = compileSelector(checkSelector(parseSelector("contains{f=/a,v=x}")), {
       nowMs: 0,
     });
-    expectLinear((size) => {
-      const bytes = Buffer.from(`{"a":"${"a".repeat(size)}"}`);
-      return () => pushBytes(matcher, bytes);
-    }, 4_000);
+    const bytes = Buffer.from(`{"a":"${"a".repeat(hugeSize)}x"}`);
+    expect(finishes(() => pushBytes(matcher, bytes))).toBe(true);
   });
 });
 

@@ -1,9 +1,11 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Dashboard, framesPerSecondMax } from "../../src/tui/dashboard.ts";
 import { initialState } from "../../src/tui/view-model/state.ts";
 import { madeUpNowMs } from "./support/made-up.ts";
 
-test("a burst of changes does not exceed the frame rate", async () => {
+test("a burst of changes does not exceed the frame rate", () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
   const size = { columns: 80, rows: 23 };
   const options = { labels: ["one"], writable: false, refreshMs: 2_000, size };
   const made = new Dashboard(initialState({ ...options, nowMs: madeUpNowMs }), () => {});
@@ -11,13 +13,10 @@ test("a burst of changes does not exceed the frame rate", async () => {
   made.subscribe(() => {
     drawn += 1;
   });
-  const from = performance.now();
-  let changes = 0;
-  while (performance.now() - from < 600 || changes < 60 || drawn === 0) {
-    made.dispatch({ kind: "tick", nowMs: madeUpNowMs + 1_000 * changes });
-    changes += 1;
-    await new Promise((resolve) => setImmediate(resolve));
+  for (let ms = 0; ms < 1_000; ms += 1) {
+    made.dispatch({ kind: "tick", nowMs: madeUpNowMs + 1_000 * ms });
+    vi.advanceTimersByTime(1);
   }
-  const seconds = (performance.now() - from) / 1000;
-  expect(drawn).toBeLessThanOrEqual(Math.ceil(seconds * framesPerSecondMax) + 1);
+  expect(drawn).toBeGreaterThanOrEqual(framesPerSecondMax);
+  expect(drawn).toBeLessThanOrEqual(framesPerSecondMax + 1);
 });

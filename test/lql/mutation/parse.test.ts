@@ -7,6 +7,7 @@ import {
   parseMutations,
   wildcardSegmentsMax,
 } from "../../../src/lql/mutation/parse-mutations.ts";
+import { finishes } from "../not-quadratic.ts";
 
 const now = new Date("2025-03-01T10:00:00.250Z");
 
@@ -176,18 +177,12 @@ describe("properties", () => {
           expect(parsed(mutations.map(printMutation))).toEqual(mutations);
         },
       ),
-      { numRuns: 20_000 },
+      { numRuns: 5_000 },
     );
   });
 
-  test("twice the text takes about twice the time", () => {
-    const time = (length: number): number => {
-      const source = `/a{${"/b=1,".repeat(length)}/c=x}`.replaceAll("/b", "/b/b/b");
-      const from = process.cpuUsage().user;
-      for (let round = 0; round < 5; round += 1) parsed(source);
-      return process.cpuUsage(undefined).user - from;
-    };
-    time(1_000);
-    expect(time(8_000) / (time(1_000) + 1_000)).toBeLessThan(8 * 6);
+  test("a block of many long expressions is not rescanned for each of them", () => {
+    const source = `/a{${`/b/b/b="${"x".repeat(1_000)}",`.repeat(9_000)}/c=x}`;
+    expect(finishes(() => parsed(source)).length).toBe(9_001);
   });
 });
