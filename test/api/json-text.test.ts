@@ -1,5 +1,5 @@
 /** Pass-through JSON comes out exactly as it went in. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 import {
   JsonText,
@@ -9,6 +9,7 @@ import {
   plainJson,
   printJson,
 } from "../../src/api/json-text.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 const delicate = [
   ...["1470944601309528072", "1.10", "1e400", "-0", "0.1000000000000000055511151231257827"],

@@ -1,10 +1,11 @@
 /** Form, order, wraps, clocks, and what is wrong with the library. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 // @ts-expect-error the library has no types
 import Xid from "xid-js";
 import { systemRandom } from "../../src/host/random.ts";
 import { encodeXid, XidSource } from "../../src/ids/xid.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 const alphabet = "0123456789abcdefghijklmnopqrstuv";
 

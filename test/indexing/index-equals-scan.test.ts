@@ -1,9 +1,10 @@
 /** Every kind of index may return false positives, but never misses a match. */
-import fc from "fast-check";
+
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { compileSelector } from "../../src/lql/match/compile-selector.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { documents, selectors } from "../lql/arbitrary-selectors.ts";
+import { fc } from "../support/seeded-fc.ts";
 import { IndexedStore, serverBundle } from "./indexed-store.ts";
 
 const kinds = {

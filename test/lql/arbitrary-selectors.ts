@@ -1,6 +1,7 @@
 /** Random selectors and documents, drawn so that they often match. */
-import fc from "fast-check";
+
 import type { Selector } from "../../src/lql/selector/selector.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 const names = ["a", "b", "tags", "0", "1", "a/b", "we ird", "", "Ä", "x~y", "q\"'{}=,|"];
 

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { describe, expect, it, test } from "vitest";
 import {
   canonicalNumber,
@@ -6,6 +5,7 @@ import {
   isJsonNumber,
   parseExactDecimal,
 } from "../../src/lql/decimal.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 function compare(a: string, b: string): number {
   const [x, y] = [parseExactDecimal(a), parseExactDecimal(b)];

@@ -1,7 +1,7 @@
-import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { decodeString, foldCase } from "../../src/lql/json/decode-string.ts";
 import { closingQuoteFrom, stringCut, ValueSkip } from "../../src/lql/json/scan-json.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 /** A byte-by-byte reference implementation. */
 function closingQuote(bytes: Uint8Array, from: number, end: number): number {

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { describe, expect, it, test } from "vitest";
 import { LockdApiError, LqlSyntaxError } from "../../src/api/errors.ts";
 import { compileSelector, type Matcher } from "../../src/lql/match/compile-selector.ts";
@@ -6,6 +5,7 @@ import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 import { selectorOfParameters } from "../../src/lql/selector/selector-parameters.ts";
 import { printSelector } from "../support/print-selector.ts";
+import { fc } from "../support/seeded-fc.ts";
 import { documents, selectors } from "./arbitrary-selectors.ts";
 import { finishes, hugeSize } from "./not-quadratic.ts";
 

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { expect, it } from "vitest";
 import { compileSelector } from "../../src/lql/match/compile-selector.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
@@ -6,6 +5,7 @@ import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 import type { CheckedSelector, Selector } from "../../src/lql/selector/selector.ts";
 import { selectorOfParameters } from "../../src/lql/selector/selector-parameters.ts";
 import { printSelector } from "../support/print-selector.ts";
+import { fc } from "../support/seeded-fc.ts";
 import { documents, selectors } from "./arbitrary-selectors.ts";
 import { referenceMatches } from "./reference-matcher.ts";
 

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { describe, expect, it, test } from "vitest";
 import {
   compareTemporals,
@@ -8,6 +7,7 @@ import {
   temporalOfMacro,
   temporalsEqual,
 } from "../../src/lql/temporal.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 function time(text: string): Temporal {
   const literal = parseTemporal(text);

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   MultipartDecoder,
@@ -6,6 +5,7 @@ import {
   preambleBytesMax,
 } from "../../src/multipart/multipart-decoder.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../src/multipart/part-headers.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 interface Part {
   readonly name: string | undefined;

@@ -1,6 +1,6 @@
-import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatPem, type PemBlock, parsePem } from "../../src/security/pem.ts";
+import { fc } from "../support/seeded-fc.ts";
 
 const blocks: PemBlock[] = [
   { label: "ONE THING", headers: {}, bytes: Buffer.alloc(100, 7) },
@@ -22,7 +22,7 @@ test("any bytes come back as they were written", () => {
     const written = [{ label: "A", headers: {}, bytes: Buffer.from(bytes) }];
     expect(parsePem(formatPem(written), "f")).toEqual(written);
   });
-  fc.assert(property, { seed: 15 });
+  fc.assert(property);
 });
 
 test.each([

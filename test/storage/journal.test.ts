@@ -3,7 +3,6 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import type { Store } from "../../src/engine/ports/store.ts";
 import { recoverJournal } from "../../src/storage/disk/journal/recover-journal.ts";
@@ -19,6 +18,7 @@ import {
   type JournalEntry,
 } from "../../src/storage/frames/entry-frame.ts";
 import { openStore } from "../../src/storage/open.ts";
+import { fc } from "../support/seeded-fc.ts";
 import { until } from "../support/until.ts";
 
 const any = { kind: "any" } as const;

@@ -1,5 +1,5 @@
 /** What the queue commands read: flags, environment, attributes, and files of messages. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { EnqueueRequest } from "../../../src/api/queues.ts";
@@ -11,6 +11,7 @@ import {
 } from "../../../src/cli/queue/bulk-enqueue.ts";
 import { attributesInput, enqueueTerms } from "../../../src/cli/queue/enqueue-input.ts";
 import { deliveryInput, namedQueue, queueInput } from "../../../src/cli/queue/queue-input.ts";
+import { fc } from "../../support/seeded-fc.ts";
 
 const delivered = {
   LOCKD_QUEUE_NAME: "jobs",

@@ -1,10 +1,10 @@
 /** Any sequence of changes, commits and rollbacks, compared with a model made of plain maps. */
 
-import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
 import { garbageDelayMs } from "../../../src/engine/garbage.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";
 
 type Step =

@@ -1,5 +1,5 @@
 /** Streams over the ring: slow readers, and no lost commit whatever breaks and falls behind. */
-import fc from "fast-check";
+
 import { expect, test } from "vitest";
 import type { ChangeEvent, ChangesRequest } from "../../../src/api/observation.ts";
 import { checkChanges } from "../../../src/engine/observe/change-filter.ts";
@@ -10,6 +10,7 @@ import { encodeRecord } from "../../../src/engine/record/record-codec.ts";
 import { SystemClock } from "../../../src/host/clock.ts";
 import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

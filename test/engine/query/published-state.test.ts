@@ -1,5 +1,5 @@
 /** What a query sees of a record is what the record says. */
-import fc from "fast-check";
+
 import { expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
@@ -12,6 +12,7 @@ import {
   encodeRecord,
   publishedState,
 } from "../../../src/engine/record/record-codec.ts";
+import { fc } from "../../support/seeded-fc.ts";
 
 const id = "c5v9d0sl70b3m3q8ndg0";
 const etag = "e".repeat(64);

@@ -1,7 +1,8 @@
 /** Compares compaction with `JSON.parse` and a slow reference, however the input is split. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../src/lql/json/compact.ts";
+import { fc } from "../../support/seeded-fc.ts";
 
 const depthMax = 200;
 

@@ -1,11 +1,12 @@
 /** Applying mutations: examples, comparison with the reference, and handling of bytes. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 import { LockdApiError } from "../../../src/api/errors.ts";
 import { applyMutations, applyToBytes } from "../../../src/lql/mutation/apply-mutations.ts";
 import type { Mutation } from "../../../src/lql/mutation/mutation.ts";
 import { parseMutations } from "../../../src/lql/mutation/parse-mutations.ts";
 import type { Path } from "../../../src/lql/path.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { applyReference, StepOnNoNumber } from "./reference.ts";
 
 const now = new Date("2025-03-01T10:00:00.250Z");

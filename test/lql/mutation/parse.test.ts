@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { LqlSyntaxError } from "../../../src/api/errors.ts";
 import { printMutation } from "../../../src/lql/mutation/mutation.ts";
@@ -7,6 +6,7 @@ import {
   parseMutations,
   wildcardSegmentsMax,
 } from "../../../src/lql/mutation/parse-mutations.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { finishes } from "../not-quadratic.ts";
 
 const now = new Date("2025-03-01T10:00:00.250Z");

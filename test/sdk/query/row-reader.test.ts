@@ -1,9 +1,10 @@
 /** Rows come out as they went in, however the bytes are cut. */
-import fc from "fast-check";
+
 import { describe, expect, test } from "vitest";
 import { LockdProtocolError, LockdTransportError } from "../../../src/api/errors.ts";
 import { collectedRowBytesMax, RowReader } from "../../../src/http/row-reader.ts";
 import { bytesOf } from "../../conformance/lockd-suite.ts";
+import { fc } from "../../support/seeded-fc.ts";
 
 interface Row {
   readonly key: string;

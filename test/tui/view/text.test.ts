@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { expect, test } from "vitest";
 import { cellWidth, clean, cut, sized } from "../../../src/cli/output/cells.ts";
 import {
@@ -16,6 +15,7 @@ import {
   rateText,
 } from "../../../src/tui/view/numbers.ts";
 import { table } from "../../../src/tui/view/table.ts";
+import { fc } from "../../support/seeded-fc.ts";
 
 test("whatever a name holds, nothing of it reaches the terminal as a command", () => {
   const hostile = "a\u001b]52;c;aGk=\u0007\u009b31m\u202e\u200bb\r\n\ttail";

@@ -5,7 +5,6 @@ import { rm, writeFile } from "node:fs/promises";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
-import fc from "fast-check";
 import { afterEach, describe, expect, test } from "vitest";
 import { byBytes } from "../../../../src/bytes/byte-order.ts";
 import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
@@ -21,6 +20,7 @@ import {
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
 import { unmovedSegmentsMax } from "../../../../src/storage/frames/move-queue.ts";
+import { fc } from "../../../support/seeded-fc.ts";
 import { until } from "../../../support/until.ts";
 import { any, CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";
 
