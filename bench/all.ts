@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import path from "node:path";
 
 for (const name of [
-  "lease-cycle",
+  "peers",
   "security",
   "shared-log",
   "reads",
@@ -25,7 +25,6 @@ for (const name of [
   "index",
   "index-writers",
   "sealed-index",
-  "peers",
   "queue-http",
 ]) {
   console.log(`== ${name}`);

@@ -103,12 +103,16 @@ async function alone(): Promise<void> {
   ];
   for (const server of servers) onTestFinished(() => server.stop());
   for (const cycle of ["threeCalls", "jointly"] as const) {
-    const ratios = Array.from({ length: 9 }, () => {
-      const [plain, lone] = servers.map((server) =>
-        loadApart(server, { cycle, seconds: 2, connections: 64 }),
-      );
-      return (lone?.cyclesPerSecond ?? 0) / (plain?.cyclesPerSecond ?? 0);
-    });
+    const ratios: number[] = [];
+    while (ratios.length < 9) {
+      const rates: number[] = [];
+      for (const server of servers) {
+        const result = await loadApart(server, { cycle, seconds: 2, connections: 64 });
+        rates.push(result.cyclesPerSecond);
+      }
+      const [plain = 0, lone = 0] = rates;
+      ratios.push(lone / plain);
+    }
     console.log(`${cycle} with --self: ${median(ratios).toFixed(2)} x the rate without`);
   }
 }

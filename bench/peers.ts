@@ -1,27 +1,56 @@
-/** The lock cycle of lockd beside other services, in one run; those not installed are skipped. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import path from "node:path";
-import { startLockd } from "./support/children.ts";
-import { loadApart } from "./support/load-apart.ts";
-import { etcd, postgres, redis } from "./support/peers.ts";
+/**
+ * lockd beside what people use today, in turn; peers that are not installed are skipped.
+ *
+ * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 2] [--rounds 3] [--jobs 64]
+ *   [--only NAME,...]
+ * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
+ */
+import { parseArgs } from "node:util";
+import { figureLines, type Settings, table, verdictLine } from "./peers/comparison.ts";
+import { rows } from "./peers/rows.ts";
 
-const seconds = Number(process.argv[2] ?? 5);
-const connections = 64;
-const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
-const lockd = await startLockd(`disk://${directory}`);
-const own = loadApart(lockd, { connections, seconds, cycle: "threeCalls" });
-await lockd.stop();
-rmSync(directory, { recursive: true, force: true });
-console.log(
-  `lockd, 3 calls, ${connections} connections: ${own.cyclesPerSecond.toFixed(0)} cycles/s`,
-);
-for (const [name, peer] of Object.entries({ etcd, postgres, redis })) {
-  const result = await peer(connections, seconds);
-  if (result === undefined) console.log(`${name}: not installed, skipped`);
-  else {
-    const ratio = own.cyclesPerSecond / result.cyclesPerSecond;
-    const shown = result.cyclesPerSecond.toFixed(0);
-    console.log(`${result.name}: ${shown} cycles/s; lockd is ${ratio.toFixed(2)} x that`);
-  }
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    seconds: { type: "string", default: "2" },
+    "warm-up": { type: "string", default: "2" },
+    rounds: { type: "string", default: "3" },
+    jobs: { type: "string", default: "64" },
+    only: { type: "string" },
+  },
+});
+
+function refuse(reason: string): never {
+  console.error(reason);
+  process.exit(2);
 }
+
+function positive(name: "seconds" | "warm-up" | "rounds" | "jobs"): number {
+  return Number(values[name]) > 0 ? Number(values[name]) : refuse(`--${name} must be above 0`);
+}
+
+const settings: Settings = {
+  connections: positive("jobs"),
+  seconds: positive("seconds"),
+  warmUpSeconds: positive("warm-up"),
+  rounds: positive("rounds"),
+  only: values.only?.split(","),
+};
+const chosen = (positionals.length > 0 ? positionals : Object.keys(rows)).map((name) => ({
+  name,
+  row: rows[name] ?? refuse(`no row is called ${name}; take ${Object.keys(rows).join(", ")}`),
+}));
+
+// Servers and directories go with the exit event, which a signal alone does not raise.
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(1));
+process.setMaxListeners(0);
+
+const verdicts = [["row", "compared", "median (range)", "target"]];
+for (const { name, row } of chosen) {
+  console.log(`${name}: ${row.title}`);
+  const rounds = await row.measure(settings);
+  console.log(`${table(figureLines(row, rounds))}\n`);
+  const lines = row.comparisons.map((comparison) => verdictLine(comparison, rounds));
+  verdicts.push(...lines.filter((line) => line.length > 0).map((line) => [name, ...line]));
+}
+console.log(table(verdicts));

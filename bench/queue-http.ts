@@ -1,17 +1,14 @@
-/** Queues over HTTP: cycles beside bare HTTP and beanstalkd, streams, wake-ups, long payloads. */
+/** Queues over HTTP: streams, wake-ups, long payloads. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Delivery } from "../src/api/queues.ts";
 import { HttpLockd } from "../src/http/http-lockd.ts";
-import { beanstalkd } from "./support/beanstalkd.ts";
-import { type Measured, startLockd, startProgram } from "./support/children.ts";
+import { type Measured, startLockd } from "./support/children.ts";
 import { HttpConnection } from "./support/http-connection.ts";
-import { loadApart } from "./support/load-apart.ts";
 import { enqueue } from "./support/queue-cycles.ts";
 
-const seconds = Number(process.argv[2] ?? 5);
 const connections = 64;
 /** Messages of each drain; the connections that fill divide it. */
 const backlog = 12_800;
@@ -20,32 +17,6 @@ const gigabyte = 1024 ** 3;
 
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
 const lockd = await startLockd(`disk://${directory}`);
-
-async function cycles(): Promise<void> {
-  const own = loadApart(lockd, { connections, seconds, cycle: "queueCycle" });
-  const echo = await startProgram(path.join(import.meta.dirname, "support/echo-server.ts"), []);
-  const bare = loadApart(echo, { connections, seconds, cycle: "queueCycle" });
-  await echo.stop();
-  const rate = own.cyclesPerSecond;
-  console.log(
-    `enqueue, dequeue, ack, ${connections} connections: ${rate.toFixed(0)} cycles/s, ` +
-      `p50 ${own.p50.toFixed(1)} ms, p99 ${own.p99.toFixed(1)} ms, ` +
-      `${own.cpuMicros.toFixed(0)} us CPU (bare HTTP: ${bare.cpuMicros.toFixed(0)})`,
-  );
-  const share = rate / bare.cyclesPerSecond;
-  console.log(
-    `bare HTTP, same requests: ${bare.cyclesPerSecond.toFixed(0)} cycles/s; lockd does ` +
-      `${share.toFixed(2)} of that (wanted: 0.5)`,
-  );
-  const peer = await beanstalkd(connections, seconds);
-  if (peer === undefined) console.log("beanstalkd: not installed, skipped");
-  else {
-    console.log(
-      `beanstalkd, binlog synced on every write: ${peer.toFixed(0)} cycles/s; lockd does ` +
-        `${(rate / peer).toFixed(2)} x that (wanted: 3)`,
-    );
-  }
-}
 
 async function fill(queue: string): Promise<void> {
   const lanes = Array.from({ length: connections }, async () => {
@@ -155,7 +126,6 @@ async function longPayload(server: Measured): Promise<void> {
   );
 }
 
-await cycles();
 await deliveries();
 await wakeUps();
 await lockd.stop();

@@ -28,13 +28,16 @@ const servers = {
   encryption: await startLockd(`disk://${directory}/c`, [...bundle, "--disable-mtls"]),
 };
 
-function cycles(): void {
+async function cycles(): Promise<void> {
   // Many short rounds, forwards and backwards in turn: the machine's speed drifts within seconds.
-  const results = Array.from({ length: rounds }, (_, round) => {
+  const results: LoadResult[][] = [];
+  for (let round = 0; round < rounds; round += 1) {
     const inTurn = <Item>(items: Item[]): Item[] => (round % 2 === 0 ? items : items.toReversed());
     const options = { connections, seconds: 1.5, cycle: "threeCalls" } as const;
-    return inTurn(inTurn(Object.values(servers)).map((server) => loadApart(server, options)));
-  });
+    const each: LoadResult[] = [];
+    for (const one of inTurn(Object.values(servers))) each.push(await loadApart(one, options));
+    results.push(inTurn(each));
+  }
   for (const [at, name] of Object.keys(servers).entries()) {
     const of = (figure: (own: LoadResult, plain: LoadResult) => number): number =>
       median(results.map((round) => figure(round[at] as LoadResult, round[0] as LoadResult)));
@@ -71,7 +74,7 @@ try {
   for (const name of ["plain", "encryption"] as const) {
     console.log(`${name}: 1 GiB in and out: ${await largeBody(servers[name])}`);
   }
-  cycles();
+  await cycles();
 } finally {
   await Promise.all(Object.values(servers).map((server) => server.stop()));
   rmSync(directory, { recursive: true, force: true });

@@ -72,14 +72,14 @@ async function withOwner(url: string, work: (server: Measured) => Promise<void>)
 function cycles(url: string, put: number): Promise<void> {
   return withOwner(url, async (server) => {
     // At the pace of a bucket, it takes several seconds until the hot code is compiled.
-    loadApart(server, { cycle: "threeCalls", seconds: warmUpSeconds, connections: 256 });
+    await loadApart(server, { cycle: "threeCalls", seconds: warmUpSeconds, connections: 256 });
     const runs = [
       ["threeCalls", [1, 8, 64]],
       ["twoCalls", [8, 64]],
     ] as const;
     for (const [cycle, crowds] of runs) {
       for (const connections of crowds) {
-        const { cyclesPerSecond, p50, cpuMicros } = loadApart(server, {
+        const { cyclesPerSecond, p50, cpuMicros } = await loadApart(server, {
           cycle,
           seconds,
           connections,
@@ -146,7 +146,7 @@ async function takeover(url: string): Promise<void> {
     try {
       await sleep(1_000);
       // A write just before the end is the worst case: the whole lease is still to run.
-      loadApart(owner, { cycle: "threeCalls", seconds: 0.2, connections: 1 });
+      await loadApart(owner, { cycle: "threeCalls", seconds: 0.2, connections: 1 });
       process.kill(owner.pid, signal);
       console.log(`  takeover after ${signal}: ${shown(await timed(() => owning(standby)))} ms`);
     } finally {

@@ -18,8 +18,8 @@ const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
 const lockd = await startLockd(`disk://${directory}`);
 
 for (let round = 0; round < rounds; round += 1) {
-  const alone = loadApart(lockd, { cycle: "apart", seconds, connections });
-  const joint = loadApart(lockd, { cycle: "jointly", seconds, connections });
+  const alone = await loadApart(lockd, { cycle: "apart", seconds, connections });
+  const joint = await loadApart(lockd, { cycle: "jointly", seconds, connections });
   const ratio = joint.cyclesPerSecond / alone.cyclesPerSecond;
   console.log(
     `${connections} clients over HTTP: ` +

@@ -1,8 +1,11 @@
 /** Processes under measurement: started, asked for their CPU time, and ended by their own id. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import path from "node:path";
+import type { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
 
 export interface Measured {
   readonly url: string;
@@ -17,16 +20,21 @@ export interface Measured {
 /** Clock ticks a second of /proc. */
 const ticksPerSecond = 100;
 
+/** CPU time of a process in microseconds: of its own threads, and of children that have ended. */
+export function cpuMicrosOf(pid: number): { readonly own: number; readonly children: number } {
+  const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  const micros = (at: number): number =>
+    ((Number(fields[at]) + Number(fields[at + 1])) / ticksPerSecond) * 1e6;
+  return { own: micros(11), children: micros(13) };
+}
+
 /** A server that somebody else has started. */
 export function measuredAt(pid: number, url: string): Omit<Measured, "stop"> {
   return {
     url,
     pid,
-    cpuMicros: () => {
-      const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-      const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-      return ((Number(fields[11]) + Number(fields[12])) / ticksPerSecond) * 1e6;
-    },
+    cpuMicros: () => cpuMicrosOf(pid).own,
     rssMegabytes: () => {
       const status = readFileSync(`/proc/${pid}/status`, "utf8");
       return Number(/VmRSS:\s+(\d+)/.exec(status)?.[1]) / 1024;
@@ -34,7 +42,25 @@ export function measuredAt(pid: number, url: string): Omit<Measured, "stop"> {
   };
 }
 
-function measured(child: ChildProcess, url: string): Measured {
+/** A directory that is removed when this process ends, also by a failure. */
+export function scratchDirectory(): string {
+  const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+  process.once("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
+  return directory;
+}
+
+/** Ends the child when this process ends, before directories are removed. */
+export function owned<Child extends ChildProcess>(
+  child: Child,
+  signal: NodeJS.Signals = "SIGKILL",
+): Child {
+  const end = (): void => void child.kill(signal);
+  process.prependOnceListener("exit", end);
+  child.once("exit", () => process.off("exit", end));
+  return child;
+}
+
+export function measured(child: ChildProcess, url: string): Measured {
   return {
     ...measuredAt(child.pid ?? 0, url),
     stop: async () => {
@@ -47,13 +73,23 @@ function measured(child: ChildProcess, url: string): Measured {
   };
 }
 
+/** What a program has printed when it ends. @throws unless it succeeds */
+export async function outputOf(child: ChildProcessByStdio<null, Readable, null>): Promise<string> {
+  const [printed, [code, signal]] = await Promise.all([
+    text(child.stdout),
+    once(owned(child), "exit"),
+  ]);
+  if (code !== 0) throw new Error(`${child.spawnargs.join(" ")} ended with ${code ?? signal}`);
+  return printed;
+}
+
 /** Starts a Node program that prints the URL it listens on as its first line. */
 export async function startProgram(file: string, args: readonly string[]): Promise<Measured> {
   const child = spawn(process.execPath, ["--no-warnings", file, ...args], {
     stdio: ["ignore", "pipe", "inherit"],
     env: { ...process.env, NODE_ENV: "production" },
   });
-  const [first] = (await once(child.stdout, "data")) as [Buffer];
+  const [first] = (await once(owned(child).stdout, "data")) as [Buffer];
   return measured(child, first.toString().trim().split("\n")[0] ?? "");
 }
 
@@ -74,7 +110,7 @@ export async function startLockd(
   });
   let heard = "";
   const url = await new Promise<string>((resolve, reject) => {
-    child.stderr.on("data", (chunk: Buffer) => {
+    owned(child).stderr.on("data", (chunk: Buffer) => {
       heard += chunk.toString();
       const address = /"address":"(https?:[^"]+)"/.exec(heard)?.[1];
       if (address !== undefined) resolve(address);
@@ -96,10 +132,4 @@ export async function memoryGrowth(
   }, 20);
   await run().finally(() => clearInterval(looking));
   return highest.map((most, at) => most - (before[at] ?? 0));
-}
-
-/** For servers that are no Node program. */
-export function startOther(file: string, args: readonly string[], url: string): Measured {
-  const child = spawn(file, args, { stdio: "ignore" });
-  return measured(child, url);
 }

@@ -1,16 +1,15 @@
 /**
  * One run of clients, as a program: see load-apart.ts.
  *
- * node bench/support/cycle-load.ts PID URL CYCLE SECONDS CONNECTIONS
+ * node bench/support/cycle-load.ts PID URL OPTIONS_AS_JSON
  * Prints the result as JSON.
  */
 import { measuredAt } from "./children.ts";
-import { load } from "./load.ts";
-import { type CycleName, namedCycles } from "./named-cycles.ts";
+import { drive } from "./load.ts";
+import type { NamedLoad } from "./load-apart.ts";
+import { namedCycles } from "./named-cycles.ts";
 
-const [pid, url = "", name = "", seconds, connections] = process.argv.slice(2);
-const cycle = namedCycles[name as CycleName];
-if (cycle === undefined) throw new Error(`no cycle is called ${name}`);
+const [pid, url = "", given = ""] = process.argv.slice(2);
+const options = JSON.parse(given) as NamedLoad;
 const server = measuredAt(Number(pid), url);
-const options = { connections: Number(connections), seconds: Number(seconds), cycle };
-console.log(JSON.stringify(await load(server, options)));
+console.log(JSON.stringify(await drive(server, namedCycles[options.cycle], options)));

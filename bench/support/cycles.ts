@@ -1,17 +1,20 @@
 /** The lock cycle over HTTP, in three calls or two. */
 import type { HttpConnection, RawAnswer } from "./http-connection.ts";
 
-export const stateText = JSON.stringify({ n: 1, pad: "x".repeat(280) });
+/** Brings a state or a message to about 300 B. */
+export const pad = "x".repeat(280);
+
+export const stateText = JSON.stringify({ n: 1, pad });
 
 /** Repeats a cycle on one connection; every body differs, so that no write can be skipped. */
 export type Cycle = (connection: HttpConnection, lane: number, round: number) => Promise<void>;
 
-function expectOk(answer: RawAnswer): RawAnswer {
+export function expectOk(answer: RawAnswer): RawAnswer {
   if (!answer.head.startsWith("HTTP/1.1 20")) throw new Error(`${answer.head}\n${answer.body}`);
   return answer;
 }
 
-function field(text: string, name: string): string {
+export function field(text: string, name: string): string {
   const match = new RegExp(`"${name}":"?([^",}]+)`).exec(text);
   return match?.[1] ?? "";
 }
@@ -75,4 +78,11 @@ export const twoCalls: Cycle = async (connection, lane, round) => {
     `X-Fencing-Token: ${field(lease, "fencing_token")}\r\nX-Lockd-Release: commit\r\n`;
   const answer = await connection.post(`/v1/update?key=${key}`, changing(round), headers);
   if (!/x-lockd-released/i.test(expectOk(answer).head)) throw new Error("not released");
+};
+
+/** Reads a committed state without a lease; the first round commits it. */
+export const publicGet: Cycle = async (connection, lane, round) => {
+  if (round === 0) await commit(connection, `read/${lane}`, stateText);
+  const { body } = expectOk(await connection.post(`/v1/get?key=read/${lane}&public=1`, ""));
+  if (body.length < stateText.length) throw new Error(`read "${body}" instead of the state`);
 };

@@ -2,20 +2,22 @@
  * Clients in a process of their own. In one process for all runs the later ones were slowed by what
  * the earlier ones had left, and the server looked slow for it.
  */
-import { execFileSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import path from "node:path";
-import type { Measured } from "./children.ts";
+import { type Measured, outputOf } from "./children.ts";
 import type { LoadOptions, LoadResult } from "./load.ts";
 import type { CycleName } from "./named-cycles.ts";
 
 const program = path.join(import.meta.dirname, "cycle-load.ts");
 
-/** @throws when a request fails, with the program's standard error on ours */
-export function loadApart(
+export type NamedLoad = LoadOptions & { readonly cycle: CycleName };
+
+/** @throws when a cycle fails, with the program's standard error on ours */
+export async function loadApart(
   server: Pick<Measured, "pid" | "url">,
-  { cycle, seconds, connections }: Omit<LoadOptions, "cycle"> & { readonly cycle: CycleName },
-): LoadResult {
-  const words = [server.pid, server.url, cycle, seconds, connections].map(String);
-  const printed = execFileSync(process.execPath, ["--no-warnings", program, ...words]);
-  return JSON.parse(printed.toString()) as LoadResult;
+  options: NamedLoad,
+): Promise<LoadResult> {
+  const words = ["--no-warnings", program, String(server.pid), server.url, JSON.stringify(options)];
+  const child = spawn(process.execPath, words, { stdio: ["ignore", "pipe", "inherit"] });
+  return JSON.parse(await outputOf(child)) as LoadResult;
 }

@@ -1,7 +1,9 @@
 /** Cycles that a load in a process of its own can be asked for by their names. */
 import { systemRandom } from "../../src/host/random.ts";
-import { type Cycle, commit, commitBoth, threeCalls, twoCalls } from "./cycles.ts";
-import { queueCycle } from "./queue-cycles.ts";
+import { libraryLoads } from "../peers/library-loads.ts";
+import { peerLoads } from "../peers/peer-loads.ts";
+import { type Cycle, commit, commitBoth, publicGet, threeCalls, twoCalls } from "./cycles.ts";
+import { overHttp } from "./load.ts";
 
 const random = systemRandom();
 const state = JSON.stringify({ balance: 100, note: "x".repeat(100) });
@@ -18,11 +20,13 @@ const jointly: Cycle = async (connection, lane, round) => {
 };
 
 export const namedCycles = {
-  threeCalls,
-  twoCalls,
-  queueCycle,
-  apart,
-  jointly,
+  threeCalls: overHttp(threeCalls),
+  twoCalls: overHttp(twoCalls),
+  publicGet: overHttp(publicGet),
+  apart: overHttp(apart),
+  jointly: overHttp(jointly),
+  ...libraryLoads,
+  ...peerLoads,
 } as const;
 
 export type CycleName = keyof typeof namedCycles;

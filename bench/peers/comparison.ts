@@ -1,0 +1,93 @@
+/** What a row of peers.ts measures, and how its figures are judged and printed. */
+import { median } from "../support/median.ts";
+
+/** One contender in one round. */
+export interface Figures {
+  /** What ratios are taken of, in the unit of the row. */
+  readonly value: number;
+  /** CPU of one cycle, all threads. */
+  readonly serverMicros?: number;
+  readonly loadMicros?: number;
+  /** Of one cycle of the library; 0 when all of it travels on the WebSocket. */
+  readonly httpRequests?: number;
+}
+
+/** By contender. Those that are not installed or not wanted are absent. */
+export type Round = Readonly<Record<string, Figures>>;
+
+export interface Settings {
+  /** Jobs at once. The targets are for 64. */
+  readonly connections: number;
+  readonly seconds: number;
+  readonly warmUpSeconds: number;
+  readonly rounds: number;
+  /** Contenders; undefined for all. */
+  readonly only: readonly string[] | undefined;
+}
+
+export interface Comparison {
+  readonly of: string;
+  /** Without a yardstick, the value itself is judged. */
+  readonly to?: string;
+  readonly atLeast?: number;
+  readonly atMost?: number;
+}
+
+export interface Row {
+  readonly title: string;
+  readonly unit: string;
+  readonly comparisons: readonly Comparison[];
+  measure(settings: Settings): Promise<readonly Round[]>;
+}
+
+function shown(value: number): string {
+  return value.toFixed(value < 10 ? 2 : 0);
+}
+
+/** The median, and the range if there is one. */
+function spread(values: readonly number[]): string {
+  if (values.length === 0) return "";
+  const [least, most] = [shown(Math.min(...values)), shown(Math.max(...values))];
+  return least === most ? least : `${shown(median(values))} (${least}–${most})`;
+}
+
+export function table(lines: readonly (readonly string[])[]): string {
+  const width = (at: number): number => Math.max(...lines.map((line) => line[at]?.length ?? 0));
+  const padded = (line: readonly string[]) => line.map((cell, at) => cell.padEnd(width(at)));
+  return lines.map((line) => `  ${padded(line).join("  ")}`.trimEnd()).join("\n");
+}
+
+/** A line for each contender, under a heading; columns that nobody fills are left out. */
+export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
+  const headings = {
+    value: row.unit,
+    serverMicros: "server µs a cycle",
+    loadMicros: "load µs a cycle",
+    httpRequests: "HTTP requests a cycle",
+  };
+  const names = Object.keys(rounds[0] ?? {});
+  const cell = (name: string, column: keyof Figures): string =>
+    spread(rounds.flatMap((round) => round[name]?.[column] ?? []));
+  const columns = (Object.keys(headings) as (keyof Figures)[]).filter((column) =>
+    names.some((name) => cell(name, column) !== ""),
+  );
+  return [
+    ["", ...columns.map((column) => headings[column])],
+    ...names.map((name) => [name, ...columns.map((column) => cell(name, column))]),
+  ];
+}
+
+/** What is compared, its ratio, target and verdict. A ratio is taken within each round. */
+export function verdictLine(comparison: Comparison, rounds: readonly Round[]): string[] {
+  const { of, to, atLeast, atMost } = comparison;
+  const ratios = rounds.flatMap((round) => {
+    const [own, yardstick] = [round[of]?.value, to === undefined ? 1 : round[to]?.value];
+    return own === undefined || yardstick === undefined ? [] : own / yardstick;
+  });
+  const what = to === undefined ? of : `${of} / ${to}`;
+  if ((atLeast ?? atMost) === undefined) return ratios.length === 0 ? [] : [what, spread(ratios)];
+  const target = atLeast === undefined ? `≤ ${atMost}` : `≥ ${atLeast}`;
+  if (ratios.length === 0) return [what, "", target, "not measured"];
+  const isMet = median(ratios) >= (atLeast ?? 0) && median(ratios) <= (atMost ?? Infinity);
+  return [what, spread(ratios), target, isMet ? "met" : "MISSED"];
+}

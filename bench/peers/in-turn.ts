@@ -1,0 +1,59 @@
+/** Servers under load, one after the other in each round. */
+import assert from "node:assert/strict";
+import type { Measured } from "../support/children.ts";
+import { loadApart } from "../support/load-apart.ts";
+import type { CycleName } from "../support/named-cycles.ts";
+import type { Figures, Round, Row, Settings } from "./comparison.ts";
+import type { Service } from "./services.ts";
+
+export type Contender = readonly [
+  service: Service,
+  load: (server: Measured, settings: Settings) => Promise<Figures>,
+];
+
+/** Cycles a second of a load from a fresh process. */
+export function rateOf(cycle: CycleName): Contender[1] {
+  return async (server, { connections, seconds, warmUpSeconds }) => {
+    const result = await loadApart(server, { cycle, connections, seconds, warmUpSeconds });
+    assert(result.cyclesPerSecond > 0, `${cycle} finished no cycle`);
+    return {
+      value: result.cyclesPerSecond,
+      serverMicros: result.cpuMicros,
+      loadMicros: result.loadCpuMicros,
+      ...(cycle.startsWith("library") && { httpRequests: result.httpRequests }),
+    };
+  };
+}
+
+/** Server CPU of one of the calls of a cycle. */
+export function cpuOf(cycle: CycleName, calls: number): Contender[1] {
+  return async (server, settings) => {
+    const { serverMicros = Number.NaN } = await rateOf(cycle)(server, settings);
+    return { value: serverMicros / calls };
+  };
+}
+
+/** Each service is started once and stays for all rounds, as a server in use has warmed up. */
+export function inTurn(contenders: Readonly<Record<string, Contender>>): Row["measure"] {
+  return async (settings) => {
+    const wanted = Object.entries(contenders).filter(
+      ([name]) => settings.only?.includes(name) ?? true,
+    );
+    const servers = new Map<Service, Measured | undefined>();
+    for (const [name, [service]] of wanted) {
+      if (!servers.has(service)) servers.set(service, await service());
+      if (servers.get(service) === undefined) console.log(`  ${name}: not installed, skipped`);
+    }
+    const rounds: Round[] = [];
+    while (rounds.length < settings.rounds) {
+      const round: Record<string, Figures> = {};
+      for (const [name, [service, load]] of wanted) {
+        const server = servers.get(service);
+        if (server !== undefined) round[name] = await load(server, settings);
+      }
+      rounds.push(round);
+    }
+    await Promise.all([...servers.values()].map((server) => server?.stop()));
+    return rounds;
+  };
+}

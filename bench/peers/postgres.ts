@@ -1,0 +1,99 @@
+/**
+ * Lease rows in PostgreSQL, loaded by pgbench over a unix socket: three statements, each a
+ * transaction of its own. The URL of this service is the directory of that socket.
+ */
+import assert from "node:assert/strict";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { chownSync, globSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import {
+  cpuMicrosOf,
+  type Measured,
+  measured,
+  outputOf,
+  owned,
+  scratchDirectory,
+} from "../support/children.ts";
+import { pad } from "../support/cycles.ts";
+import type { LoadOptions } from "../support/load.ts";
+import type { Figures } from "./comparison.ts";
+import { type Service, untilReady } from "./services.ts";
+
+const cycle = `update lease set owner='me', token=token+1 where k=:client_id and owner is null
+  returning body;
+update lease set body='${pad}' || token, saved=saved+1 where k=:client_id and owner='me';
+update lease set owner=null where k=:client_id and owner='me';
+`;
+
+function tool(name: string): string {
+  return globSync(`/usr/lib/postgresql/*/bin/${name}`).at(-1) ?? "";
+}
+
+function at(directory: string): string[] {
+  return ["-h", directory, "-U", "postgres"];
+}
+
+function sql(directory: string, statement: string): string {
+  const words = [...at(directory), "-XAtq", "-c", statement];
+  return execFileSync(tool("psql"), words, { encoding: "utf8" }).trim();
+}
+
+/** PostgreSQL refuses to run as root. */
+function account(): { readonly uid: number; readonly gid: number } {
+  const name = process.getuid?.() === 0 ? ["postgres"] : [];
+  const id = (flag: string): number => Number(execFileSync("id", [flag, ...name]));
+  return { uid: id("-u"), gid: id("-g") };
+}
+
+/** With that of its backends, running or ended. */
+function cpuOfAll(pid: number): number {
+  const { own, children } = cpuMicrosOf(pid);
+  const running = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [];
+  try {
+    return running.reduce((sum, child) => sum + cpuMicrosOf(Number(child)).own, own + children);
+  } catch {
+    // A backend has just ended, and now counts among the children.
+    return cpuOfAll(pid);
+  }
+}
+
+export const postgres: Service = async () => {
+  if (tool("initdb") === "") return undefined;
+  const directory = scratchDirectory();
+  const as = { ...account(), cwd: directory, stdio: "ignore" } as const;
+  chownSync(directory, as.uid, as.gid);
+  execFileSync(tool("initdb"), ["-D", "data", "-U", "postgres", "-A", "trust"], as);
+  const words = ["-D", "data", "-k", directory, "-c", "listen_addresses="];
+  // Unlike SIGKILL, SIGQUIT takes the backends and the shared memory with it.
+  const child = owned(spawn(tool("postgres"), words, as), "SIGQUIT");
+  await untilReady(child, async () => spawnSync(tool("pg_isready"), at(directory)).status === 0);
+  const columns = "k int primary key, owner text, token bigint, saved bigint, body text";
+  sql(directory, `create table lease(${columns})`);
+  sql(directory, "insert into lease select n, null, 0, 0, '' from generate_series(0,99) n");
+  writeFileSync(path.join(directory, "cycle.sql"), cycle);
+  const server = measured(child, directory);
+  return { ...server, cpuMicros: () => cpuOfAll(server.pid) };
+};
+
+/** The rate is pgbench's own, without connecting; the CPU includes it. */
+export async function pgbench(server: Measured, options: LoadOptions): Promise<Figures> {
+  const saved = (): number => Number(sql(server.url, "select sum(saved) from lease"));
+  const cpu = () => ({ server: server.cpuMicros(), load: cpuMicrosOf(process.pid).children });
+  const words = [
+    ...[...at(server.url), "-n", "-M", "prepared", "-f", path.join(server.url, "cycle.sql")],
+    ...["-c", String(options.connections), "-j", "2", "-T", String(Math.ceil(options.seconds))],
+    "postgres",
+  ];
+  const [savedBefore, before] = [saved(), cpu()];
+  const printed = await outputOf(
+    spawn(tool("pgbench"), words, { stdio: ["ignore", "pipe", "inherit"] }),
+  );
+  const after = cpu();
+  const cycles = Number(/actually processed: (\d+)/.exec(printed)?.[1]);
+  assert.equal(saved() - savedBefore, cycles, "not every cycle changed its row");
+  return {
+    value: Number(/tps = ([\d.]+)/.exec(printed)?.[1]),
+    serverMicros: (after.server - before.server) / cycles,
+    loadMicros: (after.load - before.load) / cycles,
+  };
+}
