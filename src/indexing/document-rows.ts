@@ -2,6 +2,7 @@
 import { hash } from "node:crypto";
 import type Database from "better-sqlite3";
 import type { DocumentTerms } from "./document-terms.ts";
+import { plannedOnce } from "./index-database.ts";
 import { isSearchable, searchableParts, type Term } from "./term.ts";
 
 interface DocumentRow {
@@ -108,7 +109,8 @@ function termChanges(before: readonly Term[], after: readonly Term[]): TermChang
 
 function prepare(db: Database.Database) {
   return {
-    find: db.prepare(
+    find: plannedOnce(
+      db,
       "SELECT docs.id, stamp, terms, short, short_digest, long, long_digest FROM docs " +
         "JOIN doc_state ON doc = docs.id WHERE ns = ? AND key = ?",
     ),

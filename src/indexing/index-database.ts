@@ -176,6 +176,17 @@ function useJournal(db: Database.Database, mode: "wal" | "truncate"): void {
   if (used !== mode) throw new UnusableIndex(`${db.name} has the journal mode ${used}`);
 }
 
+/**
+ * Prepares a statement that SQLite compiles only once. It compiles a statement again at each call
+ * if a plain parameter might change the plan, as in a join or a limit; `+?` hides the value.
+ */
+export function plannedOnce<Row>(
+  db: Database.Database,
+  sql: string,
+): Database.Statement<unknown[], Row> {
+  return db.prepare(sql.replaceAll("?", "+?"));
+}
+
 export function metaOf(db: Database.Database, key: MetaKey): unknown {
   const row = db.prepare("SELECT value FROM meta WHERE key = ?").get(key);
   return (row as { value?: unknown } | undefined)?.value;

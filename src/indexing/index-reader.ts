@@ -2,7 +2,7 @@
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
 import type { IndexStand } from "../engine/query/candidates.ts";
-import { openForReading, placeOfStore, UnusableIndex } from "./index-database.ts";
+import { openForReading, placeOfStore, plannedOnce, UnusableIndex } from "./index-database.ts";
 import { indexFile, indexNumbers } from "./index-files.ts";
 import type { IndexPlan } from "./index-plan.ts";
 import { PlanLookup } from "./plan-lookup.ts";
@@ -105,10 +105,9 @@ export class IndexReader {
       documentsMax,
       lookups: 0,
     });
-    const loose =
-      row.loose === 0 ? [] : (this.#statements.loose.all(row.id, documentsMax + 1) as number[]);
+    const loose = row.loose === 0 ? [] : this.#statements.loose.all(row.id, documentsMax + 1);
     if (found === undefined || loose.length > documentsMax) {
-      return { keys: this.#statements.walk.all(row.id, after, limit + 1) as string[] };
+      return { keys: this.#statements.walk.all(row.id, after, limit + 1) };
     }
     return { ids: loose.length === 0 ? [...found] : [...new Set([...found, ...loose])] };
   }
@@ -154,7 +153,7 @@ export class IndexReader {
       if (at > 0) await turn();
       signal?.throwIfAborted();
       const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
-      const some = this.#statements.keys.all(slice, after, limit + 1) as string[];
+      const some = this.#statements.keys.all(slice, after, limit + 1);
       // Keys are ASCII, so string order is byte order.
       keys = at === 0 ? some : [...keys, ...some].sort().slice(0, limit + 1);
     }
@@ -167,6 +166,7 @@ function publicationOf(row: NamespaceRow | undefined): Publication {
 }
 
 function prepare(db: Database.Database) {
+  const column = <Value>(sql: string) => plannedOnce<Value>(db, sql).pluck();
   return {
     begin: db.prepare("BEGIN"),
     end: db.prepare("COMMIT"),
@@ -175,13 +175,11 @@ function prepare(db: Database.Database) {
         "EXISTS(SELECT 1 FROM docs WHERE ns = namespaces.id AND loose = 1) AS loose " +
         "FROM namespaces WHERE name = ?",
     ),
-    loose: db.prepare("SELECT id FROM docs WHERE ns = ? AND loose = 1 LIMIT ?").pluck(),
-    walk: db.prepare("SELECT key FROM docs WHERE ns = ? AND key > ? ORDER BY key LIMIT ?").pluck(),
-    keys: db
-      .prepare(
-        "SELECT key FROM docs WHERE id IN (SELECT value FROM json_each(?)) AND key > ? " +
-          "ORDER BY key LIMIT ?",
-      )
-      .pluck(),
+    loose: column<number>("SELECT id FROM docs WHERE ns = ? AND loose = 1 LIMIT ?"),
+    walk: column<string>("SELECT key FROM docs WHERE ns = ? AND key > ? ORDER BY key LIMIT ?"),
+    keys: column<string>(
+      "SELECT key FROM docs WHERE id IN (SELECT value FROM json_each(?)) AND key > ? " +
+        "ORDER BY key LIMIT ?",
+    ),
   };
 }

@@ -1,5 +1,6 @@
 /** Executes an index plan against the terms; gives up when it finds too many documents. */
 import type Database from "better-sqlite3";
+import { plannedOnce } from "./index-database.ts";
 import type { IndexPlan, Probe } from "./index-plan.ts";
 import { pathsOf, type StoredPaths } from "./stored-paths.ts";
 import { isCutText, termKinds, trigramQuery } from "./term.ts";
@@ -83,9 +84,9 @@ export class PlanLookup {
 
   #keysOf(path: number, probe: Probe): readonly string[] {
     const { keysOfText, keysOfNumber } = this.#statements;
-    if (probe.kind === "text") return keysOfText.all(path, probe.text, fewKeysMax + 1) as string[];
+    if (probe.kind === "text") return keysOfText.all(path, probe.text, fewKeysMax + 1);
     if (probe.kind !== "range") return [];
-    return keysOfNumber.all(path, probe.of, probe.from, fewKeysMax + 1) as string[];
+    return keysOfNumber.all(path, probe.of, probe.from, fewKeysMax + 1);
   }
 
   #every(plans: readonly IndexPlan[], scope: LookupScope): DocumentSet {
@@ -129,7 +130,7 @@ export class PlanLookup {
       const isAdded =
         query === undefined
           ? paths.every((id) => add(this.#probe(id, probe, limit)))
-          : paths.length === 0 || add(this.#statements.trigrams.all(query, ns, limit) as number[]);
+          : paths.length === 0 || add(this.#statements.trigrams.all(query, ns, limit));
       if (!isAdded) return undefined;
     }
     return found;
@@ -140,15 +141,15 @@ export class PlanLookup {
     const { text, between, range, present, texts } = this.#statements;
     switch (probe.kind) {
       case "text":
-        return text.all(path, probe.text, limit) as number[];
+        return text.all(path, probe.text, limit);
       case "prefix":
-        return between.all(path, probe.text, `${probe.text}\u{10ffff}`, limit) as number[];
+        return between.all(path, probe.text, `${probe.text}\u{10ffff}`, limit);
       case "range":
-        return range.all(path, probe.of, probe.from, probe.to, limit) as number[];
+        return range.all(path, probe.of, probe.from, probe.to, limit);
       case "present":
-        return present.all(path, probe.of, limit) as number[];
+        return present.all(path, probe.of, limit);
       case "part": {
-        const rows = texts.all(path, limit) as [number, string][];
+        const rows = texts.all(path, limit);
         if (rows.length === limit) return undefined;
         return rows
           .filter(([, value]) => value.includes(probe.text) || isCutText(value))
@@ -168,22 +169,23 @@ function isEquality(probe: Probe): boolean {
 }
 
 function prepare(db: Database.Database) {
+  const column = <Value>(sql: string) => plannedOnce<Value>(db, `${sql} LIMIT ?`).pluck();
   const documents = "SELECT doc FROM terms WHERE path = ?";
   const ofText = `kind = ${termKinds.text}`;
   const keys = "SELECT key FROM terms CROSS JOIN docs ON docs.id = doc WHERE path = ?";
   return {
-    keysOfText: db.prepare(`${keys} AND ${ofText} AND value = ? LIMIT ?`).pluck(),
-    keysOfNumber: db.prepare(`${keys} AND kind = ? AND value = ? LIMIT ?`).pluck(),
-    text: db.prepare(`${documents} AND ${ofText} AND value = ? LIMIT ?`).pluck(),
-    between: db.prepare(`${documents} AND ${ofText} AND value >= ? AND value < ? LIMIT ?`).pluck(),
-    range: db.prepare(`${documents} AND kind = ? AND value >= ? AND value <= ? LIMIT ?`).pluck(),
-    present: db.prepare(`${documents} AND kind = ? LIMIT ?`).pluck(),
-    texts: db.prepare(`SELECT doc, value FROM terms WHERE path = ? AND ${ofText} LIMIT ?`).raw(),
-    trigrams: db
-      .prepare(
-        "SELECT doc FROM grams JOIN texts ON texts.id = grams.rowid " +
-          "WHERE grams MATCH ? AND ns = ? LIMIT ?",
-      )
-      .pluck(),
+    keysOfText: column<string>(`${keys} AND ${ofText} AND value = ?`),
+    keysOfNumber: column<string>(`${keys} AND kind = ? AND value = ?`),
+    text: column<number>(`${documents} AND ${ofText} AND value = ?`),
+    between: column<number>(`${documents} AND ${ofText} AND value >= ? AND value < ?`),
+    range: column<number>(`${documents} AND kind = ? AND value >= ? AND value <= ?`),
+    present: column<number>(`${documents} AND kind = ?`),
+    texts: plannedOnce<[number, string]>(
+      db,
+      `SELECT doc, value FROM terms WHERE path = ? AND ${ofText} LIMIT ?`,
+    ).raw(),
+    trigrams: column<number>(
+      "SELECT doc FROM grams JOIN texts ON texts.id = grams.rowid WHERE grams MATCH ? AND ns = ?",
+    ),
   };
 }

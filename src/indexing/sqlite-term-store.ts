@@ -17,6 +17,7 @@ export class SqliteTermStore {
   readonly #directory: string;
   readonly #damaged: () => void;
   readonly #thread: IndexThread<IndexWriter>;
+  #newest: typeof IndexReader.newest | undefined;
   #open: ReturnType<typeof IndexReader.newest>;
 
   /**
@@ -78,8 +79,8 @@ export class SqliteTermStore {
   async #read<T>(run: (reader: IndexReader) => Promise<T>): Promise<T | undefined> {
     try {
       // Imported lazily because it loads SQLite, which memory stores do not need.
-      const { IndexReader } = await import("./index-reader.ts");
-      const reader = this.#reader(IndexReader.newest);
+      this.#newest ??= (await import("./index-reader.ts")).IndexReader.newest;
+      const reader = this.#reader(this.#newest);
       return reader === undefined ? undefined : await run(reader);
     } catch (error) {
       // Another process is opening or closing the file; do without the index for this call.

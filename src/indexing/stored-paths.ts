@@ -4,6 +4,7 @@
  */
 import type Database from "better-sqlite3";
 import { indexOfName, type Path, type PathSegment } from "../lql/path.ts";
+import { plannedOnce } from "./index-database.ts";
 
 /** Size of the path cache, which is cleared when full. */
 const knownPathsMax = 50_000;
@@ -34,7 +35,7 @@ export class StoredPaths {
   constructor(db: Database.Database) {
     this.#find = db.prepare("SELECT id FROM paths WHERE parent = ? AND step = ?");
     this.#insert = db.prepare("INSERT INTO paths(parent, step) VALUES(?, ?)");
-    this.#children = db.prepare("SELECT step, id FROM paths WHERE parent = ? LIMIT ?");
+    this.#children = plannedOnce(db, "SELECT step, id FROM paths WHERE parent = ? LIMIT ?");
   }
 
   find(path: number, step: string): number | undefined {
