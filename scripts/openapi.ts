@@ -55,6 +55,7 @@ const kinds: Readonly<Record<Field<unknown>["kind"], Json>> = {
   true: { const: true },
   object: { type: "object" },
   any: {},
+  bytes: {},
   list: { type: "array" },
 };
 

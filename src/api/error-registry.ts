@@ -142,6 +142,11 @@ export const errorRegistry = {
     "roll back, then run `lockd verify store`",
   ),
   state_not_found: notFound("the key has no state", "write it first, or allow an empty state"),
+  use_http: rejected(
+    "the WebSocket does not carry this call, or was not opened; nothing was done",
+    "make the call over HTTP",
+    { status: 421 },
+  ),
   method_not_allowed: rejected(
     "the path does not allow this method",
     "use a method listed in the Allow header",

@@ -1,13 +1,17 @@
+import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import type { buildConnector, Pool } from "undici";
 import type { Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
+import { ownerPath } from "../api/owner-path.ts";
+import { wirePath } from "../api/wire/protocol.ts";
 import { pause, untilAborted } from "../host/pause.ts";
 import type { Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { TlsConnector } from "./tls-connector.ts";
 import { tlsRefusal } from "./tls-refusal.ts";
+import { WireLink } from "./wire/wire-link.ts";
 
 /** Connect timeout; after it the next endpoint is tried. */
 const connectTimeoutMsMax = 10_000;
@@ -32,6 +36,7 @@ export class Connections {
   readonly #secureContext: SecureContext | undefined;
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #connectors = new Map<string, TlsConnector>();
+  readonly #links = new Map<Endpoint, WireLink>();
 
   /** @throws LockdConfigError */
   constructor(options: ResolvedHttpOptions) {
@@ -50,6 +55,28 @@ export class Connections {
       opened.catch(() => this.#opened.delete(endpoint.url));
     }
     return opened;
+  }
+
+  /** What stands before the path of every request. */
+  prefixAt({ basePath }: Endpoint): string {
+    const { owner } = this.#options;
+    return owner === undefined ? basePath : basePath + ownerPath(owner.writer);
+  }
+
+  /** The wire to an endpoint; undefined if this client uses only HTTP. */
+  wireTo(endpoint: Endpoint): WireLink | undefined {
+    let link = this.#links.get(endpoint);
+    const { wire, clock } = this.#options;
+    if (link !== undefined || wire === "never") return link;
+    link = new WireLink({
+      clock,
+      isExpected: wire === "first",
+      host: new URL(endpoint.origin).host,
+      path: this.prefixAt(endpoint) + wirePath,
+      connect: async () => (await this.#connector(endpoint))?.connect() ?? plainSocket(endpoint),
+    });
+    this.#links.set(endpoint, link);
+    return link;
   }
 
   /** The fault with a `TlsRefusal` as its cause, if that is what lies behind it. */
@@ -73,11 +100,15 @@ export class Connections {
 
   /** Lets running requests finish and closes everything. */
   async drain(): Promise<void> {
+    await Promise.all([...this.#links.values()].map((link) => link.close()));
+    // The calls that the wire has not taken go on over HTTP.
+    await new Promise((resolve) => setImmediate(resolve));
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
     await Promise.all([...this.#connectors.values()].map((connector) => connector.settled()));
   }
 
   async destroy(): Promise<void> {
+    for (const link of this.#links.values()) link.destroy();
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
     for (const connector of this.#connectors.values()) connector.destroy();
   }
@@ -89,7 +120,9 @@ export class Connections {
     if (!credentials || !secureContext || !endpoint.origin.startsWith("https:")) return undefined;
     const { TlsConnector } = await import("./tls-connector.ts");
     const limits = { clock, connectTimeoutMs: this.#connectTimeoutMs };
-    const connector = new TlsConnector({ endpoint, credentials, secureContext, ...limits });
+    const connector =
+      this.#connectors.get(endpoint.url) ??
+      new TlsConnector({ endpoint, credentials, secureContext, ...limits });
     this.#connectors.set(endpoint.url, connector);
     return connector;
   }
@@ -121,6 +154,17 @@ export class Connections {
     // undici accepts an async iterable as a body, although its types do not say so.
     return pool as RequestDispatcher;
   }
+}
+
+/** A connection without a certificate of our own, which may still be connecting. */
+function plainSocket({ socketPath, origin }: Endpoint): Socket {
+  const net = process.getBuiltinModule("node:net");
+  if (socketPath !== undefined) return net.connect(socketPath);
+  const { protocol, hostname, port } = new URL(origin);
+  const host = hostname.replace(/^\[|\]$/g, "");
+  if (protocol === "http:") return net.connect({ host, port: Number(port || 80) });
+  const name = net.isIP(host) === 0 ? { servername: host } : {};
+  return process.getBuiltinModule("node:tls").connect({ host, port: Number(port || 443), ...name });
 }
 
 /** Its `ca` replaces the system's CAs. @throws LockdConfigError, as for a key that is too weak */

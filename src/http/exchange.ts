@@ -1,8 +1,8 @@
 /** One request to one endpoint, and the seam to the HTTP libraries that carry it. */
 import { LockdProtocolError, LockdTransportError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
-import type { ClientClock } from "../host/client-ports.ts";
 import { AnswerStream } from "./answer-stream.ts";
+import { type CallLimits, type Interruptible, LimitWatch } from "./call-limits.ts";
 import { type AnswerHeaders, headerText } from "./read-answer.ts";
 
 export interface OutgoingRequest {
@@ -41,19 +41,11 @@ export interface RequestDispatcher {
   destroy(): Promise<void>;
 }
 
-export interface ExchangeLimits {
+export interface ExchangeLimits extends CallLimits {
   /** Longer responses are streamed with `mayStream`, and are a protocol error otherwise. */
   readonly collectBytesMax: number;
   /** `always`: stream short responses too, because even a truncated one is useful. */
   readonly mayStream: boolean | "always";
-  readonly clock: ClientClock;
-  readonly signal: AbortSignal | undefined;
-  /** Timeout for the response; undefined for none. */
-  readonly limitMs: number | undefined;
-  /** True when the limit also holds while a streamed body is read. */
-  readonly limitCoversStream: boolean;
-  /** Gets a function that breaks the connection; returns one to call when it is over. */
-  readonly watch?: ((cut: (cause: Error) => void) => () => void) | undefined;
 }
 
 /** A complete answer, or the head of a streamed one. */
@@ -62,9 +54,11 @@ export interface HttpAnswer {
   readonly status: number;
   readonly headers: AnswerHeaders;
   readonly body: BodyOut;
+  /** Over the wire, in place of the body: the JSON of the result, or a `FrameStream`. */
+  readonly frame?: unknown;
 }
 
-type Answer = Omit<HttpAnswer, "endpoint">;
+export type Answer = Omit<HttpAnswer, "endpoint">;
 
 export interface ExchangeFault {
   readonly kind: "fault";
@@ -93,7 +87,7 @@ type Mode =
   | { readonly kind: "streaming"; readonly stream: AnswerStream }
   | { readonly kind: "over" };
 
-class RunningExchange implements AnswerHandler {
+class RunningExchange implements AnswerHandler, Interruptible {
   readonly outcome = Promise.withResolvers<Answer | ExchangeFault>();
   readonly #limits: ExchangeLimits;
   readonly #chunks: Uint8Array[] = [];
@@ -101,15 +95,11 @@ class RunningExchange implements AnswerHandler {
   #mode: Mode = { kind: "waiting" };
   #controller: AnswerController | undefined;
   #started = false;
-  readonly #timer: { cancel(): void } | undefined;
-  readonly #unwatch: (() => void) | undefined;
+  readonly #watch: LimitWatch;
 
   constructor(limits: ExchangeLimits) {
     this.#limits = limits;
-    const { clock, limitMs, signal } = limits;
-    signal?.addEventListener("abort", this.#aborted, { once: true });
-    if (limitMs !== undefined) this.#timer = clock.schedule(limitMs, this.#timedOut);
-    this.#unwatch = limits.watch?.((cause) => this.#cut("connection", cause));
+    this.#watch = new LimitWatch(limits, this);
   }
 
   onRequestStart(controller: AnswerController): void {
@@ -122,15 +112,15 @@ class RunningExchange implements AnswerHandler {
   onResponseStart(controller: AnswerController, status: number, headers: AnswerHeaders): void {
     if (status < 200 || this.#mode.kind !== "waiting") return;
     const length = Number(headerText(headers, "content-length") ?? Number.NaN);
-    const { collectBytesMax, mayStream, limitCoversStream } = this.#limits;
+    const { collectBytesMax, mayStream } = this.#limits;
     const short = (length <= collectBytesMax && mayStream !== "always") || status === 204;
     if (short || mayStream === false || status !== 200) {
       this.#mode = { kind: "collecting", status, headers };
       return;
     }
-    const stream = new AnswerStream(controller, () => this.#release());
+    const stream = new AnswerStream(controller, () => this.#watch.release());
     this.#mode = { kind: "streaming", stream };
-    if (!limitCoversStream) this.#timer?.cancel();
+    this.#watch.streaming();
     this.outcome.resolve({ status, headers, body: stream });
   }
 
@@ -142,7 +132,7 @@ class RunningExchange implements AnswerHandler {
     this.#chunks.push(chunk);
     if (this.#bytes <= collectBytesMax) return;
     const message = `the answer is longer than ${collectBytesMax} bytes`;
-    this.#giveUp(new LockdProtocolError("protocol", message));
+    this.giveUp(new LockdProtocolError("protocol", message));
   }
 
   onResponseEnd(_controller: AnswerController, trailers: AnswerHeaders): void {
@@ -150,7 +140,7 @@ class RunningExchange implements AnswerHandler {
     if (mode.kind === "streaming") mode.stream.complete(trailers);
     if (mode.kind !== "collecting") return;
     this.#mode = { kind: "over" };
-    this.#release();
+    this.#watch.release();
     const [only] = this.#chunks;
     const isOne = this.#chunks.length === 1 && only !== undefined;
     const body = isOne ? only : Buffer.concat(this.#chunks);
@@ -161,7 +151,7 @@ class RunningExchange implements AnswerHandler {
     const mode = this.#mode;
     if (mode.kind === "over") return;
     this.#mode = { kind: "over" };
-    this.#release();
+    this.#watch.release();
     if (mode.kind === "streaming") {
       const message = "the answer broke off before its end";
       mode.stream.fail(new LockdTransportError("truncated", message, { cause }));
@@ -171,39 +161,24 @@ class RunningExchange implements AnswerHandler {
     this.outcome.resolve({ kind: "fault", sent: this.#started, reason, cause });
   }
 
-  readonly #aborted = (): void => {
-    this.#giveUp(this.#limits.signal?.reason);
-  };
-
-  readonly #timedOut = (): void => {
-    const limitMs = Math.round(this.#limits.limitMs ?? 0);
-    this.#cut("time", new Error(`no complete answer within ${limitMs} ms`));
-  };
-
-  #cut(reason: ExchangeFault["reason"], cause: Error): void {
+  cut(reason: ExchangeFault["reason"], cause: Error): void {
     if (this.#mode.kind === "streaming") {
-      this.#giveUp(new LockdTransportError("truncated", cause.message));
+      this.giveUp(new LockdTransportError("truncated", cause.message));
       return;
     }
     if (this.#mode.kind === "over") return;
     this.outcome.resolve({ kind: "fault", sent: this.#started, reason, cause });
-    this.#giveUp(cause);
+    this.giveUp(cause);
   }
 
   /** Ends this exchange from our side: the reader gets `reason`, the connection is cut. */
-  #giveUp(reason: unknown): void {
+  giveUp(reason: unknown): void {
     const mode = this.#mode;
     if (mode.kind === "over") return;
     this.#mode = { kind: "over" };
-    this.#release();
+    this.#watch.release();
     if (mode.kind === "streaming") mode.stream.fail(reason);
     else this.outcome.reject(reason);
     this.#controller?.abort(reason instanceof Error ? reason : new Error("the call was aborted"));
-  }
-
-  #release(): void {
-    this.#timer?.cancel();
-    this.#unwatch?.();
-    this.#limits.signal?.removeEventListener("abort", this.#aborted);
   }
 }

@@ -11,10 +11,10 @@ import { type EndpointWatch, standings } from "./endpoint-watch.ts";
 import type { Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, HttpAnswer } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
+import type { OutgoingCall } from "./outgoing-call.ts";
 import type { CallProgress } from "./retry.ts";
 import { TlsRefusal } from "./tls-refusal.ts";
 import { transportFailure } from "./transport-failure.ts";
-import type { WireCall } from "./wire-call.ts";
 
 /** A call waits for a takeover until this long after the time that the servers name. */
 const takeoverSlackMs = 5_000;
@@ -49,12 +49,12 @@ interface Round {
 /** @throws LockdTransportError, LockdTimeoutError, or the reason of an abort */
 export async function firstAnswer(
   ports: FailoverPorts,
-  wire: WireCall,
+  outgoing: OutgoingCall,
   progress: CallProgress,
 ): Promise<HttpAnswer> {
   let before: HttpAnswer | undefined;
   for (let count = 1; ; count += 1) {
-    const round = await tryEach(ports, wire, progress);
+    const round = await tryEach(ports, outgoing, progress);
     const pauseMs = updatePauseMs(count);
     if (awaitsTakeover(ports.options, round, progress, pauseMs)) {
       before = round.answer;
@@ -65,7 +65,7 @@ export async function firstAnswer(
     const answer = round.answer ?? (round.isFinal ? undefined : before);
     if (answer !== undefined) return answer;
     const { outcomeUnknown, call } = progress;
-    const made = { operation: wire.operation, endpoints: round.tried, outcomeUnknown };
+    const made = { operation: outgoing.operation, endpoints: round.tried, outcomeUnknown };
     throw transportFailure({ ...made, correlationId: call.correlationId }, round.fault);
   }
 }
@@ -85,14 +85,14 @@ function awaitsTakeover(
 
 async function tryEach(
   { options, watch, send, probe }: FailoverPorts,
-  wire: WireCall,
+  outgoing: OutgoingCall,
   progress: CallProgress,
 ): Promise<Round> {
   const order = endpointOrder(options, watch, progress);
   const round: Round = { tried: [], isFinal: false, hasPassive: false, hintMs: 0 };
-  const isOnce = order.length > 1 && (!wire.repeatable || wire.body?.replayable === false);
+  const isOnce = order.length > 1 && (!outgoing.repeatable || outgoing.body?.replayable === false);
   for (const [index, endpoint] of order.entries()) {
-    const limitMs = tryLimitMs(options.clock, wire, progress, order.length - index);
+    const limitMs = tryLimitMs(options.clock, outgoing, progress, order.length - index);
     if (limitMs !== undefined && limitMs <= 0) break;
     if (watch.standingOf(endpoint) === "failed" && awaitsTakeover(options, round, progress, 0)) {
       // If it is frozen, the call would hang there while the other one takes over.
@@ -106,8 +106,8 @@ async function tryEach(
         ? refusalIn(await probe(endpoint, Math.min(limitMs ?? Infinity, options.httpTimeoutMs)))
         : undefined;
     const outcome = refusal ?? (await send(endpoint, limitMs));
-    if ("kind" in outcome) noteFault(round, outcome, wire, progress);
-    else noteAnswer(round, outcome, wire, progress);
+    if ("kind" in outcome) noteFault(round, outcome, outgoing, progress);
+    else noteAnswer(round, outcome, outgoing, progress);
     if (round.isFinal) break;
   }
   return round;
@@ -119,23 +119,33 @@ function refusalIn(probed: Outcome): Outcome | undefined {
   return unavailable(probed)?.code === "node_passive" ? probed : undefined;
 }
 
-function noteFault(round: Round, fault: ExchangeFault, wire: WireCall, progress: CallProgress) {
-  if (wire.body?.failure !== undefined) throw wire.body.failure.cause;
+function noteFault(
+  round: Round,
+  fault: ExchangeFault,
+  outgoing: OutgoingCall,
+  progress: CallProgress,
+) {
+  if (outgoing.body?.failure !== undefined) throw outgoing.body.failure.cause;
   round.fault = fault;
-  if (fault.sent && wire.changes) progress.outcomeUnknown = true;
-  const isSpent = wire.body?.sendable === false || (fault.sent && !wire.repeatable);
+  if (fault.sent && outgoing.changes) progress.outcomeUnknown = true;
+  const isSpent = outgoing.body?.sendable === false || (fault.sent && !outgoing.repeatable);
   round.isFinal = isSpent || fault.cause instanceof TlsRefusal;
   if (round.isFinal) delete round.answer;
 }
 
-function noteAnswer(round: Round, answer: HttpAnswer, wire: WireCall, progress: CallProgress) {
+function noteAnswer(
+  round: Round,
+  answer: HttpAnswer,
+  outgoing: OutgoingCall,
+  progress: CallProgress,
+) {
   const { code, retryAfterMs = 0 } = unavailable(answer) ?? {};
   const isPassive = code === "node_passive";
   // A server that is cut off from its store may have written before it lost the store.
-  const isCutOff = code === "store_unavailable" && wire.repeatable;
+  const isCutOff = code === "store_unavailable" && outgoing.repeatable;
   const movesOn = isPassive || isCutOff || code === "shutdown_draining";
-  round.isFinal = !movesOn || wire.body?.sendable === false;
-  if (isCutOff && wire.changes) progress.outcomeUnknown = true;
+  round.isFinal = !movesOn || outgoing.body?.sendable === false;
+  if (isCutOff && outgoing.changes) progress.outcomeUnknown = true;
   // The owner's reason says more than that the others are passive.
   const isOwnersKept = isPassive && round.answer !== undefined && !round.hasPassive;
   if (!isOwnersKept) round.answer = answer;
@@ -173,13 +183,13 @@ function endpointOrder(
  */
 function tryLimitMs(
   clock: ClientClock,
-  wire: WireCall,
+  outgoing: OutgoingCall,
   { deadlineMs }: CallProgress,
   left: number,
 ): number | undefined {
-  if (deadlineMs === undefined) return wire.tryLimitMs;
+  if (deadlineMs === undefined) return outgoing.tryLimitMs;
   const remainingMs = deadlineMs - clock.monotonicMs();
   if (!Number.isFinite(remainingMs)) return undefined;
-  if (left === 1 || wire.tryLimitMs === undefined) return remainingMs;
-  return Math.min(wire.tryLimitMs, remainingMs / left);
+  if (left === 1 || outgoing.tryLimitMs === undefined) return remainingMs;
+  return Math.min(outgoing.tryLimitMs, remainingMs / left);
 }

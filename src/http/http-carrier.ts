@@ -4,14 +4,20 @@ import { LockdConfigError, LockdProtocolError } from "../api/errors.ts";
 import type { HaStatus } from "../api/observation.ts";
 import { haStatus } from "../api/operations/observation.ts";
 import type { Carry, Operation } from "../api/operations/operation.ts";
-import { ownerPath } from "../api/owner-path.ts";
+import { wireHeader, wireProtocol } from "../api/wire/protocol.ts";
 import { pause } from "../host/pause.ts";
 import { traceHeaders } from "../host/trace-context.ts";
 import { errorOfAnswer } from "./answer-error.ts";
 import { Connections } from "./connections.ts";
 import { EndpointWatch } from "./endpoint-watch.ts";
 import type { Endpoint } from "./endpoints.ts";
-import { exchange, type HttpAnswer } from "./exchange.ts";
+import {
+  type Answer,
+  type ExchangeFault,
+  type ExchangeLimits,
+  exchange,
+  type HttpAnswer,
+} from "./exchange.ts";
 import { firstAnswer, type Outcome, unavailable } from "./failover.ts";
 import {
   type HttpLockdOptions,
@@ -19,15 +25,17 @@ import {
   resolveHttpOptions,
 } from "./http-options.ts";
 import { notTheOwner } from "./not-the-owner.ts";
-import { headerText, readAnswer } from "./read-answer.ts";
+import { type CallDetails, OutgoingCall } from "./outgoing-call.ts";
+import { headerText, readAnswer, readFrame } from "./read-answer.ts";
 import { awaitLeader, type CallProgress, persist } from "./retry.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
-import { type CallDetails, type WireCall, wireCall } from "./wire-call.ts";
 
 /** How to send one operation and how to read its response. */
 export interface Sending<Result> extends CallDetails {
   readonly progress: CallProgress;
   readonly read: (answer: HttpAnswer) => Result;
+  /** Gets the result of a frame, or its `FrameStream`; without it, that is the result. */
+  readonly framed?: (result: never) => Result;
   /** Retry after all endpoints have failed; default: as in the operation table. */
   readonly persistent?: boolean;
 }
@@ -134,53 +142,50 @@ export class HttpCarrier {
   async send<Request, Result>(
     operation: Operation<Request, never> | Operation<Request, unknown>,
     request: Request,
-    { progress, read, persistent = operation.persistent, ...details }: Sending<Result>,
+    sending: Sending<Result>,
   ): Promise<Result> {
+    const { progress, persistent = operation.persistent } = sending;
     const tryLimitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
-    const wire = wireCall(operation, request, { tryLimitMs, ...details });
-    const { correlationId } = progress.call;
-    if (correlationId !== undefined) wire.headers.push("x-correlation-id", correlationId);
-    const attempt = () => this.#attempt(wire, progress, read);
-    const sent = persistent ? () => persist(this.options, wire, progress, attempt) : attempt;
+    const outgoing = new OutgoingCall(operation, request, sending, tryLimitMs);
+    const attempt = () => this.#attempt(outgoing, sending);
+    const sent = persistent ? () => persist(this.options, outgoing, progress, attempt) : attempt;
     // A change that also commits may be refused after it was staged.
     const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
-    return onlyStages ? await awaitLeader(this.options, wire, progress, sent) : await sent();
+    return onlyStages ? await awaitLeader(this.options, outgoing, progress, sent) : await sent();
   }
 
   async #attempt<Result>(
-    wire: WireCall,
-    progress: CallProgress,
-    read: (answer: HttpAnswer) => Result,
+    outgoing: OutgoingCall,
+    { progress, read, framed }: Sending<Result>,
   ): Promise<Result> {
     // Await the trace context only if there is one.
     const context = this.options.traceContext?.();
-    const traced =
-      context === undefined
-        ? wire
-        : { ...wire, headers: [...wire.headers, ...traceHeaders(await context)] };
+    if (context !== undefined) outgoing.trace = traceHeaders(await context);
     const answer = await firstAnswer(
       {
         options: this.options,
         watch: this.#watch,
-        send: (endpoint, limitMs) => this.#tried(traced, progress, endpoint, limitMs),
+        send: (endpoint, limitMs) => this.#tried(outgoing, progress, endpoint, limitMs),
         probe: (endpoint, limitMs) => this.#probe(endpoint, limitMs, progress.signal),
       },
-      traced,
+      outgoing,
       progress,
     );
     const { correlationId } = progress.call;
-    const details = { operation: wire.operation, endpoint: answer.endpoint, correlationId };
+    const details = { operation: outgoing.operation, endpoint: answer.endpoint, correlationId };
     if (answer.status >= 300) {
       const body = answer.body instanceof Uint8Array ? answer.body : new Uint8Array(0);
       const { outcomeUnknown } = progress;
       throw errorOfAnswer({ ...answer, body }, { ...details, outcomeUnknown });
     }
     try {
-      return read(answer);
+      if (answer.frame === undefined || outgoing.form === undefined) return read(answer);
+      const result = readFrame(outgoing.form, answer.frame);
+      return framed === undefined ? (result as Result) : framed(result as never);
     } catch (error) {
       if (!(error instanceof LockdProtocolError)) throw error;
       // The server carried out the request; only its response is unreadable.
-      const outcomeUnknown = wire.changes;
+      const outcomeUnknown = outgoing.changes;
       throw new LockdProtocolError("protocol", error.message, { ...details, outcomeUnknown });
     }
   }
@@ -199,18 +204,18 @@ export class HttpCarrier {
 
   #probe(endpoint: Endpoint, limitMs: number, signal: AbortSignal | undefined): Promise<Outcome> {
     const progress = { signal, deadlineMs: undefined, call: {} };
-    return this.#tried(wireCall(readiness, {}), progress, endpoint, limitMs);
+    return this.#tried(new OutgoingCall(readiness, {}, {}), progress, endpoint, limitMs);
   }
 
   /** One request, and what it shows about the endpoint. */
   async #tried(
-    wire: WireCall,
+    outgoing: OutgoingCall,
     progress: Pick<CallProgress, "signal" | "deadlineMs" | "call">,
     endpoint: Endpoint,
     limitMs: number | undefined,
   ): Promise<Outcome> {
     const { owner } = this.options;
-    const answered = await this.#exchange(wire, progress, endpoint, limitMs);
+    const answered = await this.#exchange(outgoing, progress, endpoint, limitMs);
     const outcome = (owner && notTheOwner(answered, owner)) ?? answered;
     if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
     else {
@@ -221,25 +226,21 @@ export class HttpCarrier {
   }
 
   async #exchange(
-    wire: WireCall,
+    outgoing: OutgoingCall,
     { signal, deadlineMs, call }: Pick<CallProgress, "signal" | "deadlineMs" | "call">,
     endpoint: Endpoint,
     limitMs: number | undefined,
   ): Promise<Outcome> {
     const { clock, onDraining, owner, endpoints } = this.options;
-    const { method, headers, collectBytesMax, mayStream } = wire;
-    const path = endpoint.basePath + (owner ? ownerPath(owner.writer) : "") + wire.path;
+    const { collectBytesMax, mayStream } = outgoing;
     const mayBeReplaced = endpoints.length > 1 || owner !== undefined;
     const watch =
-      mayBeReplaced && wire.operation !== readiness.name
+      mayBeReplaced && outgoing.operation !== readiness.name
         ? (cut: (cause: Error) => void) => this.#watch.during(endpoint, cut)
         : undefined;
     const limitCoversStream = deadlineMs !== undefined;
-    const outcome = await exchange(
-      await this.#connections.to(endpoint),
-      { method, path, headers, body: wire.body?.open() ?? null },
-      { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch },
-    );
+    const limits = { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch };
+    const outcome = await this.#either(outgoing, endpoint, limits, call.correlationId);
     if ("kind" in outcome) {
       const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
       return await this.#connections.explained(endpoint, outcome, {
@@ -256,5 +257,29 @@ export class HttpCarrier {
     if (/^\s*(1|true|yes|on)\s*$/i.test(draining ?? "")) onDraining?.(endpoint.url);
     call.onEndpoint?.(endpoint.url);
     return { ...outcome, endpoint: endpoint.url };
+  }
+
+  /** Over the wire where that is open and takes the call, otherwise over HTTP. */
+  async #either(
+    outgoing: OutgoingCall,
+    endpoint: Endpoint,
+    limits: ExchangeLimits,
+    correlationId: string | undefined,
+  ): Promise<Answer | ExchangeFault> {
+    const link = this.#connections.wireTo(endpoint);
+    if (link !== undefined && outgoing.form !== undefined) {
+      if (link.ready === undefined) await link.open(outgoing.form.streams, limits);
+      const frame = link.ready && outgoing.asFrame(correlationId);
+      const outcome = frame && (await link.ready?.call(frame, limits));
+      // A proxy may cut the wire and let HTTP through; reading again does no harm.
+      const isLost = outcome !== undefined && "kind" in outcome && outcome.reason === "connection";
+      if (outcome !== undefined && (!isLost || outgoing.changes)) return outcome;
+    }
+    const dispatcher = await this.#connections.to(endpoint);
+    const request = outgoing.asHttp(this.#connections.prefixAt(endpoint), correlationId);
+    if (link?.isAnnounced === false) request.headers.push(wireHeader, wireProtocol);
+    const outcome = await exchange(dispatcher, request, limits);
+    if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
+    return outcome;
   }
 }

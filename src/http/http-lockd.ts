@@ -32,6 +32,7 @@ import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
 import { HttpQueues } from "./http-queues.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
+import { collectedStateBytesMax, jsonAnswerBytesMax } from "./outgoing-call.ts";
 import {
   type AnswerHeaders,
   headerDecimal,
@@ -40,7 +41,6 @@ import {
   smallBody,
 } from "./read-answer.ts";
 import { acquireWaiting, isRepeatableMutate, withIdempotencyKey } from "./retry.ts";
-import { collectedStateBytesMax, jsonAnswerBytesMax } from "./wire-call.ts";
 
 /**
  * lockd over HTTP. An acquire whose wait times out rejects with code `waiting`.

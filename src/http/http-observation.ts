@@ -1,11 +1,17 @@
 import { LockdTransportError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
-import { type ChangeEvent, changeKinds, type Observation } from "../api/observation.ts";
+import {
+  type ChangeEvent,
+  type ChangeStream,
+  changeKinds,
+  type Observation,
+} from "../api/observation.ts";
 import { CarriedObservation, observationCalls } from "../api/operations/observation.ts";
 import type { ClientClock } from "../host/client-ports.ts";
-import { EventDecoder, type ServerEvent } from "./event-decoder.ts";
+import { EventDecoder } from "./event-decoder.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
 import { jsonObject, readMembers } from "./read-answer.ts";
+import type { FrameStream } from "./wire/frame-stream.ts";
 
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
 const changeSilenceMsMax = 60_000;
@@ -27,29 +33,46 @@ export function httpObservation(carrier: HttpCarrier): Observation {
       const isOpen = (asked.namespace ?? asked.key ?? asked.prefix ?? asked.queue) === undefined;
       const request =
         isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
-      const { body } = await carrier.send(observationCalls.changes, request, {
+      const signal = call?.signal;
+      return await carrier.send(observationCalls.changes, request, {
         progress: carrier.begin(call, carrier.closing),
         mayStream: true,
-        read: (answer) => answer,
+        read: ({ body }) =>
+          changeStream(eventsIn(body, carrier.options.clock), signal, async () => {
+            if (!(body instanceof Uint8Array)) await body.close();
+          }),
+        framed: (items: FrameStream) => changeStream(items, signal, async () => items.close()),
       });
-      const events = changesIn(body, carrier.options.clock, call?.signal);
-      return {
-        close: async () => {
-          if (!(body instanceof Uint8Array)) await body.close();
-        },
-        [Symbol.asyncIterator]: () => events,
-      };
     },
   };
   return Object.assign(new CarriedObservation(carrier.carry), own);
 }
 
-/** Ends normally on abort or server drain; throws if the connection falls silent. */
-async function* changesIn(
-  body: BodyOut,
-  clock: ClientClock,
+type Json = Readonly<Record<string, unknown>>;
+
+/** Ends normally on abort or server drain. Kinds that only a newer server knows are skipped. */
+function changeStream(
+  items: AsyncIterable<Json>,
   signal: AbortSignal | undefined,
-): AsyncGenerator<ChangeEvent> {
+  close: () => Promise<void>,
+): ChangeStream {
+  const kinds: readonly unknown[] = changeKinds;
+  async function* changes(): AsyncGenerator<ChangeEvent> {
+    try {
+      for await (const json of items) {
+        if (typeof json.kind === "string" && !kinds.includes(json.kind)) continue;
+        yield { id: json.id as string, ...readMembers(observationCalls.changes.answer, json) };
+      }
+    } catch (error) {
+      if (signal?.aborted !== true) throw error;
+    }
+  }
+  const events = changes();
+  return { close, [Symbol.asyncIterator]: () => events };
+}
+
+/** The JSON of server-sent events, each with its id; throws if the connection falls silent. */
+async function* eventsIn(body: BodyOut, clock: ClientClock): AsyncGenerator<Json> {
   if (body instanceof Uint8Array) return;
   const events = new EventDecoder();
   let silent = false;
@@ -62,14 +85,9 @@ async function* changesIn(
   try {
     for await (const chunk of body) {
       timer.cancel();
-      for (const sent of events.push(chunk)) {
-        const event = changeOf(sent);
-        if (event !== undefined) yield event;
-      }
+      for (const { id, data } of events.push(chunk)) yield { ...jsonObject(Buffer.from(data)), id };
       timer = watchSilence();
     }
-  } catch (error) {
-    if (signal?.aborted !== true) throw error;
   } finally {
     timer.cancel();
     await body.close();
@@ -77,12 +95,4 @@ async function* changesIn(
   if (!silent) return;
   const message = `no sign of life on the stream of changes for ${changeSilenceMsMax} ms`;
   throw new LockdTransportError("truncated", message, { operation: "changes" });
-}
-
-/** undefined for kinds that this version does not know (a newer server's). */
-function changeOf({ id, data }: ServerEvent): ChangeEvent | undefined {
-  const json = jsonObject(Buffer.from(data));
-  const kinds: readonly unknown[] = changeKinds;
-  if (typeof json.kind === "string" && !kinds.includes(json.kind)) return undefined;
-  return { id, ...readMembers(observationCalls.changes.answer, json) };
 }

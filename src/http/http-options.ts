@@ -9,6 +9,7 @@ import {
 } from "../host/common-options.ts";
 import type { HttpLibrary } from "./connections.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
+import type { WireUse } from "./wire/wire-link.ts";
 
 /** Timeout of one attempt of an ordinary request when there is only one endpoint. */
 const httpTimeoutMsDefault = 15_000;
@@ -33,6 +34,8 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly bundleAdvice?: string | undefined;
   /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
+  /** When calls go over a WebSocket; default `announced`. */
+  readonly wire?: WireUse | undefined;
   /** Pauses of a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
   /** Called with an endpoint whose answer announces its shutdown. */
@@ -44,7 +47,9 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
 /** The options, validated and with defaults applied. */
 export interface ResolvedHttpOptions
   extends ResolvedCommonOptions,
-    Complete<Pick<HttpLockdOptions, "shuffle" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">>,
+    Complete<
+      Pick<HttpLockdOptions, "shuffle" | "wire" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">
+    >,
     Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner"> {
   readonly endpoints: readonly Endpoint[];
 }
@@ -67,6 +72,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
     shuffle: options.shuffle ?? true,
     httpLibrary: options.httpLibrary ?? "undici",
+    wire: options.wire ?? "announced",
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,

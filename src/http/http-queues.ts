@@ -90,14 +90,13 @@ export class HttpQueues extends CarriedQueues implements Queues {
 
   /** Events of one connection; ends when the server ends it. */
   readonly watch: Queues["watch"] = async (request, call) =>
-    watchEvents(
-      await this.#carrier.send(queueCalls.watch, request, {
-        ...streamedAnswer,
-        headers: ["accept", "text/event-stream"],
-        progress: this.#carrier.begin(call, this.#carrier.closing),
-        read: (answer) => answer,
-      }),
-    );
+    await this.#carrier.send(queueCalls.watch, request, {
+      ...streamedAnswer,
+      headers: ["accept", "text/event-stream"],
+      progress: this.#carrier.begin(call, this.#carrier.closing),
+      read: (answer) => watchEvents(eventsIn(answer)),
+      framed: watchEvents,
+    });
 
   readonly deadLetter: Queues["deadLetter"] = async (request, call) => {
     const { deadLetter } = queueCalls;
@@ -149,12 +148,17 @@ export class HttpQueues extends CarriedQueues implements Queues {
 /** Options for calls whose response is streamed. */
 const streamedAnswer = { collectBytesMax: collectedPayloadBytesMax, mayStream: true };
 
-async function* watchEvents({ body }: HttpAnswer): AsyncGenerator<QueueWatchEvent> {
+type Json = Readonly<Record<string, unknown>>;
+
+async function* watchEvents(events: AsyncIterable<Json>): AsyncGenerator<QueueWatchEvent> {
+  for await (const event of events) yield readMembers(queueCalls.watch.answer, event);
+}
+
+async function* eventsIn({ body }: HttpAnswer): AsyncGenerator<Json> {
   const decoder = new EventDecoder();
   for await (const chunk of chunksOf(body)) {
     for (const { name, data } of decoder.push(chunk)) {
-      if (name !== "queue_watch") continue;
-      yield readMembers(queueCalls.watch.answer, jsonObject(Buffer.from(data)));
+      if (name === "queue_watch") yield jsonObject(Buffer.from(data));
     }
   }
 }

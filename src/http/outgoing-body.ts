@@ -28,6 +28,11 @@ export class OutgoingBody {
     return this.replayable || !this.#touched || this.#kept !== undefined;
   }
 
+  /** Its bytes, if they are in memory. */
+  get whole(): Uint8Array | undefined {
+    return this.#source instanceof Uint8Array ? this.#source : this.#kept;
+  }
+
   open(): Uint8Array | AsyncIterable<Uint8Array> {
     const source = this.#kept ?? this.#source;
     return source instanceof Uint8Array ? source : this.#watch(source);

@@ -3,8 +3,12 @@ import { acceptedCorrelationId } from "../api/correlation-id.ts";
 import { LockdProtocolError } from "../api/errors.ts";
 import { isJsonObject, JsonText, parseJson } from "../api/json-text.ts";
 import { type Field, type Fields, rowsOf } from "../api/operations/fields.ts";
+import { bytesOf, type FrameBytes, isFrameBytes } from "../api/wire/frame-bytes.ts";
+import type { FrameForm } from "../api/wire/frame-forms.ts";
+import { callersMembers } from "../api/wire/protocol.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { HttpAnswer } from "./exchange.ts";
+import { FrameStream } from "./wire/frame-stream.ts";
 
 /** Headers of an answer, names in lower case. */
 export type AnswerHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
@@ -35,9 +39,6 @@ export function smallBody({ body }: HttpAnswer): Uint8Array {
   throw new LockdProtocolError("protocol", "the answer is a stream where a document was expected");
 }
 
-/** Members whose values lockd only passes on. */
-const callersMembers = ["attributes", "last_error"];
-
 /** Parses the bytes as one JSON object. @throws LockdProtocolError */
 export function jsonObject(bytes: Uint8Array): Json {
   let value: unknown;
@@ -47,6 +48,13 @@ export function jsonObject(bytes: Uint8Array): Json {
     throw new LockdProtocolError("protocol", "the answer is not JSON", { cause });
   }
   if (isJsonObject(value)) return value;
+  throw new LockdProtocolError("protocol", "the answer is not a JSON object");
+}
+
+/** The result in a frame; of a stream, its items. @throws LockdProtocolError */
+export function readFrame({ answer, streams }: FrameForm, frame: unknown): unknown {
+  if (frame instanceof FrameStream) return frame;
+  if (isJsonObject(frame) && !streams) return readMembers(answer, frame);
   throw new LockdProtocolError("protocol", "the answer is not a JSON object");
 }
 
@@ -125,6 +133,7 @@ const forms: Readonly<
     is: (value) => (value instanceof JsonText ? value.text.startsWith("{") : isJsonObject(value)),
   },
   any: { wanted: "anything", is: () => true },
+  bytes: { wanted: "bytes", is: isFrameBytes },
   list: { wanted: "a list", is: Array.isArray },
 };
 
@@ -145,6 +154,8 @@ function member(json: Json, wire: string, field: Field<unknown>): unknown {
       const texts = (value as string[]).filter((one) => words?.includes(one) ?? true);
       return texts.length === 0 ? absent : texts;
     }
+    case "bytes":
+      return bytesOf(value as FrameBytes);
     case "milliseconds":
       return Math.round(value as number);
     case "true":

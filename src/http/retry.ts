@@ -32,7 +32,7 @@ import { pause } from "../host/pause.ts";
 import { hasStep } from "../lql/mutation/mutation.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
-import type { WireCall } from "./wire-call.ts";
+import type { OutgoingCall } from "./outgoing-call.ts";
 
 /** Pause of a waiting acquire while the store changes hands, whatever the servers' hint says. */
 const successorPollMs = 250;
@@ -109,7 +109,7 @@ function worthWaiting(error: LockdApiError): boolean {
 /** Repeats a call after transport failures and passive nodes. */
 export async function persist<T>(
   { clock, failureRetries }: ResolvedHttpOptions,
-  { repeatable, body }: WireCall,
+  { repeatable, body }: OutgoingCall,
   progress: CallProgress,
   attempt: () => Promise<T>,
 ): Promise<T> {
@@ -122,7 +122,9 @@ export async function persist<T>(
     }
     const isPassive = failure instanceof LockdApiError && failure.code === "node_passive";
     // A passive node did nothing: it is enough that the body can be sent again.
-    const again = isPassive ? repeatable || body?.replayable : repeatable && isUnreached(failure);
+    const again = isPassive
+      ? repeatable || body?.replayable !== false
+      : repeatable && isUnreached(failure);
     const isEnough = failureRetries >= 0 && retry > failureRetries;
     if (!again || isEnough || progress.closing.aborted) throw failure;
     const pauseMs = updatePauseMs(retry, hintOf(failure));
@@ -138,7 +140,7 @@ export async function persist<T>(
  */
 export async function awaitLeader<T>(
   { clock, failureRetries }: ResolvedHttpOptions,
-  { body }: WireCall,
+  { body }: OutgoingCall,
   progress: CallProgress,
   attempt: () => Promise<T>,
 ): Promise<T> {

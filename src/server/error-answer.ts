@@ -26,7 +26,7 @@ export function errorAnswer(error: unknown) {
 }
 
 /** Answers a failure; a stream that has begun is cut instead. */
-export function sendError(exchange: Exchange, error: unknown) {
+export function sendError(exchange: Exchange, error: unknown): void {
   const answer = errorAnswer(error);
   // A failure that concerns a message carries that message's correlation id.
   if (error instanceof LockdError && error.correlationId !== undefined) {
@@ -34,5 +34,4 @@ export function sendError(exchange: Exchange, error: unknown) {
   }
   if (exchange.response.headersSent) exchange.response.destroy();
   else exchange.json(answer.status, printJson(answer.body), answer.headers);
-  return answer;
 }

@@ -4,11 +4,13 @@ import type { Connections } from "./listener.ts";
 import { Pipelines } from "./pipelines.ts";
 import { answerRefusals } from "./refusals.ts";
 import type { Router } from "./router.ts";
+import { offerWire } from "./wire/upgrade.ts";
 
 /** Speaks HTTP/1.1 on connections that somebody else has accepted. */
 export function http1Server(
   router: Router,
   handle: (request: IncomingMessage, response: ServerResponse) => void,
+  wireCallsMax: number | undefined,
 ): Connections {
   const pipelines = new Pipelines();
   const server = createServer(
@@ -24,7 +26,6 @@ export function http1Server(
     },
     (request, response) => pipelines.inTurn(response, () => handle(request, response)),
   );
-  // `Upgrade: h2c` is answered as ordinary HTTP/1.1; without a listener Node does just that.
   server.timeout = 0;
   server.maxRequestsPerSocket = 0;
   server.maxHeadersCount = headerLinesMax;
@@ -32,11 +33,15 @@ export function http1Server(
   // the pending response would be discarded.
   Object.assign(server, { httpAllowHalfOpen: true });
   answerRefusals(server, router, pipelines);
+  const retireWires = offerWire(server, { router, pipelines, callsMax: wireCallsMax });
   // Only from this event on does Node track connections, for the header timeout and for closing.
   server.emit("listening");
   return {
     accept: (socket) => void server.emit("connection", socket),
-    // `close` closes the idle connections, and stops the tracking's timer.
-    closeIdle: () => void server.close(),
+    closeIdle() {
+      // Closes the idle connections, and stops the tracking's timer.
+      server.close();
+      retireWires();
+    },
   };
 }

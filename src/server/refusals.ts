@@ -82,7 +82,7 @@ function refuse(
 ): void {
   const { status, body } = errorAnswer(why.error);
   const json = Buffer.from(JSON.stringify(body));
-  const headers = ["X-Correlation-Id", router.correlationIdFor(why.request ?? {})];
+  const headers = ["X-Correlation-Id", router.correlationIdFor(why.request?.["x-correlation-id"])];
   headers.push("Content-Type", "application/json", ...(why.headers ?? []));
   headers.push("Content-Length", String(json.length));
   if (router.draining) headers.push("Shutdown-Imminent", "true");

@@ -21,12 +21,17 @@ const changingQueues = new Set(
 export function mayPass(exchange: Exchange, path: string): boolean {
   const { request } = exchange;
   const { method } = request;
-  const reason = isFromBrowser(request) ? foreignness(request) : undefined;
+  const reason = foreignOrigin(request);
   if (reason !== undefined) throw failure("origin_forbidden", reason);
   const isSafe = method === "GET" || method === "HEAD" || method === "OPTIONS";
   if (!isSafe || !changingQueues.has(path)) return true;
   methodNotAllowed(exchange, "POST");
   return false;
+}
+
+/** Why the request counts as that of a foreign web page; undefined if it does not. */
+export function foreignOrigin(request: HttpRequest): string | undefined {
+  return isFromBrowser(request) ? foreignness(request) : undefined;
 }
 
 /** Browsers send the first two headers with all that can change something; reads may lack them. */
@@ -35,7 +40,6 @@ function isFromBrowser({ headers }: HttpRequest): boolean {
   return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
 }
 
-/** Why the request counts as cross-origin; undefined if it does not. */
 function foreignness({ headers, httpVersion, socket }: HttpRequest): string | undefined {
   const { origin, host = "", "sec-fetch-site": site } = headers;
   if (site !== undefined && site !== "same-origin" && site !== "none") {

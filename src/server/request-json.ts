@@ -3,6 +3,7 @@ import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
 import { isJsonObject, parseJson } from "../api/json-text.ts";
 import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts";
+import { isFrameBytes } from "../api/wire/frame-bytes.ts";
 
 type Json = Record<string, unknown>;
 
@@ -54,8 +55,8 @@ function bodyFields(fields: AnyFields): ReadonlyMap<string, Field<unknown>> {
   return table;
 }
 
-/** Checked in place: the parsed object is ours alone. */
-function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
+/** Checked in place: the parsed object is ours alone. @throws as `decodeBody` */
+export function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
   const known = bodyFields(fields);
   for (const name in values) {
     const field = known.get(name);
@@ -80,8 +81,11 @@ function isFree(field: Field<unknown> | undefined): boolean {
   return field?.kind === "any" || (field?.kind === "object" && field.of === undefined);
 }
 
-function isOfKind(value: unknown, { kind }: Field<unknown>): boolean {
+function isOfKind(value: unknown, { kind, orText }: Field<unknown>): boolean {
+  if (orText && typeof value === "string") return true;
   switch (kind) {
+    case "bytes":
+      return isFrameBytes(value);
     case "string":
       return typeof value === "string";
     case "boolean":
@@ -109,6 +113,7 @@ const rightForms: Readonly<Partial<Record<Field<unknown>["kind"], string>>> = {
   strings: "an array of strings",
   list: "an array of objects",
   object: "an object",
+  bytes: 'a string or {"base64": "..."}',
 };
 
 function wrongValue(

@@ -157,7 +157,7 @@ async function connectionsFor(
     limitStalls(router, request, response, options.bodyIdleTimeoutMs);
     void router.handle(request, response);
   };
-  const http1 = http1Server(router, handle);
+  const http1 = http1Server(router, handle, options.tls?.streamsMax);
   if (address.proto === "unix") return { connections: http1 };
   if (options.tls === undefined) {
     return { connections: guard ? guarded(probed(http1, guard, options), guard) : http1 };

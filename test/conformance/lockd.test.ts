@@ -10,6 +10,7 @@ import { SystemClock } from "../../src/host/clock.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import type { HttpLibrary } from "../../src/http/connections.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
+import type { WireUse } from "../../src/http/wire/wire-link.ts";
 import { openIndex } from "../../src/indexing/open-index.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
@@ -84,13 +85,14 @@ async function overHttp(
   directory?: string,
   more: {
     readonly httpLibrary?: HttpLibrary;
+    readonly wire?: WireUse;
     readonly index?: (store: Store) => NamespaceIndex;
   } = {},
 ): Promise<OpenedLockd> {
-  const { httpLibrary = "undici", index } = more;
+  const { httpLibrary = "undici", wire = "never", index } = more;
   const place = directory === undefined ? {} : { directory };
   const server = await startRealServer(index === undefined ? place : { ...place, index });
-  const lockd = new HttpLockd({ endpoints: server.url, httpLibrary });
+  const lockd = new HttpLockd({ endpoints: server.url, httpLibrary, wire });
   return {
     lockd,
     close: async () => {
@@ -149,6 +151,12 @@ describeLockd(
   "over HTTP by Node's own client on mem://",
   () => overHttp(undefined, { httpLibrary: "node" }),
   groups,
+);
+
+describeLockd(
+  "over the wire on disk://",
+  () => inDirectory((directory) => overHttp(directory, { wire: "first" })),
+  [...groups, queueChangeCases],
 );
 
 const queryGroups = [

@@ -14,7 +14,7 @@ import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/host/clock.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
-import { wireCall } from "../../src/http/wire-call.ts";
+import { OutgoingCall } from "../../src/http/outgoing-call.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { call } from "./raw-http.ts";
 
@@ -141,11 +141,9 @@ test.each([true, false])("txnLocal %s travels in a header, and no wait is repeat
     expect(heard).toMatchObject({ txnLocal: is });
   }
   await client.close();
-  for (const { body } of [
-    wireCall(keyCalls.acquire, request),
-    wireCall(queueCalls.dequeue, request),
-  ]) {
-    expect(String(body?.open())).toMatch(/^\{(?!.*txn_local).*"txn_id"/);
+  for (const operation of [keyCalls.acquire, queueCalls.dequeue]) {
+    const { body } = new OutgoingCall(operation, request, {}).asHttp("", undefined);
+    expect(String(body)).toMatch(/^\{(?!.*txn_local).*"txn_id"/);
   }
 });
 

@@ -71,6 +71,11 @@ export class ScriptedServer {
     this.#server.on("request", (request, response) => {
       void this.#play(request, response).catch(() => response.destroy());
     });
+    // Like a server without the wire, but no step of the script is spent on it.
+    this.#server.on("upgrade", (_request, socket) => {
+      socket.on("error", () => {}).end("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
+      socket.resume();
+    });
   }
 
   /** Listens on a free loopback port, or on `socketPath`. */

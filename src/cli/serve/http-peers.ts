@@ -96,6 +96,7 @@ class Link {
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
     const carrier = (role: keyof PeerCredentials) =>
       new HttpCarrier({
+        wire: "never",
         endpoints: endpoint,
         credentials: credentials?.[role],
         httpTimeoutMs,

@@ -1,0 +1,129 @@
+/**
+ * The calls of the operation table as frames carry them. A frame has no headers and no address, so
+ * all members stand in its JSON, and so do the bytes that HTTP sends as a body.
+ */
+import { headerValue } from "../header-value.ts";
+import type * as api from "../lockd.ts";
+import { attachmentCalls, attachmentInfo } from "../operations/attachments.ts";
+import * as is from "../operations/fields.ts";
+import { keyCalls } from "../operations/keys.ts";
+import { observationCalls } from "../operations/observation.ts";
+import type { AnyOperation } from "../operations/operation.ts";
+import { queryCalls } from "../operations/queries.ts";
+import { queueCalls } from "../operations/queues.ts";
+import { txnCalls } from "../operations/transactions.ts";
+
+export interface FrameForm {
+  /** The call's name in frames. */
+  readonly name: string;
+  readonly operation: AnyOperation;
+  readonly request: is.AnyFields;
+  /** Of the result, or of each item of a stream. */
+  readonly answer: is.AnyFields;
+  readonly streams: boolean;
+}
+
+/** Where a frame differs from the table. */
+interface Difference {
+  /** In place of the table's. */
+  readonly answer?: is.AnyFields;
+  readonly streams?: true;
+}
+
+const body: is.Field<Uint8Array> = { kind: "bytes", must: true };
+
+const state: is.Fields<api.StateResult> = {
+  exists: is.flag,
+  version: is.count,
+  etag: is.textOr(""),
+  size: is.count,
+  body,
+  fencingToken: is.optionalInteger,
+};
+
+const counters = is.objectOf<api.MutateCounters>({
+  candidatesSeen: is.count,
+  candidatesWritten: is.count,
+  bytesRead: is.count,
+  bytesWritten: is.count,
+  bytesCaptured: is.count,
+  spillCount: is.count,
+  spillBytes: is.count,
+});
+
+const { acquire, get, mutate } = keyCalls;
+const { changes } = observationCalls;
+
+const differences = new Map<AnyOperation, Difference>([
+  [acquire, { answer: { ...acquire.answer, state: is.optionalObjectOf(state) } }],
+  [get, { answer: state }],
+  [mutate, { answer: { ...mutate.answer, counters } }],
+  [attachmentCalls.retrieve, { answer: { attachment: is.objectOf(attachmentInfo), body } }],
+  [queueCalls.watch, { streams: true }],
+  [changes, { answer: { id: is.text, ...changes.answer }, streams: true }],
+]);
+
+/** Their answers may be of any length. What islands say to each other stays on HTTP too. */
+const onlyByHttp = new Set<AnyOperation>([
+  queryCalls.keys,
+  queryCalls.documents,
+  queueCalls.deadLetter,
+  queueCalls.enqueue,
+  queueCalls.dequeue,
+  queueCalls.dequeueWithState,
+  queueCalls.subscribe,
+  queueCalls.subscribeWithState,
+]);
+
+/** The calls that frames carry. */
+export const framedCalls: ReadonlySet<AnyOperation> = new Set(
+  [keyCalls, queueCalls, attachmentCalls, queryCalls, observationCalls, txnCalls]
+    .flatMap((table) => Object.values<AnyOperation>(table))
+    .filter((operation) => !onlyByHttp.has(operation)),
+);
+
+const forms = new Map<object, FrameForm>();
+
+/** Undefined for a call that only HTTP carries. */
+export function frameFormOf(operation: object): FrameForm | undefined {
+  let form = forms.get(operation);
+  if (form === undefined && framedCalls.has(operation as AnyOperation)) {
+    form = derive(operation as AnyOperation);
+    forms.set(operation, form);
+  }
+  return form;
+}
+
+function derive(operation: AnyOperation): FrameForm {
+  const { name, method = "POST", sends } = operation;
+  const { answer = operation.answer, streams = false } = differences.get(operation) ?? {};
+  const isShared = [...framedCalls].some((other) => other.name === name && other !== operation);
+  const request = mapFields(operation.request, (field) => inArguments(field, method !== "POST"));
+  return {
+    name: isShared ? `${name}.${method.toLowerCase()}` : name,
+    operation,
+    request: sends === undefined ? request : { ...request, body },
+    answer: mapFields(answer, inResult),
+    streams,
+  };
+}
+
+type AnyField = is.Field<unknown>;
+
+function mapFields(fields: is.AnyFields, change: (field: AnyField) => AnyField): is.AnyFields {
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, change(field)]));
+}
+
+/** What HTTP sends as text is taken as text here too, so that the same values are refused. */
+function inArguments(given: AnyField, isInAddress: boolean): AnyField {
+  const { header, inQuery, ignored: _ignored, ...field } = given;
+  const isText = isInAddress || header !== undefined || inQuery === true;
+  if (!isText && field.orHeader === undefined) return field;
+  if (field.kind !== "string") return { ...field, orText: true };
+  const name = header ?? field.orHeader;
+  return { ...field, sent: name === undefined ? String : (value) => headerValue(name, value) };
+}
+
+function inResult({ header: _header, ...field }: AnyField): AnyField {
+  return field;
+}

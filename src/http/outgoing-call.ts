@@ -1,0 +1,172 @@
+/** Calls as they leave the client, written as the operation table describes them. */
+import { headerValue } from "../api/header-value.ts";
+import { printJson } from "../api/json-text.ts";
+import { type Row, rowsOf, writeMembers, written } from "../api/operations/fields.ts";
+import type { Operation } from "../api/operations/operation.ts";
+import { frameBytes } from "../api/wire/frame-bytes.ts";
+import { type FrameForm, frameFormOf } from "../api/wire/frame-forms.ts";
+import { frameBodyBytesMax, frameLengthMax, windowDefault } from "../api/wire/protocol.ts";
+import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
+import type { OutgoingBody } from "./outgoing-body.ts";
+import type { OutgoingFrame } from "./wire/frame-exchange.ts";
+
+/** Additions to, and overrides of, the operation table for one call. */
+export interface CallDetails
+  extends Partial<Pick<ExchangeLimits, "collectBytesMax" | "mayStream">> {
+  /** Added to the headers of the request. */
+  readonly headers?: string[];
+  /** Bytes in place of the request's JSON; in a frame, beside it. */
+  readonly body?: OutgoingBody | undefined;
+  /** The type of `body`, if the table does not give it. */
+  readonly contentType?: string;
+  readonly repeatable?: boolean;
+  readonly tryLimitMs?: number | undefined;
+  /** Items of a stream on the wire that may come ahead of their reader. */
+  readonly window?: number | undefined;
+}
+
+/** States up to this size are read whole; longer ones are streamed. */
+export const collectedStateBytesMax = 64 * 1024;
+
+/** Default limit of a JSON response; ordinary ones are far below it. */
+export const jsonAnswerBytesMax = 1024 * 1024;
+
+const jsonType = "application/json";
+
+type Json = Record<string, unknown>;
+
+/** An operation of the table with its types erased. */
+type Entry = Operation<Json, unknown>;
+
+/**
+ * A call, whichever endpoint takes it. It is written for HTTP or as a frame only once that is
+ * known; its members are not validated.
+ */
+export class OutgoingCall {
+  /** The verb, for messages. */
+  readonly operation: string;
+  /** Undefined if the request is all there is to send. */
+  readonly body: OutgoingBody | undefined;
+  /** True when the same request may simply be sent again after an unknown outcome. */
+  readonly repeatable: boolean;
+  /** True when it can change something, so that a lost answer leaves the outcome unknown. */
+  readonly changes: boolean;
+  /** Milliseconds for one try; undefined for no limit. */
+  readonly tryLimitMs: number | undefined;
+  readonly collectBytesMax: number;
+  readonly mayStream: ExchangeLimits["mayStream"];
+  /** Undefined if only HTTP carries this kind of call. */
+  readonly form: FrameForm | undefined;
+  /** Headers of the trace that the next try belongs to: a flat list of names and values. */
+  trace: readonly string[] = [];
+  readonly #entry: Entry;
+  readonly #request: Json;
+  readonly #details: CallDetails;
+
+  constructor(operation: object, request: unknown, details: CallDetails, limitMs?: number) {
+    const entry = operation as Entry;
+    this.#entry = entry;
+    this.#request = request as Json;
+    this.#details = details;
+    this.operation = entry.verb ?? entry.name;
+    this.body = details.body;
+    this.repeatable = details.repeatable ?? entry.repeatable?.(this.#request) ?? true;
+    this.changes = entry.changes;
+    this.tryLimitMs = "tryLimitMs" in details ? details.tryLimitMs : limitMs;
+    this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
+    this.mayStream = details.mayStream ?? false;
+    this.form = frameFormOf(entry);
+  }
+
+  /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
+  asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
+    const { method = "POST", path, sends = jsonType } = this.#entry;
+    const { contentType = sends, headers: more = [] } = this.#details;
+    const { headers, query, json } = spread(this.#entry, this.#request);
+    const body = this.body?.open() ?? (json && Buffer.from(printJson(json))) ?? null;
+    if (body !== null) {
+      if (contentType === jsonType) headers.unshift("content-type", jsonType);
+      else headers.push("content-type", contentType);
+      const size = this.body === undefined ? (body as Uint8Array).length : this.body.size;
+      if (size !== undefined) headers.push("content-length", String(size));
+    }
+    headers.push(...more);
+    if (correlationId !== undefined) headers.push("x-correlation-id", correlationId);
+    headers.push(...this.trace);
+    return { method, path: prefix + path + query, headers, body };
+  }
+
+  /** Undefined if a frame cannot hold it. @throws LockdConfigError */
+  asFrame(correlationId: string | undefined): OutgoingFrame | undefined {
+    const { form, body, trace } = this;
+    const bytes = body?.whole;
+    if (form === undefined) return undefined;
+    if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
+      return undefined;
+    const args = writeMembers(form.request, this.#request);
+    args.body = bytes && frameBytes(bytes);
+    const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
+    let text = `"${form.name}",${printJson(args)}`;
+    if (correlationId !== undefined || window !== undefined || trace.length > 0) {
+      const context: Record<string, unknown> = { correlation_id: correlationId, window };
+      for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
+      text += `,${JSON.stringify(context)}`;
+    }
+    return text.length > frameLengthMax ? undefined : { text, window };
+  }
+}
+
+/** Distributes the members of a request over headers, query string and JSON body. */
+function spread<Request>(
+  { method, request: fields }: Pick<Operation<Request, never>, "method" | "request">,
+  request: Request,
+) {
+  const headers: string[] = [];
+  let query = "";
+  let json: Record<string, unknown> | undefined;
+  for (const row of rowsOf(fields)) {
+    const { name, wire, header, field } = row;
+    const value = (request as Record<string, unknown>)[name];
+    if (header !== undefined) {
+      addHeader(headers, header, flagOrValue(row, value));
+      continue;
+    }
+    const member = written(field, value);
+    if (method !== undefined || field.inQuery) {
+      query += parameter(query, wire, member ?? field.absent);
+      continue;
+    }
+    json ??= {};
+    // A flag that is given as text can be sent only in a header, not in the JSON.
+    const inHeader = typeof member === "string" || field.headerOnly === true;
+    if (field.orHeader !== undefined && inHeader) addHeader(headers, field.orHeader, member);
+    json[wire] = field.kind === "boolean" && inHeader ? undefined : member;
+  }
+  return { headers, query, json };
+}
+
+/** A flag with `words` is sent as its first word if true, and omitted otherwise. */
+function flagOrValue({ field: { kind, words } }: Row, value: unknown): unknown {
+  if (kind !== "boolean" || words === undefined) return value;
+  return value === true ? words[0] : undefined;
+}
+
+/** Adds a header unless its value is absent or blank; servers treat both alike. */
+function addHeader(headers: string[], name: string, value: unknown): void {
+  if (value === undefined) return;
+  const text = headerValue(name, value);
+  if (text !== "") headers.push(name.toLowerCase(), text);
+}
+
+/** Characters that need no escaping in a query; nearly every key consists of these. */
+const plainText = /^[A-Za-z0-9._/-]*$/;
+
+/** `?name=value` or `&name=value`; empty if the value is absent or false. */
+function parameter(before: string, name: string, value: unknown): string {
+  if (value === undefined || value === false) return "";
+  const text = value === true ? "1" : String(value);
+  const escaped = plainText.test(text)
+    ? text
+    : new URLSearchParams([["", text]]).toString().slice(1);
+  return `${before === "" ? "?" : "&"}${name}=${escaped}`;
+}

@@ -1,0 +1,79 @@
+/** The items that a server pushes for one call, at most a window ahead of their reader. */
+
+type Item = Readonly<Record<string, unknown>>;
+
+interface StreamPorts {
+  widen(count: number): void;
+  cancel(): void;
+}
+
+export class FrameStream implements AsyncIterable<Item> {
+  readonly #ports: StreamPorts;
+  /** Room is reported in halves of the window, so that the server seldom has to stop. */
+  readonly #step: number;
+  readonly #items: Item[] = [];
+  readonly #ended = Promise.withResolvers<void>();
+  #taken = 0;
+  #isClosed = false;
+  #end: { readonly failure: unknown } | undefined;
+  #wake: (() => void) | undefined;
+
+  constructor(window: number, ports: StreamPorts) {
+    this.#ports = ports;
+    this.#step = Math.ceil(window / 2);
+  }
+
+  push(item: Item): void {
+    this.#items.push(item);
+    this.#wake?.();
+  }
+
+  /** Nothing more comes. The reader gets what has arrived, and then the failure, if any. */
+  end(failure?: unknown): void {
+    this.#end ??= { failure };
+    this.#ended.resolve();
+    this.#wake?.();
+  }
+
+  /** The reader gets `failure` next. */
+  fail(failure: unknown): void {
+    this.#end ??= { failure };
+    this.#isClosed = true;
+    this.#wake?.();
+  }
+
+  /** Ends the reading and tells the server. Idempotent. */
+  close(): void {
+    if (this.#end === undefined) this.#ports.cancel();
+    this.fail(undefined);
+  }
+
+  /** Once the server has ended the stream or the connection is lost: what nobody has read. */
+  async unread(): Promise<readonly Item[]> {
+    await this.#ended.promise;
+    return this.#items.splice(0);
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Item> {
+    try {
+      while (!this.#isClosed) {
+        const item = this.#items.shift();
+        if (item !== undefined) {
+          yield item;
+          this.#took();
+        } else if (this.#end !== undefined) break;
+        else await new Promise<void>((resolve) => (this.#wake = resolve));
+      }
+      if (this.#end?.failure !== undefined) throw this.#end.failure;
+    } finally {
+      this.close();
+    }
+  }
+
+  #took(): void {
+    this.#taken += 1;
+    if (this.#taken < this.#step || this.#end !== undefined) return;
+    this.#ports.widen(this.#taken);
+    this.#taken = 0;
+  }
+}

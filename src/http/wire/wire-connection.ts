@@ -1,0 +1,186 @@
+/** One WebSocket to a server, and the calls that are open on it. */
+import type { Socket } from "node:net";
+import { type ClientOptions, WebSocket } from "ws";
+import { isJsonObject } from "../../api/json-text.ts";
+import {
+  closedInOrder,
+  framesIn,
+  type Notice,
+  Outbox,
+  wireProtocol,
+} from "../../api/wire/protocol.ts";
+import type { ClientClock } from "../../host/client-ports.ts";
+import type { CallLimits } from "../call-limits.ts";
+import {
+  FrameExchange,
+  type FrameLine,
+  type FrameOutcome,
+  type OutgoingFrame,
+} from "./frame-exchange.ts";
+
+/** How often a connection is checked for silence. Proxies cut an idle one after a minute. */
+const pingMs = 10_000;
+
+/** Checks in a row that find silence: with open calls the server is gone, without them unneeded. */
+const silentChecksMax = { busy: 3, idle: 5 };
+
+/** Above the longest JSON answer. */
+const answerBytesMax = 64 * 1024 * 1024;
+
+/** `unneeded`: by our wish; `retired`: by the server's; `lost`: refused, cut or silent. */
+export type Ending = "unneeded" | "retired" | "lost";
+
+export interface ConnectionParts {
+  readonly socket: Socket;
+  /** The `Host` header and the path of the upgrade. */
+  readonly host: string;
+  readonly path: string;
+  readonly clock: ClientClock;
+}
+
+export class WireConnection implements FrameLine {
+  isDraining = false;
+  /** Settles when the server has greeted, or the connection has ended without that. */
+  readonly greeted: Promise<void>;
+  readonly ended: Promise<Ending>;
+  readonly #parts: ConnectionParts;
+  readonly #webSocket: WebSocket;
+  readonly #outbox = new Outbox((message) => this.#webSocket.send(message));
+  /** Until their last frame, which a cancelled call gets too. */
+  readonly #open = new Map<number, FrameExchange>();
+  readonly #cancelled = new Set<number>();
+  readonly #greeting = Promise.withResolvers<void>();
+  readonly #end = Promise.withResolvers<Ending>();
+  #lastId = 0;
+  /** The last call that was sent before the server was last heard. */
+  #heardAfterId = 0;
+  #callsMax = 0;
+  #closing: Ending | undefined;
+  /** A call was given up, and nothing has come since it was sent: the line may be dead. */
+  #isDoubted = false;
+  #silentChecks = 0;
+  #check: { cancel(): void };
+  #cause: Error | undefined;
+
+  constructor(parts: ConnectionParts) {
+    const { socket, host, path, clock } = parts;
+    this.#parts = parts;
+    this.greeted = this.#greeting.promise;
+    this.ended = this.#end.promise;
+    // The socket is ours, and encrypted where it has to be, so the address only names the path.
+    this.#webSocket = new WebSocket(`ws://lockd${path}`, wireProtocol, {
+      createConnection: () => socket,
+      headers: { host },
+      perMessageDeflate: false,
+      maxPayload: answerBytesMax,
+    } as ClientOptions)
+      .on("message", (data: Buffer) => this.#read(data.toString()))
+      .on("pong", () => this.#heard())
+      .on("error", (error) => {
+        this.#cause ??= error;
+      })
+      .on("close", (code) => this.#closed(code === closedInOrder));
+    this.#check = clock.schedule(pingMs, () => this.#checkSilence());
+  }
+
+  /** False where HTTP is the better way for the next call. */
+  get takesCalls(): boolean {
+    if (this.#webSocket.readyState !== WebSocket.OPEN) return false;
+    return this.#open.size < this.#callsMax && !this.#closing && !this.#isDoubted;
+  }
+
+  /** Resolves as `exchange` does. Only while it `takesCalls`. */
+  call(frame: OutgoingFrame, limits: CallLimits): Promise<FrameOutcome> {
+    if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
+    if (this.#open.size === 0) this.#silentChecks = 0;
+    this.#lastId += 1;
+    const exchange = new FrameExchange(this.#lastId, frame, limits, this);
+    this.#open.set(exchange.id, exchange);
+    this.#outbox.add(`[${exchange.id},${frame.text}]`);
+    this.#parts.socket.ref();
+    return exchange.outcome.promise;
+  }
+
+  cancel({ id }: FrameExchange): void {
+    if (!this.#open.has(id) || this.#cancelled.has(id)) return;
+    this.#cancelled.add(id);
+    this.#isDoubted ||= id > this.#heardAfterId;
+    this.#outbox.add(`[${id}]`);
+    this.#settle();
+  }
+
+  widen({ id }: FrameExchange, count: number): void {
+    this.#outbox.add(`[${id},${count}]`);
+  }
+
+  /** Takes no more calls, and ends once nobody waits for an answer. */
+  close(): void {
+    this.#closing ??= "unneeded";
+    this.#settle();
+  }
+
+  destroy(cause: Error): void {
+    this.#cause ??= cause;
+    this.#webSocket.terminate();
+  }
+
+  #read(text: string): void {
+    this.#heard();
+    const frames = framesIn(text);
+    if (frames === undefined)
+      this.destroy(new Error("the server sent something other than frames"));
+    for (const frame of frames ?? []) {
+      const [id, notice] = frame;
+      if (id === 0 && isJsonObject(notice)) this.#note(notice);
+      else if (this.#open.get(id)?.take(frame) === true) {
+        this.#open.delete(id);
+        this.#cancelled.delete(id);
+      }
+    }
+    this.#settle();
+  }
+
+  #note({ calls_max, draining, closing }: Notice): void {
+    this.#callsMax = calls_max ?? this.#callsMax;
+    this.isDraining ||= draining === true;
+    if (closing === true) this.#closing = "retired";
+    this.#greeting.resolve();
+  }
+
+  #heard(): void {
+    this.#heardAfterId = this.#lastId;
+    this.#isDoubted = false;
+    this.#silentChecks = 0;
+  }
+
+  /** A connection on which nobody waits does not keep the process alive. */
+  #settle(): void {
+    if (this.#open.size > this.#cancelled.size) return;
+    if (this.#closing === undefined) this.#parts.socket.unref();
+    else {
+      // The server ends what is still open when it sees the connection go.
+      this.#parts.socket.ref();
+      this.#webSocket.terminate();
+    }
+  }
+
+  #checkSilence(): void {
+    this.#silentChecks += 1;
+    this.#check = this.#parts.clock.schedule(pingMs, () => this.#checkSilence());
+    if (this.#open.size === 0 && this.#callsMax > 0) {
+      if (this.#silentChecks >= silentChecksMax.idle) this.close();
+    } else if (this.#silentChecks > silentChecksMax.busy) {
+      this.destroy(new Error("the server has stopped answering"));
+    } else if (this.#webSocket.readyState === WebSocket.OPEN) this.#webSocket.ping();
+  }
+
+  #closed(isInOrder: boolean): void {
+    this.#check.cancel();
+    this.#parts.socket.destroy();
+    const cause = this.#cause ?? new Error("the connection was closed");
+    this.#end.resolve(this.#closing ?? "lost");
+    for (const exchange of this.#open.values()) exchange.lose(cause, !isInOrder);
+    this.#open.clear();
+    this.#greeting.resolve();
+  }
+}

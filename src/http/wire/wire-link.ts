@@ -1,0 +1,97 @@
+/** The wire to one endpoint: when it is opened, and when HTTP is used without trying. */
+import type { Socket } from "node:net";
+import type { ClientClock } from "../../host/client-ports.ts";
+import { pause } from "../../host/pause.ts";
+import type { CallLimits } from "../call-limits.ts";
+import type { Ending, WireConnection } from "./wire-connection.ts";
+
+/**
+ * `announced`: once an answer has said that the server has the wire, or for a stream. `first`:
+ * for the first call already, which suits a caller who expects a lockd of its own version.
+ */
+export type WireUse = "announced" | "first" | "never";
+
+/** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
+const openingMsMax = 1_000;
+
+/** How long HTTP is used after a connection has ended. */
+const restMs: Readonly<Record<Ending, number>> = { unneeded: 0, retired: 5_000, lost: 30_000 };
+
+interface LinkParts {
+  readonly clock: ClientClock;
+  readonly isExpected: boolean;
+  readonly host: string;
+  readonly path: string;
+  readonly connect: () => Promise<Socket>;
+}
+
+export class WireLink {
+  /** True once the server is known, or expected, to have the wire. */
+  isAnnounced: boolean;
+  readonly #parts: LinkParts;
+  #connection: WireConnection | undefined;
+  /** While a connection is being opened. */
+  #opening: { readonly over: AbortSignal; readonly untilMs: number } | undefined;
+  /** From the first step of a connection to its end. */
+  #life: Promise<void> | undefined;
+  #restsUntilMs = -Infinity;
+  #isClosed = false;
+
+  constructor(parts: LinkParts) {
+    this.#parts = parts;
+    this.isAnnounced = parts.isExpected;
+  }
+
+  /** The connection, if it takes a call now. */
+  get ready(): WireConnection | undefined {
+    return this.#connection?.takesCalls === true ? this.#connection : undefined;
+  }
+
+  /** Opens a connection where one is worth trying, and waits a short time for it. */
+  async open(isStream: boolean, { signal, limitMs = Infinity }: CallLimits): Promise<void> {
+    const { clock } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    const isWorth = (this.isAnnounced || isStream) && nowMs >= this.#restsUntilMs;
+    if (isWorth && !this.#isClosed) this.#life ??= this.#live(nowMs);
+    if (this.#opening === undefined) return;
+    const { over, untilMs } = this.#opening;
+    const waitMs = Math.min(untilMs - nowMs, limitMs / 4);
+    const either = signal === undefined ? over : AbortSignal.any([over, signal]);
+    if (waitMs > 0) await pause(clock, waitMs, either).catch(() => {});
+  }
+
+  /** Resolves when the open calls are over and the connection has ended. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#connection?.close();
+    await this.#life;
+  }
+
+  destroy(): void {
+    this.#isClosed = true;
+    this.#connection?.destroy(new Error("the client was closed"));
+  }
+
+  async #live(nowMs: number): Promise<void> {
+    const over = new AbortController();
+    this.#opening = { over: over.signal, untilMs: nowMs + openingMsMax };
+    const connection = await this.#connect().catch(() => undefined);
+    this.#opening = undefined;
+    over.abort();
+    const ending = (await connection?.ended) ?? "lost";
+    this.#connection = undefined;
+    this.#life = undefined;
+    this.#restsUntilMs = this.#parts.clock.monotonicMs() + restMs[ending];
+  }
+
+  async #connect(): Promise<WireConnection> {
+    const { WireConnection } = await import("./wire-connection.ts");
+    const socket = await this.#parts.connect();
+    this.#connection = new WireConnection({ ...this.#parts, socket });
+    // Callers who wait for it keep the process alive themselves.
+    socket.unref();
+    if (this.#isClosed) this.#connection.close();
+    await this.#connection.greeted;
+    return this.#connection;
+  }
+}

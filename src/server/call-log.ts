@@ -1,0 +1,60 @@
+/** What the log says of a call that is over, whichever wire it came by. */
+import { AssertionError } from "node:assert";
+import { LockdError } from "../api/errors.ts";
+import type { LockdCall } from "../api/lockd.ts";
+import type { Telemetry } from "../engine/ports/telemetry.ts";
+import { errorAnswer } from "./error-answer.ts";
+import { ClientGone, StreamBroken } from "./exchange.ts";
+
+interface Logged {
+  readonly name: string;
+  readonly routine?: boolean | undefined;
+}
+
+export class CallLog {
+  readonly #telemetry: Telemetry;
+  readonly #onBug: (error: AssertionError) => void;
+
+  constructor(telemetry: Telemetry, onBug: (error: AssertionError) => void) {
+    this.#telemetry = telemetry;
+    this.#onBug = onBug;
+  }
+
+  /** `startedAt` is from `performance.now`. */
+  completed({ name }: Logged, call: LockdCall, status: number, startedAt: number): void {
+    this.#telemetry.trace(`api.http.router.${name}`, "http.request.complete", {
+      cid: call.correlationId,
+      client_identity: call.caller?.identity,
+      status,
+      duration_ms: Math.round(performance.now() - startedAt),
+    });
+  }
+
+  /** Also reports a broken invariant to the owner of the process. */
+  failed({ name, routine }: Logged, call: LockdCall, error: unknown): void {
+    const telemetry = this.#telemetry;
+    const sys = `api.http.router.${name}`;
+    const who = { cid: call.correlationId, client_identity: call.caller?.identity };
+    if (error instanceof ClientGone) telemetry.debug(sys, "http.request.abandoned", who);
+    else if (error instanceof StreamBroken) {
+      telemetry.error(sys, "http.stream.failure", { ...who, error: String(error.cause) });
+      if (error.cause instanceof AssertionError) this.#onBug(error.cause);
+    } else if (error instanceof LockdError) {
+      const { status, body } = errorAnswer(error);
+      telemetry[routine ? "trace" : "debug"](sys, "http.request.failure", {
+        ...who,
+        status,
+        code: error.code,
+        detail: error.message,
+        leader_endpoint: body.leader_endpoint,
+        version: body.current_version,
+        etag: body.current_etag,
+        retry_after: body.retry_after_seconds,
+      });
+    } else {
+      const stack = error instanceof Error ? error.stack : String(error);
+      telemetry.error(sys, "http.request.panic", { ...who, error: stack });
+      if (error instanceof AssertionError) this.#onBug(error);
+    }
+  }
+}

@@ -1,0 +1,140 @@
+/** One client's connection of the wire, and the calls that are open on it. */
+import type { IncomingMessage } from "node:http";
+import type { WebSocket } from "ws";
+import { failure } from "../../api/errors.ts";
+import { isJsonObject } from "../../api/json-text.ts";
+import {
+  closedInOrder,
+  type Frame,
+  framesIn,
+  type Notice,
+  Outbox,
+} from "../../api/wire/protocol.ts";
+import { idleConnectionMs } from "../limits.ts";
+import type { Router } from "../router.ts";
+import { FrameCall } from "./frame-call.ts";
+import { frameRoutes } from "./frame-routes.ts";
+
+/** With this many bytes unsent, no more calls are read until the client has taken them. */
+const unsentBytesMax = 4 * 1024 * 1024;
+
+/** WebSocket's close code for a message that breaks the rules. */
+const protocolError = 1002;
+
+interface SessionParts {
+  readonly webSocket: WebSocket;
+  /** The request of the upgrade; its connection and headers say who calls. */
+  readonly request: IncomingMessage;
+  readonly router: Router;
+  readonly callsMax: number;
+}
+
+export class WireSession {
+  readonly #parts: SessionParts;
+  readonly #calls = new Map<number, FrameCall>();
+  readonly #outbox = new Outbox((message) => this.#write(message));
+  #isRetired = false;
+  #isOver = false;
+  #saidDraining = false;
+
+  constructor(parts: SessionParts) {
+    this.#parts = parts;
+    const { webSocket, request, callsMax } = parts;
+    webSocket.on("message", (data: Buffer) => this.#read(data.toString()));
+    webSocket.on("error", () => this.#abandon());
+    webSocket.on("close", () => this.#abandon());
+    request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
+      if (this.#calls.size === 0) this.retire();
+    });
+    this.#notify({ calls_max: callsMax });
+  }
+
+  /** `frame` is JSON text. */
+  send(frame: string): void {
+    if (this.#parts.router.draining && !this.#saidDraining) {
+      this.#saidDraining = true;
+      this.#notify({ draining: true });
+    }
+    this.#outbox.add(frame);
+  }
+
+  /** Begins no more calls, and closes once the open ones are over. */
+  retire(): void {
+    if (this.#isRetired) return;
+    this.#isRetired = true;
+    this.#notify({ closing: true });
+    this.#closeIfDone();
+  }
+
+  #notify(notice: Notice): void {
+    this.#outbox.add(JSON.stringify([0, notice]));
+  }
+
+  #read(text: string): void {
+    const frames = framesIn(text);
+    const isValid = frames?.every((frame) => this.#isOver || this.#take(frame));
+    if (isValid) return;
+    this.#outbox.flush();
+    this.#abandon();
+    this.#parts.webSocket.close(protocolError, "a message is an array of frames; see docs/wire.md");
+  }
+
+  /** False for a frame that cannot be understood. */
+  #take([id, what, args, context = {}]: Frame): boolean {
+    const open = this.#calls.get(id);
+    if (what === undefined) open?.cancel();
+    else if (Number.isSafeInteger(what)) open?.widen(what as number);
+    else {
+      const isCall = id > 0 && typeof what === "string" && isJsonObject(context);
+      if (!isCall || open !== undefined) return false;
+      const { router, request } = this.#parts;
+      const call = new FrameCall({ id, context, request, router, session: this });
+      this.#begin(call, what, args);
+    }
+    return true;
+  }
+
+  #begin(call: FrameCall, name: string, args: unknown): void {
+    const route = frameRoutes.get(name);
+    const { callsMax } = this.#parts;
+    if (route === undefined) {
+      call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
+    } else if (this.#isRetired) call.fail(failure("use_http", "this connection is closing"));
+    else if (this.#calls.size >= callsMax) {
+      call.fail(failure("use_http", `${callsMax} calls are open on this connection`));
+    } else {
+      this.#calls.set(call.id, call);
+      void call.run(route, args);
+    }
+  }
+
+  /** Sends the last frame of a call. */
+  end(call: FrameCall, frame: string): void {
+    this.send(frame);
+    this.#calls.delete(call.id);
+    if (this.#isRetired) this.#closeIfDone();
+  }
+
+  #closeIfDone(): void {
+    if (this.#calls.size > 0 || this.#isOver) return;
+    this.#outbox.flush();
+    this.#isOver = true;
+    this.#parts.webSocket.close(closedInOrder);
+  }
+
+  #abandon(): void {
+    this.#isOver = true;
+    for (const call of this.#calls.values()) call.cancel();
+  }
+
+  #write(message: string): void {
+    if (this.#isOver) return;
+    const { webSocket } = this.#parts;
+    if (webSocket.bufferedAmount < unsentBytesMax) {
+      webSocket.send(message);
+      return;
+    }
+    webSocket.pause();
+    webSocket.send(message, () => webSocket.resume());
+  }
+}
