@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import type { buildConnector, Pool } from "undici";
+import { closedError } from "../api/carrier-call.ts";
 import type { Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import { ownerPath } from "../api/owner-path.ts";
@@ -37,6 +38,7 @@ export class Connections {
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #connectors = new Map<string, TlsConnector>();
   readonly #links = new Map<Endpoint, WireLink>();
+  #isDestroyed = false;
 
   /** @throws LockdConfigError */
   constructor(options: ResolvedHttpOptions) {
@@ -47,6 +49,7 @@ export class Connections {
 
   /** The connections to an endpoint; loads the HTTP library on its first use. */
   to(endpoint: Endpoint): Promise<RequestDispatcher> {
+    if (this.#isDestroyed) return Promise.reject(closedError());
     let opened = this.#opened.get(endpoint.url);
     if (opened === undefined) {
       opened = this.#options.httpLibrary === "node" ? this.#node(endpoint) : this.#pool(endpoint);
@@ -103,11 +106,13 @@ export class Connections {
     await Promise.all([...this.#links.values()].map((link) => link.close()));
     // The calls that the wire has not taken go on over HTTP.
     await new Promise((resolve) => setImmediate(resolve));
+    if (this.#isDestroyed) return;
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
     await Promise.all([...this.#connectors.values()].map((connector) => connector.settled()));
   }
 
   async destroy(): Promise<void> {
+    this.#isDestroyed = true;
     for (const link of this.#links.values()) link.destroy();
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
     for (const connector of this.#connectors.values()) connector.destroy();

@@ -33,6 +33,7 @@ export function carrier(
     endpoints,
     shuffle: false,
     closeTimeoutMs: 50,
+    wire: "never",
     httpLibrary,
     ...options,
   });
