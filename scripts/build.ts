@@ -63,7 +63,6 @@ const databaseWhenUsed: Plugin = {
 /** Entry points: the library, and everything that starts as a separate process or thread. */
 const programs = {
   index: "src/index.ts",
-  "watchdog-main": "src/cli/run/watchdog-main.ts",
   "lock-contender": "src/storage/disk/lock-contender.ts",
   "mover-worker": "src/storage/disk/journal/mover-worker.ts",
   "index-worker": "src/indexing/index-worker.ts",
@@ -112,6 +111,15 @@ async function bundle(): Promise<void> {
     banner: { js: 'const lockdUrl = require("node:url").pathToFileURL(__filename).href;' },
     define: { "import.meta.url": "lockdUrl" },
     plugins: [loadedByOldNode],
+  });
+  // As CommonJS it starts without Node's loader of ES modules, in less time and memory.
+  await build({
+    ...common,
+    entryPoints: ["src/cli/run/watchdog-main.ts"],
+    format: "cjs",
+    outExtension: { ".js": ".cjs" },
+    lineLimit,
+    banner: {},
   });
   await commandLine();
   await build({

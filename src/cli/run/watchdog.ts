@@ -40,7 +40,7 @@ export interface Guard {
 
 /** The watchdog's program: beside this file in the sources, at the top of the built bundle. */
 function program(): string {
-  const places = ["./watchdog-main.ts", "./watchdog-main.js", "../watchdog-main.js"];
+  const places = ["./watchdog-main.ts", "./watchdog-main.cjs", "../watchdog-main.cjs"];
   const found = places
     .map((place) => fileURLToPath(new URL(place, import.meta.url)))
     .find((file) => existsSync(file));
