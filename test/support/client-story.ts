@@ -35,7 +35,11 @@ export class ClientStory {
     }
     this.#server ??= this.#listen();
     const { port } = (await this.#server).address() as AddressInfo;
-    this.#lockd ??= new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0 });
+    this.#lockd ??= new HttpLockd({
+      wire: "never",
+      endpoints: `http://127.0.0.1:${port}`,
+      failureRetries: 0,
+    });
     this.#sent = [];
     const told = await outcome(methodOf(this.#lockd, verb), argumentsOf(verb, rest));
     return [...this.#sent, `  ${told.replaceAll(String(port), "<port>")}`];
