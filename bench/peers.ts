@@ -2,7 +2,7 @@
  * lockd beside what people use today, in turn; peers that are not installed are skipped.
  *
  * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 2] [--rounds 3] [--jobs 64]
- *   [--only NAME,...]
+ *   [--only NAME,...] [--documents 100000]
  * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
  */
 import { parseArgs } from "node:util";
@@ -16,6 +16,7 @@ const { values, positionals } = parseArgs({
     "warm-up": { type: "string", default: "2" },
     rounds: { type: "string", default: "3" },
     jobs: { type: "string", default: "64" },
+    documents: { type: "string", default: "100000" },
     only: { type: "string" },
   },
 });
@@ -25,7 +26,7 @@ function refuse(reason: string): never {
   process.exit(2);
 }
 
-function positive(name: "seconds" | "warm-up" | "rounds" | "jobs"): number {
+function positive(name: Exclude<keyof typeof values, "only">): number {
   return Number(values[name]) > 0 ? Number(values[name]) : refuse(`--${name} must be above 0`);
 }
 
@@ -34,6 +35,7 @@ const settings: Settings = {
   seconds: positive("seconds"),
   warmUpSeconds: positive("warm-up"),
   rounds: positive("rounds"),
+  documents: positive("documents"),
   only: values.only?.split(","),
 };
 const chosen = (positionals.length > 0 ? positionals : Object.keys(rows)).map((name) => ({

@@ -21,6 +21,8 @@ export interface Settings {
   readonly seconds: number;
   readonly warmUpSeconds: number;
   readonly rounds: number;
+  /** In the index. */
+  readonly documents: number;
   /** Contenders; undefined for all. */
   readonly only: readonly string[] | undefined;
 }

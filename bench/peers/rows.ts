@@ -1,8 +1,15 @@
 /** What is compared with what, and the targets. */
-import type { Row } from "./comparison.ts";
+import { heldMemory } from "../support/held-memory.ts";
+import { indexedEquality } from "../support/indexed-documents.ts";
+import { startTimes } from "../support/start-times.ts";
+import type { Round, Row } from "./comparison.ts";
 import { cpuOf, inTurn, rateOf } from "./in-turn.ts";
 import { pgbench, postgres } from "./postgres.ts";
 import { beanstalkd, echo, etcd, lockd, redis } from "./services.ts";
+
+function roundOf(values: Readonly<Record<string, number>>): Round {
+  return Object.fromEntries(Object.entries(values).map(([name, value]) => [name, { value }]));
+}
 
 export const rows: Readonly<Record<string, Row>> = {
   "lock-one": {
@@ -55,5 +62,37 @@ export const rows: Readonly<Record<string, Row>> = {
       { of: "lock", to: "echo-lock", atMost: 1.5 },
       { of: "get", to: "echo-get", atMost: 1.5 },
     ],
+  },
+  index: {
+    title: "an equality with 20 hits, against an expression index of SQLite; many short turns",
+    unit: "CPU µs a lookup",
+    measure: async (settings) => {
+      const { sqlite, keys, documents } = await indexedEquality(settings.documents);
+      return [roundOf({ documents: documents.cpuUs, keys: keys.cpuUs, sqlite: sqlite.cpuUs })];
+    },
+    comparisons: [
+      { of: "documents", to: "sqlite", atMost: 2.5 },
+      { of: "keys", to: "sqlite" },
+    ],
+  },
+  start: {
+    title: "whole commands: get from a server, acquire inline, against node -e 0",
+    unit: "ms",
+    measure: async ({ rounds }) => (await startTimes(rounds)).map(roundOf),
+    comparisons: [
+      { of: "get", to: "node", atMost: 1.8 },
+      { of: "acquire", to: "node", atMost: 2.2 },
+      { of: "help", to: "node" },
+    ],
+  },
+  held: {
+    title: "`lockd run` with its watchdog, inline, as PSS: lower beside other Node.js processes",
+    unit: "MB a lock",
+    measure: async () => {
+      const [alone, many] = [await heldMemory(1), await heldMemory(20)];
+      const shares = { alone: alone.pssMegabytes, "one-of-20": many.pssMegabytes };
+      return [roundOf({ ...shares, private: alone.anonymousMegabytes })];
+    },
+    comparisons: [{ of: "alone", atMost: 45 }, { of: "one-of-20" }],
   },
 };

@@ -1,6 +1,6 @@
 /** What producers and consumers do over HTTP, as cheap as clients can be. */
-import type { Cycle } from "./cycles.ts";
-import type { HttpConnection, RawAnswer } from "./http-connection.ts";
+import { expectOk, field } from "./cycles.ts";
+import type { HttpConnection } from "./http-connection.ts";
 
 const payload = "x".repeat(300);
 const type = "Content-Type: multipart/related; boundary=bench\r\n";
@@ -14,38 +14,22 @@ export function enqueueBody(queue: string, text = payload): string {
   );
 }
 
-export function field(text: string, name: string): string {
-  return new RegExp(`"${name}":"?([^",}]+)`).exec(text)?.[1] ?? "";
-}
-
-function expectOk(answer: RawAnswer): string {
-  if (!answer.head.startsWith("HTTP/1.1 20")) throw new Error(`${answer.head}\n${answer.body}`);
-  return answer.body;
-}
-
 export async function enqueue(connection: HttpConnection, queue: string): Promise<void> {
   expectOk(await connection.post("/v1/queue/enqueue", enqueueBody(queue), type));
 }
 
-/** The body of an ack for the first delivery in `text`. Against the echo server ids are padding. */
+/** The body of an ack for the first delivery in `text`. */
 export function ackBody(queue: string, text: string): string {
-  const id = (name: string, length: number): string => field(text, name).padEnd(length, "0");
   return (
-    `{"queue":"${queue}","message_id":"${id("message_id", 36)}",` +
-    `"lease_id":"${id("lease_id", 20)}",` +
-    `"fencing_token":${field(text, "fencing_token") || "1"},` +
-    `"meta_etag":"${id("meta_etag", 20)}"}`
+    `{"queue":"${queue}","message_id":"${field(text, "message_id")}",` +
+    `"lease_id":"${field(text, "lease_id")}",` +
+    `"fencing_token":${field(text, "fencing_token")},` +
+    `"meta_etag":"${field(text, "meta_etag")}"}`
   );
 }
 
 export async function takeAndAck(connection: HttpConnection, queue: string): Promise<void> {
   const ask = `{"queue":"${queue}","owner":"bench","wait_seconds":10}`;
-  const text = expectOk(await connection.post("/v1/queue/dequeue", ask));
+  const { body: text } = expectOk(await connection.post("/v1/queue/dequeue", ask));
   expectOk(await connection.post("/v1/queue/ack", ackBody(queue, text)));
 }
-
-/** enqueue, dequeue of whatever is first, ack: all lanes share one queue. */
-export const queueCycle: Cycle = async (connection) => {
-  await enqueue(connection, "bench");
-  await takeAndAck(connection, "bench");
-};
