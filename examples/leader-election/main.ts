@@ -27,7 +27,7 @@ await inPlace(async (directory, use) => {
   const second = await leader(2);
   check(second !== first, "when the leader dies another one leads");
 
-  second.send("SIGSTOP"); // a frozen machine, a long pause of garbage collection
+  second.send("SIGTSTP"); // a frozen machine, a long pause of garbage collection
   const third = await leader(3);
   check(third !== second, "when the leader freezes another one leads");
   second.send("SIGCONT");
