@@ -1,8 +1,7 @@
 /** Ack, nack, extend, dead letters and time to live. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Delivery } from "../../src/api/queues.ts";
 import { until } from "../support/until.ts";
-import { bytesOf, expect, lasts, longAgo, type Story, test } from "./lockd-suite.ts";
+import { bytesOf, expect, inTime, lasts, longAgo, type Story, test } from "./lockd-suite.ts";
 import { identityOf, QueueStory, textOf } from "./queue-story.ts";
 
 const mismatch = { code: "queue_message_lease_mismatch" };
@@ -244,15 +243,18 @@ export function deadLetterCases(story: Story): void {
   });
 
   test("time to live ends a message, except in the hands of a consumer", async () => {
-    const unread = new QueueStory(story);
-    const acked = new QueueStory(story);
-    const nacked = new QueueStory(story);
-    // Their consumers wait already: the messages are delivered as soon as they are there.
-    const taking = [acked, nacked].map((queue) => queue.take());
-    for (const queue of [acked, nacked]) await queue.consumers(1);
-    for (const queue of [unread, acked, nacked]) await queue.put("x", { ttlSeconds: 3 });
-    const [toAck, toNack] = (await Promise.all(taking)) as [Delivery, Delivery];
-    await sleep(4000);
+    const { unread, acked, nacked, toAck, toNack, ttlSeconds } = await inTime(
+      async (ttlSeconds) => {
+        const unread = new QueueStory(story);
+        const acked = new QueueStory(story);
+        const nacked = new QueueStory(story);
+        await Promise.all([unread, acked, nacked].map((queue) => queue.put("x", { ttlSeconds })));
+        const now = { waitSeconds: -1 };
+        const [toAck, toNack] = await Promise.all([acked.take(now), nacked.take(now)]);
+        return { unread, acked, nacked, toAck, toNack, ttlSeconds };
+      },
+    );
+    await sleep(1_000 * (ttlSeconds + 1));
     await unread.expectEmpty();
     expect((await unread.queues.stats({ queue: unread.queue })).available).toBe(false);
     await acked.ack(toAck);

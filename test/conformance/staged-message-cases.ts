@@ -158,7 +158,7 @@ export function stagedMessageCases(story: Story): void {
   test("a delay and a time to live count from the commit", async () => {
     const [late, short] = [new QueueStory(story), new QueueStory(story)];
     const txn = new Txn(story);
-    await txn.send(late, "late", { delaySeconds: 2 });
+    await txn.send(late, "late", { delaySeconds: 1 });
     await txn.send(short, "short", { ttlSeconds: 3 });
     const taking = short.take();
     await short.consumers(1);
@@ -167,7 +167,7 @@ export function stagedMessageCases(story: Story): void {
     await txn.end("commit");
     expect(await textOf(await taking)).toBe("short");
     expect(await textOf(await late.take())).toBe("late");
-    expect(Date.now() - from).toBeGreaterThanOrEqual(1_980);
+    expect(Date.now() - from).toBeGreaterThanOrEqual(980);
   });
 
   test("priority, deliveries and failures are those of any message", async () => {

@@ -194,13 +194,16 @@ export function txnQueueCases(story: Story): void {
   });
 
   test("a bound transaction commits late if its message was not redelivered", async () => {
-    const line = new Line(story);
-    await line.put();
-    const txnId = random.xid();
-    await line.take({ txnId, txnBound: true, visibilityTimeoutSeconds: 3 });
-    const lease = await story.acquire({ key: freshKey("paid"), txnId });
-    await story.lockd.update(addressOf(lease), json({ paid: true }));
-    await sleep(3_200);
+    const { line, txnId, lease, seconds } = await inTime(async (seconds) => {
+      const line = new Line(story);
+      await line.put();
+      const txnId = random.xid();
+      await line.take({ txnId, txnBound: true, visibilityTimeoutSeconds: seconds });
+      const lease = await story.acquire({ key: freshKey("paid"), txnId });
+      await story.lockd.update(addressOf(lease), json({ paid: true }));
+      return { line, txnId, lease, seconds };
+    });
+    await sleep(1_000 * seconds + 200);
     const commit = { txnId, state: "commit" };
     expect((await story.lockd.transactions.decide(commit)).state).toBe("commit");
     expect(await story.publicText(lease.key)).toBe('{"paid":true}');

@@ -5,8 +5,8 @@ import { type AddressInfo, createServer } from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { until } from "../support/until.ts";
-import { Place } from "./lockd-process.ts";
+import { until, withGrowingTime } from "../support/until.ts";
+import { Place, type Started } from "./lockd-process.ts";
 
 /** States, held keys and messages that are left in the bench's namespace. */
 async function leftIn(place: Place, words: readonly string[] = []) {
@@ -25,9 +25,10 @@ async function leftIn(place: Place, words: readonly string[] = []) {
   return [query.stdout, counts.keys_held, queues.stdout];
 }
 
-/** Resolves once a benchmark holds its lease. */
-async function begun(place: Place): Promise<void> {
+/** Resolves once a benchmark holds its lease, or is over. */
+async function begun(place: Place, { child }: Started): Promise<void> {
   await until(async () => {
+    if (child.exitCode !== null) return;
     const { stdout } = await place.run(["top", "--once", "--json", "-n", "lockd-bench"]);
     expect(stdout).toContain("lockd bench");
   });
@@ -70,7 +71,7 @@ test("a server: compared with bare HTTP; Ctrl-C cleans up; one bench at a time",
     const short = await place.run([...words, "--seconds", "0.2", "--only", "lease"]);
     expect(short.stdout).toMatch(/PER SECOND +P50 ms.*x BARE HTTP\nbare HTTP .*\nlease: acquire/);
     const long = place.start([...words, "--seconds", "60", "--only", "queue", "--only", "txn"]);
-    await begun(place);
+    await begun(place, long);
     const other = await place.run([...words, "--seconds", "0.1"]);
     expect([other.code, other.stderr]).toEqual([5, expect.stringContaining("waiting")]);
     // The interrupt may hit the yardstick or the queue measurement.
@@ -90,13 +91,18 @@ test("an interrupt during messages and transactions leaves nothing behind", asyn
   const place = new Place();
   try {
     for (const only of ["queue", "txn"]) {
-      const words = ["bench", "--seconds", "8", "--clients", "4", "--only", only];
-      const running = place.start(words);
-      await begun(place);
-      // Wait out the yardstick, which takes as long as a measurement.
-      await sleep(8_500);
-      running.child.kill("SIGTERM");
-      expect((await running.ended).code).toBe(143);
+      const { code } = await withGrowingTime(async (seconds) => {
+        const words = ["bench", "--seconds", `${2 * seconds}`, "--clients", "4", "--only", only];
+        const running = place.start(words);
+        await begun(place, running);
+        // Wait out the yardstick, which takes as long as a measurement.
+        await sleep(2_000 * seconds + 200);
+        running.child.kill("SIGTERM");
+        const ended = await running.ended;
+        // With a report, it was over before the signal.
+        return ended.stdout === "" && ended;
+      });
+      expect(code).toBe(143);
       expect(await leftIn(place)).toEqual(nothing);
     }
   } finally {

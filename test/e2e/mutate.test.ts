@@ -71,7 +71,7 @@ describe.concurrent("mutate and set", () => {
 
   test("through a server", async () => {
     const own = new Place();
-    const server = await own.serve();
+    const server = await own.serve(["--drain-grace", "0s"]);
     const env = await own.acquire(["k", "-s", server.url]);
     const mutated = await own.run(["mutate", "/n++"], { env });
     expect(JSON.parse(mutated.stdout)).toMatchObject({ version: 1, bytes: 7 });

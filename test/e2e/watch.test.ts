@@ -1,6 +1,6 @@
 /** `lockd watch` and `lockd top` as users run them, inline and against a server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { until } from "../support/until.ts";
+import { until, withGrowingTime } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
 
 let place: Place;
@@ -55,8 +55,11 @@ test("watch: existing states, and exit code 10 when too few events arrive in tim
   const env = await place.acquire(["v/a", "-s", url]);
   await place.run(["update", "-s", url], { input: '{"a":1}', env });
   await place.run(["release", "-s", url], { env });
-  const words = ["watch", "v/a", "--from-version", "0", "--count", "2", "--for", "1s", "-s", url];
-  const { code, stdout, stderr } = await place.run(words);
+  const words = ["watch", "v/a", "--from-version", "0", "--count", "2", "-s", url];
+  const { code, stdout, stderr } = await withGrowingTime(async (seconds) => {
+    const ended = await place.run([...words, "--for", `${seconds}s`]);
+    return ended.stdout !== "" && ended;
+  });
   expect(stdout).toContain("committed  default/v/a  version 1  (newest)");
   expect(stderr).toContain("1 of 2 events came in time");
   expect(stderr).toContain("--for of `lockd watch`");
@@ -107,7 +110,7 @@ test("top: one table, and the same as JSON", async () => {
   const { code, stdout } = await place.run(words);
   expect(code).toBe(0);
   const [head, counts, blank, title, row] = stdout.split("\n");
-  expect(head).toMatch(/^lockd 0\.1\.0 {2}disk:\/\/\S+ {2}up \d+s$/);
+  expect(head).toMatch(/^lockd 0\.1\.0 {2}disk:\/\/\S+ {2}up (\d+m )?\d+s$/);
   expect(counts).toMatch(/^\d+ held, 0 staged, 0 waiting$/);
   expect(blank).toBe("");
   expect(title).toMatch(/^KEY +OWNER +TOKEN +LEFT +WAIT +VER$/);

@@ -45,10 +45,16 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
     return text === "" || text === "null" ? 0 : (JSON.parse(text) as { n: number }).n;
   }
 
-  // First, because it waits for four leases in turn while the others run.
+  // First, because it waits for leases in turn while the others run.
   test("two queues in a chain: each message once, over several kills", async () => {
-    const names = ["one", "two", "three", "four"];
-    for (const name of names) await lockd("enqueue", "chain-a", "-d", name);
+    // The second queue has messages of its own, so that both are worked on from the start.
+    const [early, late] = [
+      ["one", "two", "three"],
+      ["four", "five"],
+    ];
+    for (const name of early) await lockd("enqueue", "chain-a", "-d", name);
+    for (const name of late) await lockd("enqueue", "chain-b", "-d", name);
+    const names = [...early, ...late];
     const stage = (from: string, to: string) => `
       echo start >>${path.join(place.directory, from)}
       count ${from}-count
@@ -56,10 +62,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
       echo sent >>${path.join(place.directory, from)}
       sleep 0.2`;
     const flags = ["--visibility", "12s"];
-    for (const [from, to] of [
-      ["chain-a", "chain-b"],
-      ["chain-b", "chain-c"],
-    ] as const) {
+    async function passOn(from: string, to: string, messages: number): Promise<void> {
       // Once in the middle, once when all is done but the commit, or just afterwards.
       for (const word of ["start", "sent"]) {
         const file = path.join(place.directory, from);
@@ -74,10 +77,14 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
         await worker.ended;
       }
       const rest = work(from, stage(from, to), flags);
-      await until(async () => expect(await numberOf(`${from}-count`)).toBe(names.length));
+      await until(async () => expect(await numberOf(`${from}-count`)).toBe(messages));
       rest.child.kill("SIGTERM");
       expect((await rest.ended).code).toBe(0);
     }
+    await Promise.all([
+      passOn("chain-a", "chain-b", early.length),
+      passOn("chain-b", "chain-c", names.length),
+    ]);
     expect(await drained("chain-c")).toEqual([...names].sort());
     expect([await drained("chain-a"), await drained("chain-b")]).toEqual([[], []]);
   });
@@ -115,7 +122,7 @@ describe.concurrent.each(carriers)("%s", (carrier) => {
       count ${queue}-count
       lockd acquire --ttl 10m ${queue}-unchanged >/dev/null
       exit ${code}`;
-    expect((await work(queue, script, only).ended).code).toBe(0);
+    expect((await work(queue, script, [...only, "--nack-delay", "0"]).ended).code).toBe(0);
     expect([await drained(`${queue}-next`), await numberOf(`${queue}-count`)]).toEqual([[], 0]);
     for (const key of [`${queue}-count`, `${queue}-unchanged`]) {
       expect(JSON.parse(await lockd("status", key, "--json"))).toMatchObject({ held: false });

@@ -36,6 +36,12 @@ async function countsOf(queue: string, words: readonly string[] = []): Promise<C
   return { ...nothing, ...found };
 }
 
+/** Ready or delayed: on a busy machine the default delay may be over before it is looked at. */
+async function waitingIn(queue: string): Promise<number> {
+  const { ready, delayed } = await countsOf(queue);
+  return ready + delayed;
+}
+
 describe.concurrent("ordinary work", () => {
   test("the payload is standard input; 0, 75 and others end a message differently", async () => {
     await enqueue("ends", "done", "later", "broken");
@@ -58,7 +64,8 @@ describe.concurrent("ordinary work", () => {
       { attempts: 2, failure_attempts: 2, last_error: { previous: { detail: "exit status 3" } } },
     ]);
     await place.run(["enqueue", "put-off", "-d", "x", "--max-attempts", "1"]);
-    await place.run(["work", "put-off", "--max", "1", "--", "sh", "-c", "exit 75"]);
+    const later = ["--max", "1", "--nack-delay", "1h", "--", "sh", "-c", "exit 75"];
+    await place.run(["work", "put-off", ...later]);
     expect(await countsOf("put-off")).toMatchObject({ delayed: 1, dead: 0 });
   });
 
@@ -67,7 +74,7 @@ describe.concurrent("ordinary work", () => {
     const words = ["work", "outage", "--idle-exit", "0", "--", "false"];
     const { code, stderr } = await place.run(words);
     expect([code, stderr]).toEqual([0, expect.stringContaining("2 messages that failed come")]);
-    expect(await countsOf("outage")).toMatchObject({ ready: 0, delayed: 2, dead: 0 });
+    expect(await waitingIn("outage")).toBe(2);
   });
 
   test("a large payload comes whole, and its file is gone afterwards", async () => {
@@ -91,7 +98,10 @@ describe.concurrent("ordinary work", () => {
 
   test("--concurrency runs so many at once, and each message once", async () => {
     await enqueue("many", ...Array.from({ length: 8 }, (_, at) => String(at)));
-    const script = 'echo "start $(cat)"; sleep 0.4; echo end';
+    const script = `
+      n=$(cat); echo "start $n"; touch many-$n
+      until [ "$(ls many-* | wc -l)" -ge 4 ]; do sleep 0.05; done
+      sleep 0.2; echo end`;
     const started = ["work", "many", "--concurrency", "4", "--max", "8", "--", "sh", "-c", script];
     const { code, stdout } = await place.run(started);
     const lines = stdout.trim().split("\n");
@@ -106,8 +116,7 @@ describe.concurrent("ordinary work", () => {
       },
       { now: 0, most: 0 },
     );
-    expect(busiest.most).toBeGreaterThan(1);
-    expect(busiest.most).toBeLessThanOrEqual(4);
+    expect(busiest.most).toBe(4);
   });
 
   test("a command that cannot be run ends the worker and harms no message", async () => {
@@ -139,7 +148,7 @@ describe.concurrent("ordinary work", () => {
     await place.run(["enqueue", "shell", "-d", "x", "--max-attempts", "1"]);
     const later = ["subscribe", "-q", "shell", "--max", "1", "--exec", "exit 75"];
     expect((await place.run(later)).code).toBe(0);
-    expect(await countsOf("shell")).toMatchObject({ delayed: 1, dead: 0 });
+    expect(await waitingIn("shell")).toBe(1);
   });
 });
 

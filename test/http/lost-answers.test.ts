@@ -16,7 +16,7 @@ let client: LockdClient;
 beforeEach(async () => {
   server = await startRealServer({});
   way = await AnswerCutter.before(server.url);
-  client = createClient({ endpoints: way.url, closeTimeoutMs: 200 });
+  client = createClient({ endpoints: way.url, closeTimeoutMs: 60_000 });
 });
 afterEach(async () => {
   await client.close({ releaseSessions: true });

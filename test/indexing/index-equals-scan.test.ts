@@ -57,9 +57,7 @@ for (const [name, open] of Object.entries(kinds)) {
               for (const [key, text] of last) {
                 if (!matcher.matches(Buffer.from(text))) continue;
                 seen.matching += 1;
-                expect({ key, text, json, found: found.includes(key) }).toMatchObject({
-                  found: true,
-                });
+                if (!found.includes(key)) expect({ key, text, json }).toBe("a candidate");
               }
               if (selector.root.kind === "all") expect(found).toHaveLength(last.size);
               expect(found.every((key) => last.has(key))).toBe(true);

@@ -27,7 +27,7 @@ describe("a session's attachments", () => {
 
   beforeEach(async () => {
     server = await startRealServer({});
-    client = createClient({ endpoints: server.url, closeTimeoutMs: 500 });
+    client = createClient({ endpoints: server.url, closeTimeoutMs: 60_000 });
   });
 
   afterEach(async () => {

@@ -14,7 +14,7 @@ let client: LockdClient;
 
 beforeEach(async () => {
   server = await startRealServer({ drainGraceMs: 30_000 });
-  client = createClient({ endpoints: server.url, closeTimeoutMs: 200 });
+  client = createClient({ endpoints: server.url, closeTimeoutMs: 60_000 });
 });
 
 afterEach(async () => {

@@ -244,7 +244,7 @@ test.each(endless)("an endless answer of %s may be broken off", async (route, re
   expect(await walk(route, request)).toBeGreaterThan(0);
 });
 
-test.each(answeringAtOnce)("an answer of %s may be broken off", async (route) => {
+test.concurrent.each(answeringAtOnce)("an answer of %s may be broken off", async (route) => {
   expect(await walk(route, (target) => post(target, "{}"))).toBeGreaterThan(0);
 });
 
@@ -264,10 +264,9 @@ async function beginnings(route: string): Promise<readonly string[]> {
 
 test.each([...routes.keys()])("a request to %s may be broken off", async (route) => {
   const said = await beginnings(route);
-  for (const leave of ways) {
-    await Promise.all(
-      said.map((text) => breakOff(text, { bytes: size, leave, firstMs: saidMs, quietMs: saidMs })),
-    );
-  }
+  const times = { firstMs: saidMs, quietMs: saidMs };
+  await Promise.all(
+    ways.flatMap((leave) => said.map((text) => breakOff(text, { bytes: size, leave, ...times }))),
+  );
   await expectCalm();
 });

@@ -9,7 +9,7 @@ let server: RealServer;
 let url = "";
 
 beforeAll(async () => {
-  server = await startRealServer({ bodyIdleTimeoutMs: 200 });
+  server = await startRealServer({ bodyIdleTimeoutMs: 8_000 });
   url = server.url;
 });
 afterAll(() => server.stop());

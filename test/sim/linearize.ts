@@ -32,7 +32,7 @@ class Search {
   readonly #sorted: Sorted;
   readonly #model: KeyModel;
   readonly #done: Uint8Array;
-  readonly #used: Uint8Array;
+  readonly #used: Buffer;
   readonly #dead = new Set<string>();
   #left: number;
   #first = 0;
@@ -44,7 +44,7 @@ class Search {
     this.#sorted = sorted;
     this.#model = model;
     this.#done = new Uint8Array(sorted.heard.length);
-    this.#used = new Uint8Array(sorted.unheard.length);
+    this.#used = Buffer.alloc(sorted.unheard.length);
     this.#left = sorted.heard.length;
     this.#bestLeft = this.#left + 1;
     this.best = { state: freshKey, stuck: [] };
@@ -121,8 +121,7 @@ class Search {
       if (this.#done[at] === 1) place += `.${at}`;
       else if ((this.#sorted.heard[at] as Operation).invokedAt > this.#horizon()) break;
     }
-    for (let at = 0; at < this.#used.length; at += 1) if (this.#used[at] === 1) place += `-${at}`;
-    return `${place}|${stateText(state)}`;
+    return `${place}|${this.#used.toString("latin1")}|${stateText(state)}`;
   }
 
   /** When the first unexplained operation was answered; operations begun later cannot be next. */

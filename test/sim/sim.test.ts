@@ -10,7 +10,7 @@ const budget = 120;
 const first = 20_000;
 
 test("the same seed gives the same trace", async () => {
-  for (const seed of [4, 6, 8]) {
+  for (const seed of [4, 6, 9]) {
     const [one, other] = [await runScenario(scenarioOf(seed)), await runScenario(scenarioOf(seed))];
     expect(one.traceHash).toBe(other.traceHash);
     expect(one.operations).toBeGreaterThan(50);

@@ -35,6 +35,20 @@ async function lookedAt<T>(
 }
 
 /**
+ * For a case that needs something to happen within a real time limit: `attempt` returns `false` if
+ * the machine was too slow for that, and is repeated with twice the time.
+ */
+export async function withGrowingTime<T>(
+  attempt: (seconds: number) => Promise<T | false>,
+): Promise<T> {
+  for (let seconds = 1; 1_000 * seconds < stillMsMax; seconds *= 2) {
+    const found = await attempt(seconds);
+    if (found !== false) return found;
+  }
+  throw new Error(`no time is enough for: ${attempt}`);
+}
+
+/**
  * The value of `read` once it stops changing. Counts turns of the event loop rather than time, so
  * that all pending work has run however busy the machine is.
  */

@@ -1,5 +1,5 @@
 /** When a worker asks for messages, and when it has done enough; over an engine in memory. */
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -138,14 +138,17 @@ describe("asked to stop", () => {
   test("after a fatal error, running commands still get their grace period", async () => {
     await put(1);
     const refused = failure("invalid_queue", "bad");
-    const working = worker(["sleep", "1"], { concurrency: 2, closeTimeoutMs: 5_000 });
+    const go = path.join(directory, "go");
+    const command = ["sh", "-c", `until [ -e ${go} ]; do sleep 0.05; done`];
+    const working = worker(command, { concurrency: 2, closeTimeoutMs: 50_000 });
     const running = expect(working.run()).rejects.toBe(refused);
     await until(async () => expect(await left()).toMatchObject([{ inFlight: 1 }]));
     refusals = [refused];
     await until(() => expect(said).toHaveLength(1));
     working.end();
+    writeFileSync(go, "");
     await running;
-    expect(said).toEqual(Array(2).fill("ending; 1 command may go on for 5s"));
+    expect(said).toEqual(Array(2).fill("ending; 1 command may go on for 50s"));
     expect(await left()).toEqual([]);
   });
 });

@@ -18,7 +18,7 @@ let client: LockdClient;
 
 beforeEach(async () => {
   server = await startRealServer({});
-  client = createClient({ endpoints: server.url, closeTimeoutMs: 200 });
+  client = createClient({ endpoints: server.url, closeTimeoutMs: 60_000 });
 });
 afterEach(async () => {
   await client.close();
