@@ -37,6 +37,10 @@ export interface CommonOptions {
   random?: ClientRandom | undefined;
 }
 
+export const wireUses = ["announced", "first", "never"] as const;
+
+export type WireUse = (typeof wireUses)[number];
+
 /** How to reach servers. */
 export interface ServerOptions {
   /** Server addresses, comma-separated or as an array; required to connect over HTTP. */
@@ -45,6 +49,11 @@ export interface ServerOptions {
   shuffle?: boolean | undefined;
   /** Use plain HTTP for endpoints without a scheme, and no bundle. Default false. */
   disableMtls?: boolean | undefined;
+  /**
+   * When calls travel over a WebSocket in place of HTTP. `announced`, the default: once the server
+   * has said that it has one, and for streams. `first`: from the first call on. `never`.
+   */
+  wire?: WireUse | undefined;
   /** Timeout in milliseconds of ordinary requests. Default 15000; 3000 with several endpoints. */
   httpTimeoutMs?: number | undefined;
   /**

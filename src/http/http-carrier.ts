@@ -99,11 +99,11 @@ export class HttpCarrier {
     if (timeoutMs !== undefined && !(timeoutMs > 0)) {
       throw new LockdConfigError("invalid_option", "timeoutMs must be more than 0 milliseconds");
     }
-    const signals = [signal, closing?.signal].filter((one) => one !== undefined);
     const { clock } = this.options;
     return {
-      call: { ...call, correlationId },
-      signal: signals.length > 1 ? AbortSignal.any(signals) : signals[0],
+      call: correlationId === call.correlationId ? call : { ...call, correlationId },
+      signal:
+        signal && closing ? AbortSignal.any([signal, closing.signal]) : (signal ?? closing?.signal),
       closing: this.closing.signal,
       deadlineMs: timeoutMs === undefined ? undefined : clock.monotonicMs() + timeoutMs,
       outcomeUnknown: false,
@@ -139,7 +139,7 @@ export class HttpCarrier {
   }
 
   /** Makes any call of the table, with retries as described in `retry.ts`. */
-  async send<Request, Result>(
+  send<Request, Result>(
     operation: Operation<Request, never> | Operation<Request, unknown>,
     request: Request,
     sending: Sending<Result>,
@@ -151,7 +151,7 @@ export class HttpCarrier {
     const sent = persistent ? () => persist(this.options, outgoing, progress, attempt) : attempt;
     // A change that also commits may be refused after it was staged.
     const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
-    return onlyStages ? await awaitLeader(this.options, outgoing, progress, sent) : await sent();
+    return onlyStages ? awaitLeader(this.options, outgoing, progress, sent) : sent();
   }
 
   async #attempt<Result>(
@@ -214,24 +214,8 @@ export class HttpCarrier {
     endpoint: Endpoint,
     limitMs: number | undefined,
   ): Promise<Outcome> {
-    const { owner } = this.options;
-    const answered = await this.#exchange(outgoing, progress, endpoint, limitMs);
-    const outcome = (owner && notTheOwner(answered, owner)) ?? answered;
-    if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
-    else {
-      const isPassive = unavailable(outcome)?.code === "node_passive";
-      this.#watch.heard(endpoint, isPassive ? "passive" : "serving");
-    }
-    return outcome;
-  }
-
-  async #exchange(
-    outgoing: OutgoingCall,
-    { signal, deadlineMs, call }: Pick<CallProgress, "signal" | "deadlineMs" | "call">,
-    endpoint: Endpoint,
-    limitMs: number | undefined,
-  ): Promise<Outcome> {
-    const { clock, onDraining, owner, endpoints } = this.options;
+    const { clock, owner, endpoints } = this.options;
+    const { signal, deadlineMs, call } = progress;
     const { collectBytesMax, mayStream } = outgoing;
     const mayBeReplaced = endpoints.length > 1 || owner !== undefined;
     const watch =
@@ -240,23 +224,30 @@ export class HttpCarrier {
         : undefined;
     const limitCoversStream = deadlineMs !== undefined;
     const limits = { clock, signal, limitMs, collectBytesMax, mayStream, limitCoversStream, watch };
-    const outcome = await this.#either(outgoing, endpoint, limits, call.correlationId);
-    if ("kind" in outcome) {
+    const came = await this.#either(outgoing, endpoint, limits, call.correlationId);
+    let outcome: Outcome;
+    if ("kind" in came) {
       const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
-      return await this.#connections.explained(endpoint, outcome, {
-        clock,
-        signal,
-        limitMs: leftMs,
-      });
+      outcome = await this.#connections.explained(endpoint, came, { ...limits, limitMs: leftMs });
+    } else outcome = this.#answerOf(endpoint, came, call);
+    outcome = (owner && notTheOwner(outcome, owner)) ?? outcome;
+    if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
+    else {
+      const isPassive = unavailable(outcome)?.code === "node_passive";
+      this.#watch.heard(endpoint, isPassive ? "passive" : "serving");
     }
-    const { status, body } = outcome;
-    const cause =
-      status === 400 && body instanceof Uint8Array && plainHttpRefusal(endpoint.url, body);
+    return outcome;
+  }
+
+  /** Also tells those who want to know which endpoint answered, and whether it drains. */
+  #answerOf({ url }: Endpoint, answer: Answer, call: CarrierCall): Outcome {
+    const { status, headers, body, frame } = answer;
+    const cause = status === 400 && body instanceof Uint8Array && plainHttpRefusal(url, body);
     if (cause) return { kind: "fault", sent: false, reason: "connection", cause };
-    const draining = headerText(outcome.headers, "shutdown-imminent");
-    if (/^\s*(1|true|yes|on)\s*$/i.test(draining ?? "")) onDraining?.(endpoint.url);
-    call.onEndpoint?.(endpoint.url);
-    return { ...outcome, endpoint: endpoint.url };
+    const draining = headerText(headers, "shutdown-imminent");
+    if (draining && /^\s*(1|true|yes|on)\s*$/i.test(draining)) this.options.onDraining?.(url);
+    call.onEndpoint?.(url);
+    return { endpoint: url, status, headers, body, frame };
   }
 
   /** Over the wire where that is open and takes the call, otherwise over HTTP. */

@@ -1,7 +1,12 @@
 import type { AcquireBackoff } from "../api/carrier-call.ts";
 import type { Credentials } from "../api/credentials.ts";
 import { LockdConfigError } from "../api/errors.ts";
-import type { CommonOptions, Complete, ServerOptions } from "../host/client-ports.ts";
+import {
+  type CommonOptions,
+  type Complete,
+  type ServerOptions,
+  wireUses,
+} from "../host/client-ports.ts";
 import {
   type ResolvedCommonOptions,
   resolveCommonOptions,
@@ -9,7 +14,6 @@ import {
 } from "../host/common-options.ts";
 import type { HttpLibrary } from "./connections.ts";
 import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
-import type { WireUse } from "./wire/wire-link.ts";
 
 /** Timeout of one attempt of an ordinary request when there is only one endpoint. */
 const httpTimeoutMsDefault = 15_000;
@@ -34,8 +38,6 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly bundleAdvice?: string | undefined;
   /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
   readonly httpLibrary?: HttpLibrary | undefined;
-  /** When calls go over a WebSocket; default `announced`. */
-  readonly wire?: WireUse | undefined;
   /** Pauses of a waiting acquire. */
   readonly backoff?: Partial<AcquireBackoff> | undefined;
   /** Called with an endpoint whose answer announces its shutdown. */
@@ -65,6 +67,10 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
   if (!Number.isInteger(common.failureRetries)) {
     throw new LockdConfigError("invalid_option", "failureRetries must be an integer");
   }
+  const { wire = "announced" } = options;
+  if (!wireUses.includes(wire)) {
+    throw new LockdConfigError("invalid_option", `wire must be one of ${wireUses.join(", ")}`);
+  }
   return {
     ...common,
     endpoints,
@@ -72,7 +78,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
     shuffle: options.shuffle ?? true,
     httpLibrary: options.httpLibrary ?? "undici",
-    wire: options.wire ?? "announced",
+    wire,
     httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,

@@ -39,13 +39,7 @@ export async function acquireForUpdate<T>(
     for (;;) {
       const { lease, state } = await attempts.start();
       const session = client.adopt(new Session(lease, "handler"));
-      const context: UpdateContext = Object.assign(new StateCalls(lease), {
-        session,
-        state,
-        attempt: attempts.count,
-        signal: anySignal(call.signal, session.signal),
-        keepAlive: session.keepAlive.bind(session),
-      });
+      const context = new HandlerContext(session, state, attempts.count, call.signal);
       const outcome = await runUnder(session, call.signal, async () => {
         try {
           return await handler(context);
@@ -62,6 +56,30 @@ export async function acquireForUpdate<T>(
     }
   } finally {
     limit.done();
+  }
+}
+
+class HandlerContext extends StateCalls implements UpdateContext {
+  readonly session: Session;
+  readonly state: StateSnapshot;
+  readonly attempt: number;
+  readonly keepAlive: UpdateContext["keepAlive"];
+  readonly #callers: AbortSignal | undefined;
+  #signal: AbortSignal | undefined;
+
+  constructor(session: Session, state: StateSnapshot, attempt: number, signal?: AbortSignal) {
+    super(session.lease);
+    this.session = session;
+    this.state = state;
+    this.attempt = attempt;
+    this.keepAlive = (o) => session.keepAlive(o);
+    this.#callers = signal;
+  }
+
+  /** Made on demand: a signal is costly, and short handlers do not look at it. */
+  get signal(): AbortSignal {
+    this.#signal ??= anySignal(this.#callers, this.session.signal);
+    return this.#signal;
   }
 }
 

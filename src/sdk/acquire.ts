@@ -34,23 +34,44 @@ export async function acquireLease(
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
-  const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
   const startedMs = clock.monotonicMs();
   try {
-    const asked = { ...request, txnLocal, blockSeconds: wait, returnState };
-    const { state, ...result } = await lockd.acquire(asked, call);
+    const result = await lockd.acquire(
+      {
+        namespace,
+        key,
+        owner,
+        ifNotExists,
+        txnId,
+        txnLocal,
+        idempotencyKey,
+        ttlSeconds,
+        blockSeconds: wait,
+        returnState,
+      },
+      call,
+    );
     const sentAt = Math.max(startedMs, clock.monotonicMs() - answerMsMax);
     const hold = heldSince(sentAt, ttlSeconds * 1_000);
-    await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
+    const joined = txnId !== undefined;
+    if (joined) await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     const facts = {
-      ...result,
+      namespace: result.namespace,
+      key: result.key,
+      leaseId: result.leaseId,
+      txnId: result.txnId,
+      fencingToken: result.fencingToken,
+      owner: result.owner,
+      expiresAtUnix: result.expiresAtUnix,
+      version: result.version,
+      stateEtag: result.stateEtag,
       endpoint: noting.endpoint,
       ttlSeconds,
       hold,
-      joined: txnId !== undefined,
+      joined,
       correlationId: result.correlationId || undefined,
     };
-    return { lease: new HeldLease(client, facts), state };
+    return { lease: new HeldLease(client, facts), state: result.state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }

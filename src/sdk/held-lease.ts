@@ -67,7 +67,7 @@ export class HeldLease {
   keeper: LeaseKeeper | undefined;
   readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
   /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
-  readonly #raised = new WeakSet<object>();
+  #raised: WeakSet<object> | undefined;
   #over = false;
 
   constructor(
@@ -180,12 +180,13 @@ export class HeldLease {
         : error;
     // A call that was in flight during the release does not mean that the lease was lost.
     if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
+    this.#raised ??= new WeakSet();
     if (typeof marked === "object" && marked !== null) this.#raised.add(marked);
     return marked;
   }
 
   raisedHere(error: unknown): boolean {
-    return typeof error === "object" && error !== null && this.#raised.has(error);
+    return typeof error === "object" && error !== null && this.#raised?.has(error) === true;
   }
 }
 

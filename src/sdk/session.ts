@@ -27,8 +27,8 @@ export class Session extends StateCalls implements LeaseSession {
   readonly endpoint: string;
   readonly correlationId?: string;
   rollbackOnDispose = false;
-  readonly attachments: AttachmentStore;
   readonly #endedBy: LeaseEnd;
+  #attachments: AttachmentStore | undefined;
   #releasing: Promise<void> | undefined;
   #releaseUnknown = false;
   #drained = false;
@@ -37,7 +37,6 @@ export class Session extends StateCalls implements LeaseSession {
     super(lease);
     const { facts } = lease;
     this.#endedBy = endedBy;
-    this.attachments = attachmentStore(lease);
     this.namespace = facts.namespace;
     this.key = facts.key;
     this.leaseId = facts.leaseId;
@@ -45,6 +44,11 @@ export class Session extends StateCalls implements LeaseSession {
     this.owner = facts.owner ?? "";
     this.endpoint = facts.endpoint ?? "";
     if (facts.correlationId !== undefined) this.correlationId = facts.correlationId;
+  }
+
+  get attachments(): AttachmentStore {
+    this.#attachments ??= attachmentStore(this.lease);
+    return this.#attachments;
   }
 
   get expiresAt(): Date {

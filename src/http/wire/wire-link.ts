@@ -5,12 +5,6 @@ import { pause } from "../../host/pause.ts";
 import type { CallLimits } from "../call-limits.ts";
 import type { Ending, WireConnection } from "./wire-connection.ts";
 
-/**
- * `announced`: once an answer has said that the server has the wire, or for a stream. `first`:
- * for the first call already, which suits a caller who expects a lockd of its own version.
- */
-export type WireUse = "announced" | "first" | "never";
-
 /** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
 const openingMsMax = 1_000;
 
