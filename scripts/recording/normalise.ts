@@ -10,7 +10,7 @@ import path from "node:path";
 const instant = { iso: "2026-11-24T12:00:00Z", unixSeconds: "1795521600" };
 
 const uuid = /\b[0-9a-f]{8}-[0-9a-f]{4}-[47][0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}\b/g;
-const xid = /\b(?=[0-9a-v]*[0-9])[0-9a-v]{19}[0g]\b/g;
+const xid = /\b[0-9a-v]{19}[0g]\b/g;
 /** A store's hash comes from its original path, and each session has a different home. */
 const storeHash = /(?<="backend_hash": ?")[0-9a-f]{64}/g;
 const isoTime = /\b20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;

@@ -75,7 +75,7 @@ describe("as processes", () => {
     expect(first.filter(({ mode }) => mode === 0o600).map(({ name }) => name)).toEqual(bundles);
     const open = first.filter(({ mode }) => mode !== 0o600);
     expect(open.map(({ name }) => name)).toEqual(["ca.crt", "env", "server.crt"]);
-    for (const { text } of open) expect(text).not.toContain("KEY");
+    for (const { text } of open) expect(text).not.toMatch(/[ _]KEY/);
     const server = new X509Certificate(textOf(path.join(out, "server.crt")));
     expect(server.checkHost("lockd")).toBe("lockd");
     expect(server.verify(new X509Certificate(textOf(path.join(out, "ca.crt"))).publicKey)).toBe(

@@ -11,6 +11,7 @@ test.each([
     "dc4qimarpqc4utovpgq0 dc4qimarpqc4utovpgqg dc4qimarpqc4utovpgq0",
     "d4c00000000000000010 d4c00000000000000020 d4c00000000000000010",
   ],
+  ["an id without a digit", "dcnlotukkairdbblkemg", "d4c00000000000000010"],
   ["UUIDs", "01a21dbd-8653-73cd-a59a-9b2a57799033", "019ab0c0-0000-7000-8000-000000000001"],
   [
     "times",
