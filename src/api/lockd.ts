@@ -44,6 +44,11 @@ export interface LockdCall {
   readonly timeoutMs?: number | undefined;
   /** Set by a server with mTLS. Without one, everything is allowed and owners stay as given. */
   readonly caller?: Caller | undefined;
+  /**
+   * The longest payload, or page of payloads, that the caller's wire carries. A dequeue or a
+   * subscription fails with `use_http` before it leases more.
+   */
+  readonly payloadBytesMax?: number | undefined;
 }
 
 /** A number, or its decimal text still to be checked (a header, a flag). */

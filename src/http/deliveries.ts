@@ -7,7 +7,7 @@ import { jsonObject, readMembers } from "./read-answer.ts";
 /** The members of a delivery that are needed to return it to the queue. */
 export type UnreadDelivery = Omit<Delivery, "payload">;
 
-type GiveBack = (unread: readonly UnreadDelivery[]) => Promise<void>;
+export type GiveBack = (unread: readonly UnreadDelivery[]) => Promise<void>;
 
 /** The deliveries of a subscription. Closing returns prefetched, unread messages to the queue. */
 export class HttpDeliveries implements DeliveryStream {

@@ -1,21 +1,30 @@
 import { randomBytes } from "node:crypto";
-import { chunksOf, isReplayable, type ReplayableBody } from "../api/bodies.ts";
+import { chunksOf, isReplayable } from "../api/bodies.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LockdApiError, LockdError, LockdProtocolError } from "../api/errors.ts";
 import { printJson } from "../api/json-text.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { writeMembers } from "../api/operations/fields.ts";
-import type { Operation } from "../api/operations/operation.ts";
 import { CarriedQueues, queueCalls } from "../api/operations/queues.ts";
-import type { EnqueueRequest, EnqueueResult, Queues, QueueWatchEvent } from "../api/queues.ts";
+import type {
+  Delivery,
+  DeliveryStream,
+  DequeueRequest,
+  EnqueueRequest,
+  EnqueueResult,
+  Queues,
+  QueueWatchEvent,
+} from "../api/queues.ts";
 import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpAnswer } from "./exchange.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
-import { OutgoingBody } from "./outgoing-body.ts";
+import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
 import { type CallProgress, mintRepeatKey, withRepeatKey } from "./retry.ts";
+import type { FrameStream } from "./wire/frame-stream.ts";
+import { WireDeliveries, withStateMember } from "./wire-deliveries.ts";
 
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
@@ -48,11 +57,23 @@ export class HttpQueues extends CarriedQueues implements Queues {
       }
       return staged(request, readAnswer(enqueue.answer, answer));
     };
+    const framed = (result: EnqueueResult): EnqueueResult => {
+      this.#dedupes = true;
+      return result;
+    };
+    const envelope = () => enqueueForm(request);
     const send = (repeatable: boolean): Promise<EnqueueResult> => {
-      const form = enqueueForm(request, payload);
-      // The request itself is a part of the form.
-      const details = { ...form, repeatable, persistent: repeatable, progress, read };
-      return this.#carrier.send(enqueue, {}, details);
+      const body = new OutgoingBody(payload);
+      const details = {
+        body,
+        envelope,
+        repeatable,
+        persistent: repeatable,
+        progress,
+        read,
+        framed,
+      };
+      return this.#carrier.send(enqueue, request, details);
     };
     const mayRepeat = enqueue.repeatable?.(request) === true && isReplayable(payload);
     if (mayRepeat && this.#dedupes === true) return await send(true);
@@ -70,23 +91,49 @@ export class HttpQueues extends CarriedQueues implements Queues {
     const operation = request.withState === true ? dequeueWithState : dequeue;
     // Closing the client aborts a waiting call; one that does not wait may finish.
     const closing = dequeue.waits?.(request) === true ? this.#carrier.closing : undefined;
-    const reader = await this.#pairs(operation, request, this.#carrier.begin(call, closing));
+    const taken = await this.#carrier.send<Taking, PairReader | Delivery[]>(operation, request, {
+      ...pairsAnswer,
+      progress: this.#carrier.begin(call, closing),
+      framed: (page: { readonly deliveries: Delivery[] }) => page.deliveries.map(withStateMember),
+    });
+    if (!(taken instanceof PairReader)) return taken;
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
-    const pairs = isSingle ? [await onlyPair(reader)] : await allPairs(reader);
+    const pairs = isSingle ? [await onlyPair(taken)] : await allPairs(taken);
     return pairs.flatMap((pair) =>
       pair === undefined ? [] : [{ ...deliveryFacts(pair.meta), payload: pair.payload }],
     );
   };
 
-  readonly subscribe: Queues["subscribe"] = async (request, call) => {
-    const progress = this.#carrier.begin(call, this.#carrier.closing);
+  readonly subscribe: Queues["subscribe"] = async (request, call) =>
+    await this.#subscribe(request, this.#carrier.begin(call, this.#carrier.closing), false);
+
+  async #subscribe(
+    request: DequeueRequest,
+    progress: CallProgress,
+    onlyByHttp: boolean,
+  ): Promise<DeliveryStream> {
     const { subscribe, subscribeWithState } = queueCalls;
     const operation = request.withState === true ? subscribeWithState : subscribe;
-    const reader = await this.#pairs(operation, request, progress);
-    const deliveries = new HttpDeliveries(reader, (unread) => this.#deferAll(unread));
-    await deliveries.awaitFirst();
+    const giveBack = (unread: readonly UnreadDelivery[]) => this.#deferAll(unread);
+    const overHttp = (closed: AbortSignal): Promise<DeliveryStream> => {
+      // Only the first message of a subscription is awaited for a limited time.
+      const waitSeconds = Math.min(request.waitSeconds ?? 0, 0);
+      const signal = AbortSignal.any([closed, progress.signal ?? closed]);
+      return this.#subscribe({ ...request, waitSeconds }, { ...progress, signal }, true);
+    };
+    const { clock } = this.#carrier.options;
+    const deliveries = await this.#carrier.send<Taking, DeliveryStream>(operation, request, {
+      ...streamedAnswer,
+      progress,
+      onlyByHttp,
+      // So nothing is leased for a consumer that has not got to the messages before.
+      window: Math.max(1, request.pageSize ?? 1),
+      read: (answer) => new HttpDeliveries(new PairReader(answer), giveBack),
+      framed: (frames: FrameStream) => new WireDeliveries(frames, { clock, giveBack, overHttp }),
+    });
+    if (deliveries instanceof HttpDeliveries) await deliveries.awaitFirst();
     return deliveries;
-  };
+  }
 
   /** Events of one connection; ends when the server ends it. */
   readonly watch: Queues["watch"] = async (request, call) =>
@@ -100,23 +147,13 @@ export class HttpQueues extends CarriedQueues implements Queues {
 
   readonly deadLetter: Queues["deadLetter"] = async (request, call) => {
     const { deadLetter } = queueCalls;
-    const pair = await onlyPair(await this.#pairs(deadLetter, request, this.#carrier.begin(call)));
+    const pair = await onlyPair(await this.#carrier.call(deadLetter, request, call, pairsAnswer));
     const { letter } = (pair === undefined ? {} : jsonObject(pair.meta)) as { letter?: object };
     if (pair === undefined || letter === undefined) {
       throw new LockdProtocolError("protocol", "the answer holds no dead letter");
     }
     return { letter: readMembers(deadLetter.answer, { ...letter }), payload: pair.payload };
   };
-
-  /** Makes a call whose answer is pairs of metadata and payload. */
-  async #pairs<Request>(
-    operation: Operation<Request, never> | Operation<Request, unknown>,
-    request: Request,
-    progress: CallProgress,
-  ): Promise<PairReader> {
-    const read = (answer: HttpAnswer) => new PairReader(answer);
-    return await this.#carrier.send(operation, request, { ...streamedAnswer, progress, read });
-  }
 
   /** Best effort: a message that cannot be returned is redelivered when its lease expires. */
   async #deferAll(unread: readonly UnreadDelivery[]): Promise<void> {
@@ -148,6 +185,11 @@ export class HttpQueues extends CarriedQueues implements Queues {
 /** Options for calls whose response is streamed. */
 const streamedAnswer = { collectBytesMax: collectedPayloadBytesMax, mayStream: true };
 
+/** For calls whose response is pairs of metadata and payload. */
+const pairsAnswer = { ...streamedAnswer, read: (answer: HttpAnswer) => new PairReader(answer) };
+
+type Taking = Omit<DequeueRequest, "withState">;
+
 type Json = Readonly<Record<string, unknown>>;
 
 async function* watchEvents(events: AsyncIterable<Json>): AsyncGenerator<QueueWatchEvent> {
@@ -176,8 +218,8 @@ function staged({ txnId }: EnqueueRequest, result: EnqueueResult): EnqueueResult
 /** Enough random bytes that no payload contains the boundary by chance. */
 const boundaryRandomBytes = 20;
 
-/** The multipart body of an enqueue: one buffer if the payload is one, otherwise a stream. */
-function enqueueForm(request: EnqueueRequest, payload: BodyIn) {
+/** The multipart form around the payload of an enqueue; the request is its first part. */
+function enqueueForm(request: EnqueueRequest): Envelope {
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
   const meta = printJson(writeMembers(queueCalls.enqueue.request, request));
   // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
@@ -189,19 +231,5 @@ function enqueueForm(request: EnqueueRequest, payload: BodyIn) {
       `Content-Disposition: form-data; name="payload"\r\nContent-Type: ${partType}\r\n\r\n`,
   );
   const tail = Buffer.from(`\r\n--${boundary}--\r\n`, "latin1");
-  const contentType = `multipart/related; boundary=${boundary}`;
-  if (payload instanceof Uint8Array) {
-    return { contentType, body: new OutgoingBody(Buffer.concat([head, payload, tail])) };
-  }
-  const form = {
-    async *[Symbol.asyncIterator]() {
-      yield head;
-      yield* payload;
-      yield tail;
-    },
-  };
-  if (!isReplayable(payload)) return { contentType, body: new OutgoingBody(form) };
-  const size = payload.size === undefined ? undefined : head.length + payload.size + tail.length;
-  const again: ReplayableBody = { ...form, replayable: true, size };
-  return { contentType, body: new OutgoingBody(again) };
+  return { contentType: `multipart/related; boundary=${boundary}`, head, tail };
 }

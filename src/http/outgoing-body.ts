@@ -4,6 +4,13 @@ import type { BodyIn } from "../api/lockd.ts";
 /** A stream of at most this size is kept, in case its server turns out not to take it. */
 const keptBytesMax = 256 * 1024;
 
+/** The bytes that HTTP sends around a body, and the type of the whole. */
+export interface Envelope {
+  readonly contentType: string;
+  readonly head: Uint8Array;
+  readonly tail: Uint8Array;
+}
+
 /** A request body that tracks whether reading has begun and whether its source failed. */
 export class OutgoingBody {
   /** True when it can be sent any number of times. */
@@ -33,13 +40,15 @@ export class OutgoingBody {
     return this.#source instanceof Uint8Array ? this.#source : this.#kept;
   }
 
-  open(): Uint8Array | AsyncIterable<Uint8Array> {
+  open(around?: Envelope): Uint8Array | AsyncIterable<Uint8Array> {
     const source = this.#kept ?? this.#source;
-    return source instanceof Uint8Array ? source : this.#watch(source);
+    if (!(source instanceof Uint8Array)) return this.#watch(source, around);
+    return around === undefined ? source : Buffer.concat([around.head, source, around.tail]);
   }
 
-  async *#watch(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#watch(source: AsyncIterable<Uint8Array>, around?: Envelope): AsyncGenerator<Uint8Array> {
     this.#touched = true;
+    if (around !== undefined) yield around.head;
     try {
       let chunks: Uint8Array[] | undefined = this.replayable ? undefined : [];
       let size = 0;
@@ -55,5 +64,6 @@ export class OutgoingBody {
       this.failure = { cause };
       throw cause;
     }
+    if (around !== undefined) yield around.tail;
   }
 }

@@ -7,7 +7,7 @@ import { frameBytes } from "../api/wire/frame-bytes.ts";
 import { type FrameForm, frameFormOf } from "../api/wire/frame-forms.ts";
 import { frameBodyBytesMax, frameLengthMax, windowDefault } from "../api/wire/protocol.ts";
 import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
-import type { OutgoingBody } from "./outgoing-body.ts";
+import type { Envelope, OutgoingBody } from "./outgoing-body.ts";
 import type { OutgoingFrame } from "./wire/frame-exchange.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */
@@ -19,6 +19,9 @@ export interface CallDetails
   readonly body?: OutgoingBody | undefined;
   /** The type of `body`, if the table does not give it. */
   readonly contentType?: string;
+  /** Called only if `body` goes by HTTP. */
+  readonly envelope?: () => Envelope;
+  readonly onlyByHttp?: boolean;
   readonly repeatable?: boolean;
   readonly tryLimitMs?: number | undefined;
   /** Items of a stream on the wire that may come ahead of their reader. */
@@ -75,20 +78,22 @@ export class OutgoingCall {
     this.tryLimitMs = "tryLimitMs" in details ? details.tryLimitMs : limitMs;
     this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
     this.mayStream = details.mayStream ?? false;
-    this.form = frameFormOf(entry);
+    this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
   }
 
   /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
   asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
     const { method = "POST", path, sends = jsonType } = this.#entry;
-    const { contentType = sends, headers: more = [] } = this.#details;
+    const around = this.#details.envelope?.();
+    const { contentType = around?.contentType ?? sends, headers: more = [] } = this.#details;
     const { headers, query, json } = spread(this.#entry, this.#request);
-    const body = this.body?.open() ?? (json && Buffer.from(printJson(json))) ?? null;
+    const body = this.body?.open(around) ?? (json && Buffer.from(printJson(json))) ?? null;
     if (body !== null) {
       if (contentType === jsonType) headers.unshift("content-type", jsonType);
       else headers.push("content-type", contentType);
       const size = this.body === undefined ? (body as Uint8Array).length : this.body.size;
-      if (size !== undefined) headers.push("content-length", String(size));
+      const added = around === undefined ? 0 : around.head.length + around.tail.length;
+      if (size !== undefined) headers.push("content-length", String(size + added));
     }
     headers.push(...more);
     if (correlationId !== undefined) headers.push("x-correlation-id", correlationId);

@@ -10,7 +10,7 @@ import { queueCases } from "./queue-cases.ts";
 
 async function overHttp(): Promise<OpenedLockd> {
   const server = await startRealServer({});
-  const lockd = new HttpLockd({ endpoints: server.url });
+  const lockd = new HttpLockd({ endpoints: server.url, wire: "never" });
   return {
     lockd,
     close: async () => {
@@ -40,8 +40,8 @@ async function onDisk(
 describeLockd("queues over HTTP on mem://", overHttp, queueCases);
 
 describeLockd(
-  "queues over HTTP on disk://",
-  () => onDisk((url) => new HttpLockd({ endpoints: url })),
+  "queues over the wire on disk://",
+  () => onDisk((url) => new HttpLockd({ endpoints: url, wire: "first" })),
   queueCases,
 );
 

@@ -102,17 +102,21 @@ async function overHttp(
   };
 }
 
-describeLockd("transactions over HTTP on mem://", () => overHttp(), groups);
-
 describeLockd(
-  "transactions over HTTP by Node's own client on mem://",
-  () => overHttp(undefined, { httpLibrary: "node" }),
+  "transactions over HTTP on mem://",
+  () => overHttp(undefined, { wire: "never" }),
   groups,
 );
 
 describeLockd(
-  "transactions over HTTP on disk://",
-  () => inDirectory((directory) => overHttp(directory)),
+  "transactions over HTTP by Node's own client on mem://",
+  () => overHttp(undefined, { httpLibrary: "node", wire: "never" }),
+  groups,
+);
+
+describeLockd(
+  "transactions over the wire on disk://",
+  () => inDirectory((directory) => overHttp(directory, { wire: "first" })),
   groups,
 );
 

@@ -10,7 +10,7 @@ import { keyCalls } from "../operations/keys.ts";
 import { observationCalls } from "../operations/observation.ts";
 import type { AnyOperation } from "../operations/operation.ts";
 import { queryCalls } from "../operations/queries.ts";
-import { queueCalls } from "../operations/queues.ts";
+import { deliveredState, queueCalls } from "../operations/queues.ts";
 import { txnCalls } from "../operations/transactions.ts";
 
 export interface FrameForm {
@@ -51,6 +51,15 @@ const counters = is.objectOf<api.MutateCounters>({
   spillBytes: is.count,
 });
 
+/** A message as `dequeue` and `subscribe` deliver it. */
+export const framedDelivery = {
+  ...queueCalls.dequeue.answer,
+  state: is.optionalObjectOf(deliveredState),
+  payload: body,
+};
+
+const page = { deliveries: is.listOf(framedDelivery) };
+
 const { acquire, get, mutate } = keyCalls;
 const { changes } = observationCalls;
 
@@ -59,6 +68,10 @@ const differences = new Map<AnyOperation, Difference>([
   [get, { answer: state }],
   [mutate, { answer: { ...mutate.answer, counters } }],
   [attachmentCalls.retrieve, { answer: { attachment: is.objectOf(attachmentInfo), body } }],
+  [queueCalls.dequeue, { answer: page }],
+  [queueCalls.dequeueWithState, { answer: page }],
+  [queueCalls.subscribe, { answer: framedDelivery, streams: true }],
+  [queueCalls.subscribeWithState, { answer: framedDelivery, streams: true }],
   [queueCalls.watch, { streams: true }],
   [changes, { answer: { id: is.text, ...changes.answer }, streams: true }],
 ]);
@@ -68,11 +81,6 @@ const onlyByHttp = new Set<AnyOperation>([
   queryCalls.keys,
   queryCalls.documents,
   queueCalls.deadLetter,
-  queueCalls.enqueue,
-  queueCalls.dequeue,
-  queueCalls.dequeueWithState,
-  queueCalls.subscribe,
-  queueCalls.subscribeWithState,
 ]);
 
 /** The calls that frames carry. */

@@ -12,6 +12,7 @@ import { deliverTo } from "./deliver.ts";
 import { candidateRetryMs, type LiveQueue } from "./live-queue.ts";
 import type { QueueParts } from "./queue-records.ts";
 import { type CheckedDequeue, checkDequeue } from "./requests.ts";
+import type { Obstacle } from "./transitions.ts";
 
 /** Undeliverable candidates one call may try before it pauses to let other calls run. */
 const candidatesPerTurnMax = 64;
@@ -29,28 +30,33 @@ const overtimeMsMax = 2_000;
 const fillMsPerMessage = 5;
 const fillMsMax = 40;
 
+/** Returns a candidate to its place in the queue. */
+const untouched: Obstacle = { kind: "later", untilMs: 0 };
+
 export interface Consumer {
   readonly parts: QueueParts;
   readonly queue: LiveQueue;
   readonly request: CheckedDequeue;
+  /** See `LockdCall.payloadBytesMax`. */
+  readonly payloadBytesMax: number;
 }
 
 /** Runs `use` for a consumer. @throws as checkDequeue, queue_busy, shutdown_draining */
 export async function withConsumer<Answer>(
   parts: QueueParts,
   request: DequeueRequest,
-  { caller }: LockdCall,
+  { caller, payloadBytesMax = Number.POSITIVE_INFINITY }: LockdCall,
   use: (consumer: Consumer) => Promise<Answer>,
 ): Promise<Answer> {
   const checked = checkDequeue(request, parts.options.defaultNamespace, caller);
   await parts.transactions().recovery.messageTraffic();
   parts.refuseWhenDraining();
   return parts.directory.withConsumer(checked.target, (queue) =>
-    use({ parts, queue, request: checked }),
+    use({ parts, queue, request: checked, payloadBytesMax }),
   );
 }
 
-/** At least one delivery. @throws waiting, queue_busy, shutdown_draining */
+/** At least one delivery. @throws waiting, queue_busy, shutdown_draining, use_http */
 export function dequeue(
   parts: QueueParts,
   request: DequeueRequest,
@@ -59,7 +65,10 @@ export function dequeue(
   return withConsumer(parts, request, call, async (consumer) => {
     const { pageSize, withState } = consumer.request;
     const count = withState ? 1 : pageSize;
-    const page = await takeReady(consumer, count);
+    const page = await takeReady(consumer, count, {
+      bytesMax: consumer.payloadBytesMax,
+      whole: true,
+    });
     const signal = call.waitSignal ?? call.signal;
     // After `waitSignal`, ready messages are still returned, but awaited ones are given back.
     const given = page.length === 0 ? signal : call.signal;
@@ -87,7 +96,7 @@ export async function takeFirst(
 
 /**
  * One delivery, or undefined when there is none within the wait time.
- * @throws the reason of an aborted signal, shutdown_draining
+ * @throws the reason of an aborted signal, shutdown_draining, use_http
  */
 export async function take(consumer: Consumer, patience: Patience): Promise<Delivery | undefined> {
   const { parts, queue } = consumer;
@@ -106,9 +115,9 @@ export async function take(consumer: Consumer, patience: Patience): Promise<Deli
     const waitMs = patience.waitMs === undefined ? undefined : Math.max(0, leftMs);
     const candidate = await nextCandidate(consumer, turn, { signal, waitMs });
     if (candidate === undefined) return undefined;
-    if (hasLeft()) {
-      queue.setAside(candidate, { kind: "later", untilMs: 0 });
-      throw signal?.reason;
+    if (hasLeft() || queue.known.payloadBytes(candidate) > consumer.payloadBytesMax) {
+      queue.setAside(candidate, untouched);
+      throw hasLeft() ? signal?.reason : tooLong();
     }
     const delivery = await tried(consumer, candidate);
     if (delivery === "failed") failures += 1;
@@ -121,18 +130,37 @@ export async function take(consumer: Consumer, patience: Patience): Promise<Deli
   return undefined;
 }
 
-/** Delivers up to `count` messages that are known to be ready, concurrently. */
-export async function takeReady(consumer: Consumer, count: number): Promise<Delivery[]> {
+/**
+ * Delivers up to `count` messages that are known to be ready, concurrently. It stops before their
+ * payloads exceed `bytesMax`, or, if the page must be `whole`, delivers none. @throws use_http
+ */
+export async function takeReady(
+  consumer: Consumer,
+  count: number,
+  { bytesMax, whole }: { readonly bytesMax: number; readonly whole?: true },
+): Promise<Delivery[]> {
   const { queue } = consumer;
   if (!queue.isComplete) await queue.load();
   const candidates: string[] = [];
-  while (candidates.length < count) {
+  for (let bytes = 0; candidates.length < count; ) {
     const candidate = queue.next();
     if (candidate === undefined) break;
+    bytes += queue.known.payloadBytes(candidate);
+    if (bytes > bytesMax) {
+      for (const one of whole ? [...candidates, candidate] : [candidate]) {
+        queue.setAside(one, untouched);
+      }
+      if (whole) throw tooLong();
+      break;
+    }
     candidates.push(candidate);
   }
   const results = await Promise.all(candidates.map((candidate) => tried(consumer, candidate)));
   return results.filter((one) => one !== undefined && one !== "failed");
+}
+
+function tooLong(): LockdError {
+  return failure("use_http", "the payloads are too long for a frame");
 }
 
 /** Tops up a page with messages that arrive shortly. A failed wait only ends the top-up. */
@@ -142,13 +170,16 @@ async function fill(
   count: number,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  page.push(...(await takeReady(consumer, count - page.length)));
+  const bytesLeft = (): number =>
+    page.reduce((left, { payloadBytes }) => left - payloadBytes, consumer.payloadBytesMax);
+  page.push(...(await takeReady(consumer, count - page.length, { bytesMax: bytesLeft() })));
   if (consumer.request.waitMs === 0) return;
   const { clock } = consumer.parts.options;
   const until = clock.monotonicMs() + Math.min(fillMsPerMessage * count, fillMsMax);
   while (page.length < count && clock.monotonicMs() < until) {
     const waitMs = until - clock.monotonicMs();
-    const next = await take(consumer, { waitMs, signal }).catch(() => undefined);
+    const topping = { ...consumer, payloadBytesMax: bytesLeft() };
+    const next = await take(topping, { waitMs, signal }).catch(() => undefined);
     if (next === undefined) return;
     page.push(next);
   }

@@ -19,6 +19,8 @@ export class Slots {
   /** When the message expires; 0: never. */
   expires = new Float64Array(firstCapacity);
   priority = new Int8Array(firstCapacity);
+  /** Exact up to 16 MiB. */
+  payloadBytes = new Float32Array(firstCapacity);
   /** One of `place`. */
   at = new Uint8Array(firstCapacity);
   leased = new Uint8Array(firstCapacity);
@@ -150,6 +152,7 @@ export class Slots {
     this.expires = grown(this.expires, new Float64Array(capacity));
     this.held = grown(this.held, new Float64Array(capacity));
     this.priority = grown(this.priority, new Int8Array(capacity));
+    this.payloadBytes = grown(this.payloadBytes, new Float32Array(capacity));
     this.at = grown(this.at, new Uint8Array(capacity));
     this.leased = grown(this.leased, new Uint8Array(capacity));
     this.seen = grown(this.seen, new Uint32Array(capacity));

@@ -105,13 +105,13 @@ class Subscription implements DeliveryStream {
 
   /** Leases the ready messages, or else the next to arrive. False when the stream should end. */
   async #take(): Promise<boolean> {
-    const { parts, request } = this.#consumer;
+    const { parts, request, payloadBytesMax: bytesMax } = this.#consumer;
     const waitMs = request.waitMs === 0 ? 0 : undefined;
     const { signal } = this.#stopped;
     const count = Math.min(request.pageSize - this.#unresolved.size, aheadMax);
     try {
       const page = await parts.directory.withConsumer(request.target, async () => {
-        const ready = count > 1 ? await takeReady(this.#consumer, count) : [];
+        const ready = count > 1 ? await takeReady(this.#consumer, count, { bytesMax }) : [];
         if (ready.length > 0) return ready;
         const one = await take(this.#consumer, { waitMs, signal });
         return one === undefined ? [] : [one];

@@ -77,6 +77,7 @@ export class FrameExchange implements Interruptible {
   cut(reason: ExchangeFault["reason"], cause: Error): void {
     this.outcome.resolve({ kind: "fault", sent: true, reason, cause });
     this.giveUp(new LockdTransportError("truncated", cause.message));
+    this.#stream?.end();
   }
 
   giveUp(reason: unknown): void {

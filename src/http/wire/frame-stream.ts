@@ -48,9 +48,13 @@ export class FrameStream implements AsyncIterable<Item> {
     this.fail(undefined);
   }
 
-  /** Once the server has ended the stream or the connection is lost: what nobody has read. */
-  async unread(): Promise<readonly Item[]> {
-    await this.#ended.promise;
+  /** Resolves once the server has ended the stream or the connection is lost. */
+  get ended(): Promise<void> {
+    return this.#ended.promise;
+  }
+
+  /** Takes what has arrived and nobody has read. */
+  unread(): readonly Item[] {
     return this.#items.splice(0);
   }
 

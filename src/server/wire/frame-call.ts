@@ -6,7 +6,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, writeMembers } from "../../api/operations/fields.ts";
 import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
-import { type FrameContext, windowDefault } from "../../api/wire/protocol.ts";
+import { type FrameContext, frameBodyBytesMax, windowDefault } from "../../api/wire/protocol.ts";
 import { errorAnswer } from "../error-answer.ts";
 import { ClientGone } from "../exchange.ts";
 import type { ObservedRequest } from "../observe/request-observer.ts";
@@ -31,6 +31,7 @@ export class FrameCall implements LockdCall {
   readonly correlationId: string;
   readonly caller: Caller | undefined;
   readonly timeoutMs = undefined;
+  readonly payloadBytesMax = frameBodyBytesMax;
   readonly #parts: CallParts;
   #abort: AbortController | undefined;
   #isCancelled = false;

@@ -10,6 +10,7 @@ import { queueCalls } from "../../api/operations/queues.ts";
 import { type FrameForm, framedCalls, frameFormOf } from "../../api/wire/frame-forms.ts";
 import { frameBodyBytesMax } from "../../api/wire/protocol.ts";
 import type { FrameCall } from "./frame-call.ts";
+import { dequeue, subscribe } from "./frame-deliveries.ts";
 
 /** Resolves with the result, or with the items of a stream. */
 type Run<Request> = (lockd: ServedLockd, request: Request, call: FrameCall) => Promise<unknown>;
@@ -54,6 +55,17 @@ const byHand = new Map([
     const { attachment, body } = await attachments.retrieve(request, call);
     return { attachment, body: await shortBody(body, attachment.size) };
   }),
+  by(queueCalls.enqueue, ({ queues }, request, call) =>
+    queues.enqueue(request, request.body, call),
+  ),
+  by(queueCalls.dequeue, ({ queues }, request, call) => dequeue(queues, request, call)),
+  by(queueCalls.dequeueWithState, ({ queues }, request, call) =>
+    dequeue(queues, { ...request, withState: true }, call),
+  ),
+  by(queueCalls.subscribe, ({ queues }, request, call) => subscribe(queues, request, call)),
+  by(queueCalls.subscribeWithState, ({ queues }, request, call) =>
+    subscribe(queues, { ...request, withState: true }, call),
+  ),
   by(queueCalls.nack, async ({ queues }, request, call) => {
     // The subscription that the client has just closed must not lease the message again.
     await setImmediate();

@@ -25,7 +25,7 @@ let lockd: HttpLockd;
 
 beforeAll(async () => {
   server = await startScriptedQueues();
-  lockd = new HttpLockd({ endpoints: server.url, closeTimeoutMs: 200 });
+  lockd = new HttpLockd({ endpoints: server.url, closeTimeoutMs: 200, wire: "never" });
 });
 afterAll(async () => {
   await lockd.close();
