@@ -79,7 +79,10 @@ export interface ChangeExtras {
   readonly object?: string | undefined;
   /** Further writes for the same plan as the next record. */
   readonly also?: (view: View, next: KeyRecord) => readonly Write[];
-  /** Writes that follow in the same plan, and see what it has written so far. */
+  /**
+   * Writes that follow in the same plan, and see what it has written so far. Left out if the key's
+   * lease has ended, or if they do not fit.
+   */
   readonly sequel?: ((plan: View) => readonly Write[]) | undefined;
   /** "never" skips the in-doubt check. Only the simulator sets it, to seed a bug. */
   readonly asks?: "never" | undefined;

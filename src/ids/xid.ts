@@ -20,18 +20,14 @@ export interface XidSourceOptions {
  * @example encodeXid(Buffer.from("4d88e15b60f486e428412dc9", "hex")) // "9m4e2mr0ui3e8a215n4g"
  */
 export function encodeXid(bytes: Uint8Array): string {
-  let text = "";
-  let bits = 0;
-  let value = 0;
-  for (let at = 0; at < 12; at += 1) {
-    value = ((value << 8) | (bytes[at] ?? 0)) & 0xffff;
-    bits += 8;
-    while (bits >= 5) {
-      bits -= 5;
-      text += alphabet[(value >> bits) & 31];
-    }
+  // Not appended letter by letter: that makes a chain of pieces, which every use has to walk.
+  const codes = new Array<number>(20);
+  for (let letter = 0; letter < codes.length; letter += 1) {
+    const bit = letter * 5;
+    const pair = ((bytes[bit >> 3] ?? 0) << 8) | (bytes[(bit >> 3) + 1] ?? 0);
+    codes[letter] = alphabet.charCodeAt((pair >> (11 - (bit & 7))) & 31);
   }
-  return text + alphabet[(value << (5 - bits)) & 31];
+  return String.fromCharCode(...codes);
 }
 
 /** Mints xids that never repeat and always rise, whatever the clock does. */

@@ -27,7 +27,10 @@ export async function acquireLease(
   call: LockdCall,
 ): Promise<AcquireResult> {
   const request = checked(parts, raw, call);
-  const { lease, record, isReplay } = await granted(parts, request, call);
+  const hasLine = parts.room().waiting(request.name) > 0;
+  const seen = await (hasLine ? behindOthers(parts, request) : attempt(parts, request));
+  const { lease, record, isReplay } =
+    seen.kind === "granted" ? seen : await wait(parts, request, call, seen);
   if (request.explicit) await parts.transactions().join(lease, request.name);
   return {
     namespace: request.namespace,
@@ -45,21 +48,15 @@ export async function acquireLease(
   };
 }
 
-async function granted(
-  parts: EngineParts,
-  request: CheckedAcquire,
-  call: LockdCall,
-): Promise<Granted> {
+/** What a request gets without waiting, if others wait for its key already. */
+async function behindOthers(parts: EngineParts, request: CheckedAcquire): Promise<Granted | Held> {
   const room = parts.room();
   const replayed = await replay(parts, request);
   if (replayed !== undefined) return replayed;
   // Waiters are never overtaken, except by create-only requests, which do not wait.
   const mayTry = request.ifNotExists || room.waiting(request.name) === 0;
   const held = mayTry ? undefined : room.lastHeld(request.name);
-  const seen = held ?? (await attempt(parts, request));
-  if (seen.kind === "granted") return seen;
-  if (request.waitSeconds === 0) throw waitingError(parts.options, request, seen);
-  return wait(parts, request, call, seen);
+  return held ?? attempt(parts, request);
 }
 
 function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall) {
@@ -102,10 +99,10 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
  * because the request then may not try the key itself. @throws idempotency_conflict
  */
 async function replay(
-  { room, shell }: EngineParts,
+  { shell }: EngineParts,
   request: CheckedAcquire,
 ): Promise<Granted | undefined> {
-  if (request.binding === undefined || room().waiting(request.name) === 0) return undefined;
+  if (request.binding === undefined) return undefined;
   const record = await shell.read(request.name);
   if (record === undefined) return undefined;
   const earlier = earlierAttempt(record, request.binding, shell.nowUnix());
@@ -129,14 +126,11 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
   const { name, txnId, explicit, ttlSeconds } = request;
   for (let count = 0; count < grantRetriesMax; count += 1) {
     const leaseId = options.random.xid();
-    const terms = {
-      ...request,
-      leaseId,
-      tokenFloor: tokenFloor.known ?? (await tokenFloor.read()),
-    };
+    const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await shell
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
-        const asked = { ...terms, expiresAtUnix: leaseEndUnix(view.nowMs, ttlSeconds) };
+        const expiresAtUnix = leaseEndUnix(view.nowMs, ttlSeconds);
+        const asked = { ...request, leaseId, tokenFloor: floor, expiresAtUnix };
         const granted = grantLease(record, asked, nowUnix);
         if (granted.kind !== "write" || !explicit) return granted;
         const { openness, shared } = transactions().joining.openness(
@@ -168,6 +162,7 @@ async function wait(
   seen: Held,
 ): Promise<Granted> {
   const { options } = parts;
+  if (request.waitSeconds === 0) throw waitingError(options, request, seen);
   const room = parts.room();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();

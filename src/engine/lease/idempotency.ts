@@ -2,7 +2,7 @@
  * Idempotent acquire: a repeated request gets the lease its first attempt was granted, so that a
  * lost answer costs nothing. Only hashes are stored.
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/lockd.ts";
 import type { Caller } from "../../api/operations/operation.ts";
@@ -83,5 +83,5 @@ export function earlierAttempt(
 }
 
 function hashOf(parts: readonly (string | number | boolean)[]): string {
-  return createHash("sha256").update(JSON.stringify(parts)).digest("hex");
+  return hash("sha256", JSON.stringify(parts));
 }

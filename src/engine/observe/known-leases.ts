@@ -2,6 +2,7 @@
  * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
  * after loading those held before it started; on a shared store each visit scans the records.
  */
+import { BusyMap } from "../../bytes/busy-map.ts";
 import type { EngineOptions } from "../options.ts";
 import { pause, within } from "../ports/clock.ts";
 import { type KeyRecord, type Lease, recordPrefix } from "../record/key-record.ts";
@@ -38,7 +39,7 @@ export class KnownLeases {
    * By record name, unordered: leases change far more often than they are listed. May include
    * leases that have expired.
    */
-  readonly #held = new Map<string, HeldKey>();
+  readonly #held = new BusyMap<string, HeldKey>();
   #loading: Promise<void> | undefined;
   /** True once loading has finished: a lease that is not in the map has ended. */
   isComplete = false;
@@ -88,7 +89,7 @@ export class KnownLeases {
   async takeExpired(nowUnix: number): Promise<readonly HeldKey[]> {
     const expired: HeldKey[] = [];
     await this.#forEach((key) => {
-      if (key.expiresAtUnix > nowUnix) return;
+      if (key.expiresAtUnix > nowUnix || this.#held.get(key.name) !== key) return;
       this.#held.delete(key.name);
       expired.push(key);
     });

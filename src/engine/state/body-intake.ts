@@ -17,6 +17,8 @@ import { callStore } from "../store-failure.ts";
 /** Bytes. States up to this size live inside the key record: one record write, no second object. */
 const inlineStateBytesMax = 8 * 1024;
 
+type SmallBody = Uint8Array & { readonly __brand: "small" };
+
 interface IntakeTerms {
   /** Of the raw bytes; undefined = not asked. */
   readonly expectedBytes?: number | undefined;
@@ -36,9 +38,7 @@ export async function takeIn(
   body: BodyIn,
   terms: IntakeTerms,
 ): Promise<StoredState> {
-  if (body instanceof Uint8Array && body.length <= inlineStateBytesMax) {
-    return takeInSmall(body, jsonBytesMax, terms);
-  }
+  if (isSmall(body)) return takeInSmall(body, jsonBytesMax, terms);
   const state = { etag: "", size: 0 };
   const source = body instanceof Uint8Array ? oneChunk(body) : body;
   const chunks = compacted(source, jsonBytesMax, terms, state);
@@ -66,7 +66,12 @@ export async function* oneChunk(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes;
 }
 
-function takeInSmall(raw: Uint8Array, bytesMax: number, terms: IntakeTerms): StoredState {
+export function isSmall(body: BodyIn): body is SmallBody {
+  return body instanceof Uint8Array && body.length <= inlineStateBytesMax;
+}
+
+/** As {@link takeIn}, without a wait. */
+export function takeInSmall(raw: SmallBody, bytesMax: number, terms: IntakeTerms): StoredState {
   if (raw.length > bytesMax) throw tooLarge(bytesMax, terms);
   const compact = terms.isChanged === true ? raw : ofJson(() => compactJson(raw, jsonDepthMax));
   checkExpected(terms, raw.length, () => hashOnce("sha256", raw));

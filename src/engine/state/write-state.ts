@@ -21,11 +21,10 @@ import {
   txnError,
 } from "../lease/lease-rules.ts";
 import { type KeyRecord, recordName, type StoredState } from "../record/key-record.ts";
-import { PlanTooLarge } from "../records/decision.ts";
 import { type CheckedMutate, checkMutate, checkUpdate } from "../requests/checked.ts";
 import { callStore } from "../store-failure.ts";
 import { type ChangeExtras, type Decision, keep, refuse, type Transition } from "../transition.ts";
-import { takeIn } from "./body-intake.ts";
+import { isSmall, takeIn, takeInSmall } from "./body-intake.ts";
 import { type StageStateRequest, type StateStaged, stageState } from "./stage.ts";
 
 /** Attempts at a mutation whose state keeps changing while it is computed. */
@@ -55,9 +54,9 @@ export class StateWriter {
   ): Promise<api.UpdateResult> {
     const { options } = this.#parts;
     const checked = checkUpdate(request, options.defaultNamespace);
-    // Only a stream can block, and reading `call.signal` may allocate one.
-    const signal = body instanceof Uint8Array ? undefined : call.signal;
-    const state = await takeIn(options, checked.claim, body, { ...checked, signal });
+    const state = isSmall(body)
+      ? takeInSmall(body, options.jsonBytesMax, checked)
+      : await takeIn(options, checked.claim, body, { ...checked, signal: signalFor(body, call) });
     const stage = { ...checked, state };
     const staged = await this.#stage(stage, (record, nowUnix) =>
       stageState(record, stage, nowUnix),
@@ -124,19 +123,11 @@ export class StateWriter {
   ): Promise<StateStaged> {
     const { transactions } = this.#parts;
     const object = objectOf(state);
-    const written = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> => {
-      const change = transactions().joining.transact(claim, decide, { object, sequel });
-      if (sequel === undefined) return change;
-      return change.catch((error: unknown) => {
-        if (!(error instanceof PlanTooLarge)) throw error;
-        return written();
-      });
-    };
     const staged = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> =>
       recording(
         this.#parts,
         object,
-        () => written(sequel),
+        () => transactions().joining.transact(claim, decide, { object, sequel }),
         ({ usesBytes }) => usesBytes,
       );
     return release ? transactions().stageLast(claim, staged) : staged();
@@ -202,6 +193,11 @@ export class StateWriter {
       return keep(holderView(record));
     });
   }
+}
+
+/** Only a stream can block, and reading `call.signal` may allocate one. */
+function signalFor(body: api.BodyIn, call: api.LockdCall): AbortSignal | undefined {
+  return body instanceof Uint8Array ? undefined : call.signal;
 }
 
 /** Reads the next chunk while the one before is changed and written. */

@@ -30,18 +30,10 @@ export function storeWith(inner: Store, calls: Partial<Store>): Store {
  */
 export function keptOpen(inner: Store): Store {
   let isClosed = false;
-  const refuseWhenClosed = (): void => {
-    if (isClosed) throw new StoreFailure("closed", `${inner.label} was closed`);
-  };
+  const refused = () => Promise.reject(new StoreFailure("closed", `${inner.label} was closed`));
   return storeWith(inner, {
-    async apply(plan) {
-      refuseWhenClosed();
-      return inner.apply(plan);
-    },
-    async putStream(...given) {
-      refuseWhenClosed();
-      return inner.putStream(...given);
-    },
+    apply: (plan) => (isClosed ? refused() : inner.apply(plan)),
+    putStream: (...given) => (isClosed ? refused() : inner.putStream(...given)),
     /** Waits for earlier writes by applying a no-op plan: plans are applied in order. */
     async close() {
       if (isClosed) return;

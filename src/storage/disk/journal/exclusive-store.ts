@@ -44,9 +44,11 @@ class ExclusiveStore extends DiskStore {
     this.#stored = new JournaledRows(parts.rows, writer.overlay, this.label);
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
-    this.refuseWhenClosed();
-    return this.#writer.apply(plan);
+  apply(plan: Plan): Promise<ApplyResult> {
+    return new Promise((resolve, reject) => {
+      this.refuseWhenClosed();
+      this.#writer.apply(plan, { resolve, reject });
+    });
   }
 
   /** SQLite always holds a prefix of the journal in whole frames, so any moment is consistent. */

@@ -7,6 +7,7 @@
  */
 import assert from "node:assert";
 import { randomBytes } from "node:crypto";
+import { BusyMap } from "../../../bytes/busy-map.ts";
 import {
   type ApplyResult,
   type Plan,
@@ -52,13 +53,16 @@ export interface JournalParts {
   readonly segmentBytes?: number;
 }
 
-interface QueuedPlan {
+interface Waiter<Result> {
+  resolve(result: Result): void;
+  reject(error: unknown): void;
+}
+
+interface QueuedPlan extends Waiter<ApplyResult> {
   /** Empty for a conflict that only waits until the writes it conflicts with are durable. */
   readonly entries: readonly JournalEntry[];
   readonly bytes: number;
   readonly result: ApplyResult;
-  resolve(result: ApplyResult): void;
-  reject(error: unknown): void;
 }
 
 export class JournalWriter {
@@ -68,7 +72,7 @@ export class JournalWriter {
   readonly #rows: SqliteRows;
   readonly #encoder = new FrameEncoder();
   /** The newest entry of each name that has a queued or running write. */
-  readonly #pending = new Map<string, JournalEntry>();
+  #pending = new BusyMap<string, JournalEntry>();
   readonly #sealed: SealedSegments;
   #segment: SegmentFile;
   #segmentNames = new Set<string>();
@@ -80,7 +84,7 @@ export class JournalWriter {
   #seq: number;
   #failed: StoreFailure | undefined;
   /** Callers waiting for the current segment to be sealed. */
-  #sealing: { resolve(): void; reject(error: unknown): void }[] = [];
+  #sealing: Waiter<void>[] = [];
 
   private constructor(parts: JournalParts, place: JournalPlace, segment: SegmentFile) {
     this.#place = place;
@@ -104,22 +108,32 @@ export class JournalWriter {
     return new JournalWriter(parts, place, first);
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
+  /** @throws StoreFailure if the plan is refused at once; otherwise the waiter is told */
+  apply(plan: Plan, { resolve, reject }: Waiter<ApplyResult>): void {
     const failed = this.#failed ?? this.#sealed.failed;
     if (failed !== undefined) throw failed;
     // A frame without entries would seal the segment, and there is nothing to make durable.
-    if (plan.length === 0) return { kind: "applied", tags: [] };
+    if (plan.length === 0) {
+      resolve({ kind: "applied", tags: [] });
+      return;
+    }
     const bytes = bytesOfPlan(plan);
     assert(bytes <= frameBytesLimit(this.#place), "a plan fits into a segment");
     if (this.#queuedBytes + bytes > queuedBytesMax) {
       throw new StoreFailure("unavailable", `${this.#place.directory}: too many waiting writes`);
     }
     const step = firstFailingStep(plan, (name) => this.#tagOf(name));
-    if (step === -1) return this.#enqueue(this.#entriesOf(plan), bytes);
-    const decided = plan.slice(0, step + 1).every(({ name }) => !this.#pending.has(name));
-    const conflict = { kind: "conflict", step } as const;
+    if (step === -1) {
+      const entries = this.#entriesOf(plan);
+      const result = { kind: "applied", tags: entries.map(tagAfter) } as const;
+      this.#enqueue({ entries, bytes, result, resolve, reject });
+      return;
+    }
+    const decided = plan.slice(0, step + 1).every(({ name }) => !this.#pending.get(name));
+    const result = { kind: "conflict", step } as const;
     // A conflict with a pending write is reported only once that write is durable: it may fail.
-    return decided ? conflict : this.#enqueue([], 0, conflict);
+    if (decided) resolve(result);
+    else this.#enqueue({ entries: [], bytes: 0, result, resolve, reject });
   }
 
   /** Resolves when SQLite has all writes durable so far. @throws StoreFailure if moving is stuck */
@@ -162,16 +176,10 @@ export class JournalWriter {
     });
   }
 
-  #enqueue(
-    entries: readonly JournalEntry[],
-    bytes: number,
-    result: ApplyResult = { kind: "applied", tags: entries.map(tagAfter) },
-  ): Promise<ApplyResult> {
-    this.#queuedBytes += bytes;
-    return new Promise((resolve, reject) => {
-      this.#queue.push({ entries, bytes, result, resolve, reject });
-      this.#writing ??= this.#writeAll();
-    });
+  #enqueue(plan: QueuedPlan): void {
+    this.#queuedBytes += plan.bytes;
+    this.#queue.push(plan);
+    this.#writing ??= this.#writeAll();
   }
 
   /** The tag a name will have once all queued plans are durable; undefined = absent. */
@@ -219,7 +227,8 @@ export class JournalWriter {
   }
 
   async #writeFrame(batch: readonly QueuedPlan[]): Promise<void> {
-    const entries = batch.flatMap((plan) => plan.entries);
+    const entries: JournalEntry[] = [];
+    for (const plan of batch) entries.push(...plan.entries);
     let wrote = false;
     try {
       if (entries.length > 0) {
@@ -267,7 +276,7 @@ export class JournalWriter {
     const later = this.#queue;
     this.#queue = [];
     this.#queuedBytes = 0;
-    this.#pending.clear();
+    this.#pending = new BusyMap();
     for (const plan of batch) {
       // A plan without entries wrote nothing, whatever became of the others.
       if (wrote && !certain && plan.entries.length > 0) {

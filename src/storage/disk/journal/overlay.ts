@@ -8,7 +8,7 @@ import type { JournalEntry } from "../../frames/entry-frame.ts";
  */
 export class Overlay {
   readonly #entries = new Map<string, JournalEntry>();
-  /** The entries under `changesPrefix`, oldest first. */
+  /** The entries under `changesPrefix`. */
   readonly #tracked = new Map<string, JournalEntry>();
   #lastSeq: number;
 
@@ -30,9 +30,7 @@ export class Overlay {
   add(entry: JournalEntry): void {
     this.#lastSeq = entry.seq;
     this.#entries.set(entry.name, entry);
-    if (!entry.name.startsWith(changesPrefix)) return;
-    this.#tracked.delete(entry.name);
-    this.#tracked.set(entry.name, entry);
+    if (entry.name.startsWith(changesPrefix)) this.#tracked.set(entry.name, entry);
   }
 
   /** Forgets what SQLite has now: the writes of these names up to a sequence. */
@@ -44,8 +42,11 @@ export class Overlay {
     }
   }
 
-  *changesAfter(seq: number): Generator<JournalEntry> {
-    for (const entry of this.#tracked.values()) if (entry.seq > seq) yield entry;
+  /** Oldest first. Sorted here, since keeping them in order would slow every write. */
+  changesAfter(seq: number): readonly JournalEntry[] {
+    const changes: JournalEntry[] = [];
+    for (const entry of this.#tracked.values()) if (entry.seq > seq) changes.push(entry);
+    return changes.sort((one, other) => one.seq - other.seq);
   }
 
   /**
