@@ -1,0 +1,58 @@
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { onTestFinished } from "vitest";
+
+/** What a proxy does with an upgrade. */
+type Upgrading = "passes" | "refuses" | "swallows";
+
+/** A proxy before a plain server that shows, and can disturb, the way that calls take. */
+export class Front {
+  url = "";
+  upgrading: Upgrading = "passes";
+  upgrades = 0;
+  /** The paths of the HTTP requests that have passed. */
+  readonly paths: string[] = [];
+  readonly #wires: (readonly [client: Socket, server: Socket])[] = [];
+
+  static async before(target: string): Promise<Front> {
+    const front = new Front();
+    const sockets: Socket[] = [];
+    const listener = createServer((client) => {
+      const server = connect(Number(new URL(target).port), "127.0.0.1");
+      sockets.push(client, server);
+      front.#join(client, server);
+    }).listen(0, "127.0.0.1");
+    await once(listener, "listening");
+    onTestFinished(() => {
+      listener.close();
+      for (const socket of sockets) socket.destroy();
+    });
+    front.url = `http://127.0.0.1:${(listener.address() as AddressInfo).port}`;
+    return front;
+  }
+
+  /** From now on the client gets nothing over its wires; the server still hears it. */
+  mute(): void {
+    for (const [client, server] of this.#wires) server.unpipe(client).resume();
+  }
+
+  cut(): void {
+    for (const [client] of this.#wires) client.destroy();
+  }
+
+  #join(client: Socket, server: Socket): void {
+    client.on("error", () => {}).on("close", () => server.destroy());
+    server.on("error", () => {}).on("close", () => client.end());
+    server.pipe(client);
+    client.on("data", (chunk: Buffer) => {
+      const path = /^[A-Z]+ (\/[^ ?]*)\S* HTTP/.exec(chunk.toString("latin1", 0, 500))?.[1];
+      const isUpgrade = path === "/v1/wire";
+      if (isUpgrade) {
+        this.upgrades += 1;
+        this.#wires.push([client, server]);
+      } else if (path !== undefined) this.paths.push(path);
+      if (!isUpgrade || this.upgrading === "passes") server.write(chunk);
+      else if (this.upgrading === "refuses") client.end("HTTP/1.1 400 Bad Request\r\n\r\n");
+    });
+  }
+}
