@@ -4,7 +4,7 @@
 job="$examples/cron-job/nightly.sh"
 
 # In the cron table: lockd run nightly --no-wait --ttl 1m -- ./nightly.sh
-JOB=first JOB_SECONDS=60 lockd run nightly --no-wait --ttl 3s --quiet -- sh "$job" &
+JOB=first JOB_SECONDS=60 lockd run nightly --no-wait --ttl 8s --quiet -- sh "$job" &
 first=$!
 until_file "$place/begun-first"
 

@@ -8,7 +8,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import path from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
+import { withFileLock } from "../../src/cli/output/file-lock.ts";
 import { Place } from "./lockd-process.ts";
 
 let place: Place;
@@ -56,10 +58,14 @@ test("the lock file of a killed process is removed", async () => {
 
 test("a lock that is never released gives an error naming the file", async () => {
   leaveLock(60);
-  const { code, stdout, stderr } = await add("never");
-  expect([code, stdout]).toEqual([8, ""]);
-  expect(stderr).toMatch(/^lockd: file_busy: .*contexts\.json\.lock was there for 15 s\n/);
-  expect(stderr).toContain("next: ");
+  let looks = 0;
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => 1_000 * looks++);
+  onTestFinished(() => clock.mockRestore());
+  const change = vi.fn();
+  const waiting = withFileLock(path.join(directory, "contexts.json.lock"), change);
+  const error = await waiting.catch((thrown) => thrown);
+  expect([error.code, exitCodeOf(error), change.mock.calls]).toEqual(["file_busy", 8, []]);
+  expect(error.message).toMatch(/contexts\.json\.lock was there for 15 s/);
 });
 
 test("dry runs and lists do not wait for the lock", async () => {

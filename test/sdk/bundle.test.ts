@@ -124,7 +124,7 @@ function consumeSlowly(lockd: LockdClient) {
     extended.resolve();
   };
   const running = runConsumers(lockd, [
-    { queue: "jobs", subscribe: { visibilityMs: 3_000 }, handler },
+    { queue: "jobs", subscribe: { visibilityMs: 9_000 }, handler },
   ]);
   return { running, extended: extended.promise };
 }

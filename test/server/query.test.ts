@@ -1,6 +1,5 @@
 /** Queries as bytes on the wire. */
-import { setTimeout as sleep } from "node:timers/promises";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Engine } from "../../src/engine/engine.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
@@ -326,8 +325,11 @@ describe("documents", () => {
 
   test("an endless query is aborted after its client half-closes", async () => {
     const scan = store.scan;
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+    onTestFinished(() => void vi.useRealTimers());
     store.scan = async (prefix, options) => {
-      await sleep(50);
+      await new Promise(setImmediate);
+      vi.advanceTimersByTime(1_000);
       return { ...(await scan.call(store, prefix, { ...options, after: prefix })), more: true };
     };
     const connection = new RawConnection(url);

@@ -44,6 +44,13 @@ async function compared(name: string, terminal: Terminal, ...texts: string[]): P
   await until(() => expect(terminal.screen()).toBe(kept(name)));
 }
 
+/** The first screen, once all of it is drawn. */
+async function overview(terminal: Terminal): Promise<string> {
+  const whole = kept("overview-80x24");
+  await until(() => expect(terminal.screen()).toBe(whole));
+  return whole;
+}
+
 describe("in a terminal", () => {
   test.each([
     ["overview", "1", "fullest queues"],
@@ -116,7 +123,7 @@ describe("in a terminal", () => {
 
   test("a window that changes its size, down to too small and back", async () => {
     const terminal = started("ordinary");
-    const before = await terminal.shows("worker-1");
+    const before = await overview(terminal);
     terminal.resize({ columns: 40, rows: 9 });
     await terminal.shows("lockd needs 40x10, this is 40x9");
     terminal.resize({ columns: 40, rows: 10 });
@@ -138,7 +145,7 @@ describe("in a terminal", () => {
 
   test("Ctrl-L and resuming after a stop both clear foreign output", async () => {
     const terminal = started("ordinary");
-    const before = await terminal.shows("worker-1");
+    const before = await overview(terminal);
     const foreign = "\r\nreboot in five minutes\r\n";
     writeFileSync(terminal.flag("pane_tty"), foreign);
     await terminal.shows("reboot in");
@@ -156,7 +163,7 @@ describe("in a terminal", () => {
     open.push(terminal);
     terminal.type(program.command("ordinary"));
     terminal.press("Enter");
-    const before = await terminal.shows("worker-1", "live");
+    const before = await overview(terminal);
     for (const round of ["first", "second"]) {
       terminal.press("C-z");
       await terminal.shows("Stopped");

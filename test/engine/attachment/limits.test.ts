@@ -15,6 +15,14 @@ test("a key holds a thousand attachments and no more, in a record that stays sma
     engine.attachments.attach({ ...lease, name }, body);
   for (let at = 0; at < attachmentsPerKeyMax; at += 1) await put(`file-${at}.bin`);
   const refused = { code: "too_many_attachments", status: 400 };
+  let isRead = false;
+  async function* unread(): AsyncGenerator<Uint8Array> {
+    isRead = true;
+    yield Buffer.from("x");
+  }
+  const tooMany = engine.attachments.attach({ ...lease, name: "one more" }, unread());
+  await expect(tooMany).rejects.toMatchObject(refused);
+  expect(isRead, "refused before the first byte is read").toBe(false);
   await expect(put("one more")).rejects.toMatchObject(refused);
   await expect(put("file-7.bin", Buffer.from("again"))).resolves.toMatchObject({ noop: false });
   await engine.release(lease);
@@ -30,23 +38,6 @@ test("a key holds a thousand attachments and no more, in a record that stays sma
   const record = store.objects.get("k/default/k")?.bytes.length ?? 0;
   expect(record).toBeLessThan(256 * 1024);
   expect(record).toBeGreaterThan(0);
-});
-
-test("too many attachments are refused before the first byte is read", async () => {
-  const { engine } = testEngine();
-  const lease = await engine.acquire(noWait);
-  for (let at = 0; at < attachmentsPerKeyMax; at += 1) {
-    await engine.attachments.attach({ ...lease, name: `${at}` }, new Uint8Array(0));
-  }
-  let read = false;
-  async function* body(): AsyncGenerator<Uint8Array> {
-    read = true;
-    yield Buffer.from("x");
-  }
-  await expect(engine.attachments.attach({ ...lease, name: "more" }, body())).rejects.toMatchObject(
-    { code: "too_many_attachments" },
-  );
-  expect(read).toBe(false);
 });
 
 test("the sweeper deletes unreferenced payloads, and only those", async () => {
