@@ -8,8 +8,6 @@ export interface Figures {
   /** CPU of one cycle, all threads. */
   readonly serverMicros?: number;
   readonly loadMicros?: number;
-  /** Of one cycle of the library; 0 when all of it travels on the WebSocket. */
-  readonly httpRequests?: number;
 }
 
 /** By contender. Those that are not installed or not wanted are absent. */
@@ -65,7 +63,6 @@ export function figureLines(row: Row, rounds: readonly Round[]): string[][] {
     value: row.unit,
     serverMicros: "server µs a cycle",
     loadMicros: "load µs a cycle",
-    httpRequests: "HTTP requests a cycle",
   };
   const names = Object.keys(rounds[0] ?? {});
   const cell = (name: string, column: keyof Figures): string =>

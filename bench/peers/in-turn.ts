@@ -16,11 +16,12 @@ export function rateOf(cycle: CycleName): Contender[1] {
   return async (server, { connections, seconds, warmUpSeconds }) => {
     const result = await loadApart(server, { cycle, connections, seconds, warmUpSeconds });
     assert(result.cyclesPerSecond > 0, `${cycle} finished no cycle`);
+    const isOverHttp = result.httpRequests > 0.01;
+    assert.equal(isOverHttp, cycle === "libraryOverHttp", `${cycle} took the other wire`);
     return {
       value: result.cyclesPerSecond,
       serverMicros: result.cpuMicros,
       loadMicros: result.loadCpuMicros,
-      ...(cycle.startsWith("library") && { httpRequests: result.httpRequests }),
     };
   };
 }
@@ -49,7 +50,10 @@ export function inTurn(contenders: Readonly<Record<string, Contender>>): Row["me
       const round: Record<string, Figures> = {};
       for (const [name, [service, load]] of wanted) {
         const server = servers.get(service);
-        if (server !== undefined) round[name] = await load(server, settings);
+        // Once the servers are warm, only the library has much code to compile.
+        const isCold = rounds.length === 0 || name.startsWith("library");
+        const warmUpSeconds = settings.warmUpSeconds / (isCold ? 1 : 4);
+        if (server !== undefined) round[name] = await load(server, { ...settings, warmUpSeconds });
       }
       rounds.push(round);
     }

@@ -1,6 +1,6 @@
 /** What programs do with the library as it is built, through its public exports only. */
 import assert from "node:assert/strict";
-import type { ClientOptions, LockdClient } from "lockd";
+import type { LockdClient } from "lockd";
 import { pad } from "../support/cycles.ts";
 import type { Workload } from "../support/load.ts";
 
@@ -14,21 +14,25 @@ function fail(...said: readonly unknown[]): void {
 }
 
 /** Imported when used, so that the loads of the yardsticks do not carry the library. */
-async function clientOf(url: string, options?: Partial<ClientOptions>): Promise<LockdClient> {
+async function clientOf(url: string, wire?: "never"): Promise<LockdClient> {
   const { createClient } = await import("lockd");
-  return createClient({ ...options, endpoints: url, logger: { debug() {}, warn: fail } });
+  return createClient({
+    endpoints: url,
+    logger: { debug() {}, warn: fail },
+    ...(wire && { wire }),
+  });
 }
 
 /** Counts up a key under its lease. Each round reads what the one before has committed. */
 function counting(how: {
   readonly clients: "one" | "each";
   readonly save: "saveAndRelease" | "save";
-  readonly options?: Partial<ClientOptions>;
+  readonly wire?: "never";
 }): Workload {
   return async (url, lanes) => {
-    const shared = how.clients === "one" ? await clientOf(url, how.options) : undefined;
+    const shared = how.clients === "one" ? await clientOf(url, how.wire) : undefined;
     const clients = await Promise.all(
-      Array.from({ length: lanes }, () => shared ?? clientOf(url, how.options)),
+      Array.from({ length: lanes }, () => shared ?? clientOf(url, how.wire)),
     );
     return {
       cycles: clients.map((client, lane) => {
@@ -52,50 +56,49 @@ function counting(how: {
  * As many producers as workers, on one client. A producer goes on when the ack of its message is
  * confirmed, so that no more is in flight than with a peer's connections.
  */
-function queueing(options?: Partial<ClientOptions>): Workload {
-  return async (url, lanes) => {
-    const { startConsumers } = await import("lockd");
-    const client = await clientOf(url, options);
-    const queue = `bench-${process.pid}`;
-    const unacked = new Map<number, () => void>();
-    const group = startConsumers(client, [
-      {
-        queue,
-        workers: lanes,
-        onError: ({ error }) => fail(String(error)),
-        handler: async ({ message }) => {
-          const { n } = await message.payload.json<Counter>();
-          const acked = unacked.get(n);
-          assert(acked !== undefined && unacked.delete(n), "a message came twice");
-          await message.ack();
-          acked();
-        },
+const libraryQueue: Workload = async (url, lanes) => {
+  const { startConsumers } = await import("lockd");
+  const client = await clientOf(url);
+  const queue = `bench-${process.pid}`;
+  const unacked = new Map<number, () => void>();
+  const group = startConsumers(client, [
+    {
+      queue,
+      workers: lanes,
+      onError: ({ error }) => fail(String(error)),
+      handler: async ({ message }) => {
+        const { n } = await message.payload.json<Counter>();
+        const acked = unacked.get(n);
+        assert(acked !== undefined && unacked.delete(n), "a message came twice");
+        await message.ack();
+        acked();
       },
-    ]);
-    group.done.catch((error: unknown) => fail(String(error)));
-    let sent = 0;
-    const cycle = async (): Promise<void> => {
-      sent += 1;
-      const acked = new Promise<void>((resolve) => unacked.set(sent, resolve));
-      await client.enqueue(queue, JSON.stringify({ n: sent, pad }));
-      await acked;
-    };
-    return {
-      cycles: Array.from({ length: lanes }, () => cycle),
-      finish: async () => {
-        await group.stop();
-        for await (const left of client.queues.list()) {
-          assert.equal(left.ready + left.inFlight + left.delayed + left.dead, 0, "messages left");
-        }
-        await client.close();
-      },
-    };
+    },
+  ]);
+  group.done.catch((error: unknown) => fail(String(error)));
+  let sent = 0;
+  const cycle = async (): Promise<void> => {
+    sent += 1;
+    const acked = new Promise<void>((resolve) => unacked.set(sent, resolve));
+    await client.enqueue(queue, JSON.stringify({ n: sent, pad }));
+    await acked;
   };
-}
+  return {
+    cycles: Array.from({ length: lanes }, () => cycle),
+    finish: async () => {
+      await group.stop();
+      for await (const left of client.queues.list()) {
+        assert.equal(left.ready + left.inFlight + left.delayed + left.dead, 0, "messages left");
+      }
+      await client.close();
+    },
+  };
+};
 
 export const libraryLoads = {
   libraryOneClient: counting({ clients: "one", save: "saveAndRelease" }),
+  libraryOverHttp: counting({ clients: "one", save: "saveAndRelease", wire: "never" }),
   libraryClients: counting({ clients: "each", save: "saveAndRelease" }),
   libraryThreeCalls: counting({ clients: "each", save: "save" }),
-  libraryQueue: queueing(),
+  libraryQueue,
 } as const;

@@ -1,7 +1,7 @@
 /** Processes under measurement: started, asked for their CPU time, and ended by their own id. */
 import { type ChildProcess, type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Readable } from "node:stream";
@@ -45,7 +45,11 @@ export function measuredAt(pid: number, url: string): Omit<Measured, "stop"> {
 /** A directory that is removed when this process ends, also by a failure. */
 export function scratchDirectory(): string {
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
-  process.once("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
+  process.once("exit", () => {
+    // A server that is ending removes files too, which makes rmSync stop short without an error.
+    while (existsSync(directory))
+      rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+  });
   return directory;
 }
 

@@ -2,6 +2,7 @@
 import { systemRandom } from "../../src/host/random.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
+import { wireLoads } from "../peers/wire-loads.ts";
 import { type Cycle, commit, commitBoth, publicGet, threeCalls, twoCalls } from "./cycles.ts";
 import { overHttp } from "./load.ts";
 
@@ -26,6 +27,7 @@ export const namedCycles = {
   apart: overHttp(apart),
   jointly: overHttp(jointly),
   ...libraryLoads,
+  ...wireLoads,
   ...peerLoads,
 } as const;
 
