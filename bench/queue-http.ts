@@ -1,11 +1,9 @@
 /** Queues over HTTP: streams, wake-ups, long payloads. */
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import path from "node:path";
 import type { Delivery } from "../src/api/queues.ts";
 import { HttpLockd } from "../src/http/http-lockd.ts";
-import { type Measured, startLockd } from "./support/children.ts";
+import { type Measured, scratchDirectory, startLockd } from "./support/children.ts";
 import { HttpConnection } from "./support/http-connection.ts";
 import { enqueue } from "./support/queue-cycles.ts";
 
@@ -15,7 +13,7 @@ const backlog = 12_800;
 const streams = 16;
 const gigabyte = 1024 ** 3;
 
-const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+const directory = scratchDirectory();
 const lockd = await startLockd(`disk://${directory}`);
 
 async function fill(queue: string): Promise<void> {
@@ -132,4 +130,3 @@ await lockd.stop();
 const fresh = await startLockd(`disk://${directory}/long`);
 await longPayload(fresh);
 await fresh.stop();
-rmSync(directory, { recursive: true, force: true });

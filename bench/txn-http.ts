@@ -4,17 +4,14 @@
  *
  * node bench/txn-http.ts [seconds of each run] [rounds]; needs `npm run build`
  */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import path from "node:path";
-import { startLockd } from "./support/children.ts";
+import { scratchDirectory, startLockd } from "./support/children.ts";
 import { loadApart } from "./support/load-apart.ts";
 
 const seconds = Number(process.argv[2] ?? 4);
 const rounds = Number(process.argv[3] ?? 3);
 const connections = 64;
 
-const directory = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+const directory = scratchDirectory();
 const lockd = await startLockd(`disk://${directory}`);
 
 for (let round = 0; round < rounds; round += 1) {
@@ -31,4 +28,3 @@ for (let round = 0; round < rounds; round += 1) {
   );
 }
 await lockd.stop();
-rmSync(directory, { recursive: true, force: true });

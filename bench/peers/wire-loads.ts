@@ -1,4 +1,4 @@
-/** The library's cycles as bare frames: what the server can do for a client as cheap as a peer's. */
+/** The library's cycles as bare frames: what the server does for a client as cheap as a peer's. */
 import assert from "node:assert/strict";
 import { Outbox, windowDefault, wirePath, wireProtocol } from "../../src/api/wire/protocol.ts";
 import { pad } from "../support/cycles.ts";

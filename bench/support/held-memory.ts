@@ -1,4 +1,4 @@
-/** The memory of `lockd run KEY -- sleep`, watchdog included, while it holds its key. Linux only. */
+/** The memory of `lockd run KEY -- sleep`, watchdog included, while it holds its key. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
