@@ -44,6 +44,8 @@ export type EqualityCosts = Readonly<Record<"sqlite" | "keys" | "documents", Loo
 export function indexedEquality(documents = 100_000): Promise<EqualityCosts> {
   return withDocuments(documents, async (indexed) => {
     await indexed.index.flush("default");
+    // Warms up: V8 compiles during a process's first 10,000 queries, which adds a fifth.
+    await equalityCosts(indexed);
     return equalityCosts(indexed);
   });
 }

@@ -70,16 +70,16 @@ export class PlanLookup {
     if (plan.kind !== "lookup" || !plan.probes.every(isEquality)) return undefined;
     const paths = pathsOf(plan.path, root, this.#paths);
     if (paths === undefined) return undefined;
-    const found = new Set<string>();
+    const found: string[] = [];
     for (const path of paths) {
       for (const probe of plan.probes) {
         const keys = this.#keysOf(path, probe);
         if (keys.length > fewKeysMax) return undefined;
-        for (const key of keys) found.add(key);
+        found.push(...keys);
       }
     }
     // Keys are ASCII, so string order is byte order.
-    return [...found].sort();
+    return found.sort().filter((key, at) => at === 0 || key !== found[at - 1]);
   }
 
   #keysOf(path: number, probe: Probe): readonly string[] {

@@ -87,7 +87,8 @@ export class StoreIndex implements NamespaceIndex {
     const pending = this.#pendingOf(namespace);
     const found = await terms.find({ namespace, plan, after, limit, signal });
     signal?.throwIfAborted();
-    const stand = { ...found.publication, pending };
+    const { seq, updatedAtMs } = found.publication;
+    const stand = { seq, updatedAtMs, pending };
     if (found.kind === "keys") return { keys: found.keys, more: found.more, stand };
     return this.everyKey(query, stand);
   }

@@ -88,10 +88,9 @@ export class IndexSource implements PageSource {
       const known = this.#records;
       const names = known ? [] : some.map((key) => recordName(this.#asked.namespace, key));
       const found = known ? [] : await callStore(() => this.#store.getMany(names, signal));
-      const entries = some.flatMap((key, at) => {
-        const record = known ? known.get(key) : found[at]?.bytes;
-        return record === undefined ? [] : { key, record };
-      });
+      const entries = some
+        .map((key, at) => ({ key, record: known ? known.get(key) : found[at]?.bytes }))
+        .filter((entry): entry is PageEntry => entry.record !== undefined);
       this.#count = candidateRecordsMax;
       if (entries.length > 0 || !more) return { entries, more };
       after = some.at(-1);
@@ -109,7 +108,8 @@ export class IndexSource implements PageSource {
       this.#keys = at === -1 ? [] : this.#keys.slice(at);
     }
     while (this.#keys.length === 0 && this.#moreKeys) {
-      const query = { ...this.#asked, after, limit: candidatePageKeys, signal };
+      const { namespace, selector } = this.#asked;
+      const query = { namespace, selector, after, limit: candidatePageKeys, signal };
       const { keys, records, more, stand } = await callStore(() => this.#index.candidates(query));
       this.#records = records;
       this.stand ??= stand;

@@ -48,19 +48,21 @@ export class DecisionTree {
 
 export class Decision {
   readonly #tree: DecisionTree;
-  readonly #truths: Uint8Array;
-  readonly #counts: Int32Array;
+  readonly #truths: Truth[] = [];
+  readonly #counts: number[] = [];
   #root: Truth = open;
 
   constructor(tree: DecisionTree) {
     this.#tree = tree;
-    this.#truths = new Uint8Array(tree.kinds.length);
-    this.#counts = Int32Array.from(tree.counts);
+    this.reset();
   }
 
   reset(): void {
-    this.#truths.fill(open);
-    this.#counts.set(this.#tree.counts);
+    const { counts } = this.#tree;
+    for (let node = 0; node < counts.length; node += 1) {
+      this.#truths[node] = open;
+      this.#counts[node] = counts[node] as number;
+    }
     this.#root = open;
   }
 

@@ -83,8 +83,8 @@ export class DocumentScan {
 
   reset(): void {
     this.#state = expectRoot;
-    this.#places.length = 0;
-    this.#indexes.length = 0;
+    // Cheaper than setting the length, which also frees the arrays' memory.
+    while (this.#places.pop() !== undefined) this.#indexes.pop();
     this.#long = undefined;
     this.#escaped = false;
     this.#decision.reset();

@@ -45,9 +45,8 @@ export class Place {
   constructor(table: PlaceTable, nodes: readonly PathNode[]) {
     this.#table = table;
     this.nodes = nodes;
-    const tests = nodes.some((node) => node.tests.length > 0)
-      ? nodes.flatMap((node) => node.tests)
-      : noTests;
+    const tests: PlacedTest[] = [];
+    for (const node of nodes) for (const test of node.tests) tests.push(test);
     const testsOf = (part: keyof ClauseTest): readonly PlacedTest[] =>
       tests.length === 0 ? noTests : tests.filter((test) => test[part] !== undefined);
     this.strings = testsOf("string");
