@@ -109,3 +109,11 @@ test("an I/O error during a lookup is reported unchanged", async () => {
   });
   await expect(finding).rejects.toBe(unreadable);
 });
+
+test("a document that several lookups of one query find is named once", async () => {
+  addTerm(termKinds.text, "7", 1);
+  expect(await find(() => {})).toMatchObject([
+    { keys: ["moves", "stays"] },
+    { keys: ["moves", "stays"] },
+  ]);
+});
