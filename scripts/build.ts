@@ -79,6 +79,12 @@ function commandEntries(): Record<string, string> {
   return entries;
 }
 
+/** With these `ws` looks for no optional native package, and neither does a user's bundler. */
+const plainWebSockets = {
+  "process.env.WS_NO_BUFFER_UTIL": '"1"',
+  "process.env.WS_NO_UTF_8_VALIDATE": '"1"',
+};
+
 const common: BuildOptions = {
   absWorkingDir: root,
   outdir: "dist",
@@ -88,6 +94,7 @@ const common: BuildOptions = {
   target: "node22",
   external,
   banner: { js: requireBanner },
+  define: plainWebSockets,
   // Identifiers are kept so that stack traces stay readable; minifying the rest speeds up start-up.
   minifyWhitespace: true,
   minifySyntax: true,
@@ -109,7 +116,7 @@ async function bundle(): Promise<void> {
     outExtension: { ".js": ".cjs" },
     lineLimit,
     banner: { js: 'const lockdUrl = require("node:url").pathToFileURL(__filename).href;' },
-    define: { "import.meta.url": "lockdUrl" },
+    define: { ...plainWebSockets, "import.meta.url": "lockdUrl" },
     plugins: [loadedByOldNode],
   });
   // As CommonJS it starts without Node's loader of ES modules, in less time and memory.
@@ -155,7 +162,7 @@ async function commandLine(): Promise<void> {
     external: external.filter((name) => name !== "better-sqlite3"),
     plugins: [sqliteInside, deferredModules, dashboardApart("./load-dashboard.cjs")],
     banner: {},
-    define: { "import.meta.url": "lockdModuleUrl" },
+    define: { ...plainWebSockets, "import.meta.url": "lockdModuleUrl" },
   });
   const chunks = outputFiles.map(({ path: file, text }) => ({
     name: path.basename(file),

@@ -7,6 +7,8 @@ const builtin = createRequire(import.meta.url);
 const late = new Map<string, () => string>([
   // 3 ms
   ["node:crypto", () => lateFunctions("node:crypto")],
+  // 2 ms
+  ["node:child_process", () => lateFunctions("node:child_process")],
   // 1 ms
   ["node:fs/promises", () => lateFunctions("node:fs/promises")],
   ["node:timers/promises", () => lateFunctions("node:timers/promises")],
@@ -111,6 +113,10 @@ const deferred: readonly {
       'for (const stream of ["stdout", "stderr"]) ' +
       'Object.defineProperty(exports, stream, { get: () => require("supports-color")[stream] });',
   },
+  // The wire hands `ws` a socket that is encrypted already, and never compresses.
+  { from: /\/ws\/lib\/websocket\.js$/, name: "https", contents: "" },
+  { from: /\/ws\/lib\/websocket\.js$/, name: "tls", contents: "" },
+  { from: /\/ws\/lib\/permessage-deflate\.js$/, name: "zlib", contents: "" },
 ];
 
 /** Rarely needed, so loaded from node_modules; they would make up most of the bundle. */

@@ -34,6 +34,12 @@ const excluding: ReadonlySet<string> = new Set(["acquire", "dequeue", "run", "su
 /** Long-running commands that write little, often to a pipe they share; see `waitForReader`. */
 const sharing: ReadonlySet<string> = new Set(["run", "work"]);
 
+/** Commands that make many calls or follow a stream. */
+const staying: ReadonlySet<string> = new Set([
+  ...sharing,
+  ...["bench", "subscribe", "top", "tui", "watch"],
+]);
+
 /** Warns when the store is on a network file system, where leases may not be exclusive. */
 async function noteUnreliable(mode: Mode): Promise<void> {
   if (mode.kind !== "inline") return;
@@ -124,7 +130,8 @@ export abstract class BaseCommand {
     const parsed = await parse([...argv], input as unknown as ParserInput);
     const flags = withLists(parsed.flags, defined);
     const typed = parsed.raw.flatMap((token) => (token.type === "flag" ? [token.flag] : []));
-    this.input = { flags, typed: new Set(typed), env: process.env };
+    const stays = staying.has(this.context.id);
+    this.input = { flags, typed: new Set(typed), env: process.env, stays };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 

@@ -54,7 +54,7 @@ export default class Enqueue extends BaseCommand {
     const txnId = given.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
-    const connection = await this.connect();
+    const connection = await this.connect({ ...this.input, stays: flags.jsonl !== undefined });
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await noteIsland(txnId, joining, process.env);

@@ -39,6 +39,8 @@ export interface ConnectInput {
    * False: never. Undefined: if an earlier `acquire` exported that bundle.
    */
   readonly needsTcBundle?: boolean | undefined;
+  /** True for commands that make many calls; see {@link carriage}. */
+  readonly stays?: boolean;
   /** Presented in place of any bundle that is named or found. */
   readonly credentials?: Credentials | undefined;
   /** Completes the credentials before they are used. */
@@ -133,6 +135,20 @@ function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
   };
 }
 
+/**
+ * How calls travel. Opening the wire adds a tenth to the time of a short command, so it is not
+ * always wanted. @throws UsageError
+ */
+function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boolean) {
+  const setting = firstGiven(env.LOCKD_CLIENT_WIRE, clientValue(config, "wire")) ?? "auto";
+  if (setting !== "auto" && setting !== "never") {
+    const what = "LOCKD_CLIENT_WIRE or client.wire";
+    throw new UsageError(`${what} must be auto or never, not "${plainText(setting)}"`);
+  }
+  const wire = isWireWanted && setting === "auto" ? "first" : "never";
+  return { httpLibrary: "node", wire } as const;
+}
+
 async function openInline(
   input: ConnectInput,
   config: LoadedConfig,
@@ -160,7 +176,11 @@ async function openInline(
     ...shared?.options,
     store: mode.storeUrl,
     encryption,
-    owner: { ...(shared && timeLimits(input.flags, config)), httpLibrary: "node", traceContext },
+    owner: {
+      ...(shared && timeLimits(input.flags, config)),
+      ...carriage(input, config, shared === undefined || input.stays === true),
+      traceContext,
+    },
     onCarrier: (carrier) => {
       inline = carrier === "inline";
     },
@@ -172,17 +192,18 @@ async function openInline(
 }
 
 async function openServer(
-  { flags, typed }: ConnectInput,
+  input: ConnectInput,
   config: LoadedConfig,
   options: HttpLockdOptions,
 ): Promise<Lockd> {
+  const { flags, typed, stays = false } = input;
   const { HttpLockd } = await import("../../http/http-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   const shuffle = clientSetting(config, "endpoint-shuffle");
   const retries = firstGiven(flags.retries, clientSetting(config, "retries"));
   return new HttpLockd({
     ...options,
-    httpLibrary: "node",
+    ...carriage(input, config, stays),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       typed.has("endpoint-shuffle") || shuffle === undefined

@@ -22,7 +22,7 @@ import { type Finding, failed, fine, warned } from "./finding.ts";
 const clientKeys = [
   ...["server", "store", "island", "islands", "bundle", "disable_mtls", "timeout"],
   ...["close_timeout", "keepalive_timeout", "drain_aware_shutdown", "log_level", "log_output"],
-  ...["retries", "endpoint_shuffle", "tui"],
+  ...["retries", "endpoint_shuffle", "tui", "wire"],
 ];
 
 /** Limit on the `.pem` files checked in the configuration directory. */

@@ -153,7 +153,12 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
     return [warned("socket", text, `rm ${shellWord(socketPath)}`)];
   }
   const { HttpLockd } = await import("../../http/http-lockd.ts");
-  const lockd = new HttpLockd({ socketPath, httpLibrary: "node", failureRetries: 0 });
+  const lockd = new HttpLockd({
+    socketPath,
+    httpLibrary: "node",
+    wire: "never",
+    failureRetries: 0,
+  });
   try {
     return await serverFindings({ label: socketPath, lockd, version });
   } finally {

@@ -1,0 +1,60 @@
+/** Which commands open the wire, seen from a server that turns every request down. */
+import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import path from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { Place } from "./lockd-process.ts";
+
+const place = new Place();
+const store = path.join(place.directory, "owned");
+const config = path.join(place.directory, "never.yaml");
+let seen: string[] = [];
+
+const [overTcp, overSocket] = [refusing(), refusing()];
+
+function refusing() {
+  return createServer((_request, response) => {
+    seen.push("http");
+    response.writeHead(403).end('{"error":"forbidden"}');
+  }).on("upgrade", (_request, socket) => {
+    seen.push("wire");
+    socket.end("HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n");
+  });
+}
+
+beforeAll(async () => {
+  mkdirSync(store);
+  writeFileSync(config, "client:\n  wire: never\n");
+  await once(overTcp.listen(0, "127.0.0.1"), "listening");
+  await once(overSocket.listen(path.join(store, "lockd.sock")), "listening");
+});
+
+afterAll(() => {
+  overTcp.close();
+  overSocket.close();
+  place.remove();
+});
+
+const get = ["get", "k", "--public"];
+const run = ["run", "k", "--", "true"];
+const owned = { LOCKD_CLIENT_SERVER: "", LOCKD_CLIENT_STORE: `disk://${store}` };
+
+test.each([
+  ["a short command uses HTTP", get, {}, ["http"]],
+  ["a command that stays tries the wire first", run, {}, ["wire", "http"]],
+  ["so does any command at the socket of a store's owner", get, owned, ["wire", "http"]],
+  ["the variable turns the wire off", get, { ...owned, LOCKD_CLIENT_WIRE: "never" }, ["http"]],
+  ["so does the config file", run, { LOCKD_CONFIG: config }, ["http"]],
+])("%s", async (_title, words, env, ways) => {
+  seen = [];
+  const server = `http://127.0.0.1:${(overTcp.address() as AddressInfo).port}`;
+  const { stderr } = await place.run(words, { env: { LOCKD_CLIENT_SERVER: server, ...env } });
+  expect([[...new Set(seen)], stderr]).toEqual([ways, expect.stringContaining("forbidden")]);
+});
+
+test("another value of the setting is a usage error", async () => {
+  const { code, stderr } = await place.run(get, { env: { LOCKD_CLIENT_WIRE: "off" } });
+  expect([code, stderr]).toEqual([2, expect.stringContaining('auto or never, not "off"')]);
+});
