@@ -1,36 +1,56 @@
 import { orUndefined } from "../api/or-undefined.ts";
+
+type Pair = readonly [name: string, value: string];
+
+const trueWords = ["1", "true", "on", "yes"];
+
 /** The query of a request target: form decoding, first value wins. */
 export class Query {
   readonly #text: string;
-  #pairs: readonly (readonly [name: string, value: string])[] | undefined;
+  #pairs: readonly Pair[] | undefined;
 
   constructor(text: string) {
     this.#text = text;
   }
 
   /** All decoded pairs in their order; malformed ones are left out. */
-  get pairs(): readonly (readonly [name: string, value: string])[] {
-    this.#pairs ??= this.#text.split("&").flatMap((pair) => {
-      const [name = "", ...value] = pair.split("=");
-      const decoded = [decode(name), decode(value.join("="))] as const;
-      return decoded[0] && decoded[1] !== undefined ? [[decoded[0], decoded[1]]] : [];
-    });
+  get pairs(): readonly Pair[] {
+    this.#pairs ??= pairsIn(this.#text);
     return this.#pairs;
   }
 
   get(name: string): string | undefined {
-    return this.pairs.find(([own]) => own === name)?.[1];
+    for (const pair of this.pairs) if (pair[0] === name) return pair[1];
+    return undefined;
   }
 
   /** `1 true on yes` in any case; everything else is false. */
   flag(name: string): boolean {
-    return ["1", "true", "on", "yes"].includes(this.get(name)?.toLowerCase() ?? "");
+    return trueWords.includes(this.get(name)?.toLowerCase() ?? "");
   }
 }
 
 /** The text, or undefined if it is empty or only white space. */
 export function nonBlank(text: string | undefined): string | undefined {
   return text?.trim() === "" ? undefined : text;
+}
+
+function pairsIn(text: string): Pair[] {
+  const pairs: Pair[] = [];
+  for (let from = 0, end = 0; from < text.length; from = end + 1) {
+    end = indexOrEnd(text, "&", from);
+    const pair = text.slice(from, end);
+    const at = indexOrEnd(pair, "=", 0);
+    const name = decode(pair.slice(0, at));
+    const value = decode(pair.slice(at + 1));
+    if (name && value !== undefined) pairs.push([name, value]);
+  }
+  return pairs;
+}
+
+function indexOrEnd(text: string, sought: string, from: number): number {
+  const at = text.indexOf(sought, from);
+  return at === -1 ? text.length : at;
 }
 
 function decode(text: string): string | undefined {

@@ -26,7 +26,7 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   if (value === null) return {};
   if (!isJsonObject(value)) throw failure(code, "the body must be one JSON object");
   const members = checkedMembers(value, fields, manner);
-  const free = Object.keys(members).filter((name) => isFree(bodyFields(fields).get(name)));
+  const free = bodyFields(fields).free.filter((name) => name in members);
   if (free.length === 0) return members;
   // Pass-through values belong to the caller and keep their original text.
   let kept: Json;
@@ -40,16 +40,26 @@ export function decodeBody(text: string, fields: AnyFields, manner: Manner = {})
   return members;
 }
 
-const tables = new WeakMap<AnyFields, ReadonlyMap<string, Field<unknown>>>();
+interface BodyFields {
+  /** The fields allowed in the body, by wire name. */
+  readonly known: ReadonlyMap<string, Field<unknown>>;
+  /** The wire names of those whose value is passed through without being interpreted. */
+  readonly free: readonly string[];
+}
 
-/** The fields allowed in the body, by wire name; cached for each table. */
-function bodyFields(fields: AnyFields): ReadonlyMap<string, Field<unknown>> {
+const tables = new WeakMap<AnyFields, BodyFields>();
+
+/** Cached for each table. */
+function bodyFields(fields: AnyFields): BodyFields {
   let table = tables.get(fields);
   if (table === undefined) {
     const rows = rowsOf(fields).filter(({ header, field: { ignored, inQuery, orBody } }) =>
       header === undefined ? !inQuery || orBody : ignored,
     );
-    table = new Map(rows.map(({ wire, field }) => [wire, field]));
+    table = {
+      known: new Map(rows.map(({ wire, field }) => [wire, field])),
+      free: rows.filter(({ field }) => isFree(field)).map(({ wire }) => wire),
+    };
     tables.set(fields, table);
   }
   return table;
@@ -57,7 +67,7 @@ function bodyFields(fields: AnyFields): ReadonlyMap<string, Field<unknown>> {
 
 /** Checked in place: the parsed object is ours alone. @throws as `decodeBody` */
 export function checkedMembers(values: Json, fields: AnyFields, manner: Manner): Json {
-  const known = bodyFields(fields);
+  const { known } = bodyFields(fields);
   for (const name in values) {
     const field = known.get(name);
     const value = values[name];
@@ -76,9 +86,8 @@ export function checkedMembers(values: Json, fields: AnyFields, manner: Manner):
   return values;
 }
 
-/** True for a field whose value is passed through without being interpreted. */
-function isFree(field: Field<unknown> | undefined): boolean {
-  return field?.kind === "any" || (field?.kind === "object" && field.of === undefined);
+function isFree({ kind, of }: Field<unknown>): boolean {
+  return kind === "any" || (kind === "object" && of === undefined);
 }
 
 function isOfKind(value: unknown, { kind, orText }: Field<unknown>): boolean {
@@ -131,8 +140,11 @@ function wrongValue(
   return failure(code, `field "${name}" must be ${right}`);
 }
 
-/** Matches a possible fraction, exponent or long integer; then every number literal is checked. */
-const suspiciousNumber = /\d[.eE]|\d{16}/;
+/**
+ * Matches a possible fraction, exponent or long integer; then every number literal is checked,
+ * which is slow. Only where a value can begin: the `3e` in a lease id is no exponent.
+ */
+const suspiciousNumber = /[:,[]\s*-?(?:\d+[.eE]|\d{16})/;
 
 /** Stands for a number that was not written as an integer literal. */
 const notAnInteger = Symbol("not an integer literal");

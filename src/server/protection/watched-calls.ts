@@ -40,15 +40,15 @@ export function watchedLockd(lockd: ServedLockd, watchers: Watchers): ServedLock
   });
 }
 
-/** A proxy of `target` in which `members` override its own; everything else passes through. */
+/** Has `members`, and inherits all else from a proxy of `target`, which is slower to ask. */
 function replacing<Target extends object>(target: Target, members: object): Target {
-  return new Proxy(target, {
+  const rest = new Proxy(target, {
     get(_target, name) {
-      if (Object.hasOwn(members, name)) return Reflect.get(members, name);
       const value: unknown = Reflect.get(target, name, target);
       return typeof value === "function" ? value.bind(target) : value;
     },
   });
+  return Object.setPrototypeOf(members, rest);
 }
 
 function watchedCalls(
