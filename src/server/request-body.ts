@@ -3,7 +3,8 @@ import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
-import type { Exchange } from "./exchange.ts";
+import { endOfTurn } from "./end-of-turn.ts";
+import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
 import { RequestChunks } from "./request-chunks.ts";
@@ -25,11 +26,30 @@ function hasNoBody(request: HttpRequest): boolean {
  * The whole body.
  * @throws `code` beyond `bytesMax`; rejects when the client breaks off
  */
-function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
-  const { request } = exchange;
+function collect({ request }: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
-  const tooLarge = (): Error => failure(code, `the body is larger than ${bytesMax} bytes`);
-  if ((announcedLength(request) ?? 0) > bytesMax) return Promise.reject(tooLarge());
+  const length = announcedLength(request);
+  if (length === undefined) return gather(request, bytesMax, code);
+  if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
+  return endOfTurn().then(() => {
+    if (request.destroyed) throw request.errored ?? new ClientGone();
+    // Most bodies have arrived by now, and need no listeners.
+    if (!request.complete || request.readableLength !== length) {
+      return gather(request, bytesMax, code);
+    }
+    const body: Buffer = request.read(length);
+    // Finds the end, and so lets the request emit it.
+    request.read();
+    return body;
+  });
+}
+
+function tooLarge(bytesMax: number, code: ErrorCode): Error {
+  return failure(code, `the body is larger than ${bytesMax} bytes`);
+}
+
+/** Collects a body that is still arriving. */
+function gather(request: HttpRequest, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     const parts: Buffer[] = [];
     let size = 0;
@@ -44,7 +64,7 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
       if (size > bytesMax) {
         stopListening();
         request.resume();
-        reject(tooLarge());
+        reject(tooLarge(bytesMax, code));
         return;
       }
       parts.push(chunk);

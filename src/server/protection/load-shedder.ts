@@ -11,6 +11,7 @@ import type { QrfState } from "../../api/observation.ts";
 import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
 import type { MachineSample } from "../../engine/ports/metrics.ts";
 import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
+import { lastOfTurn } from "../end-of-turn.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
 import {
@@ -185,7 +186,7 @@ export class LoadShedder {
     const timer = clock.schedule(plan.sampleMs, async () => {
       // The sample queues like a call, which measures the backlog in the sockets and in the line.
       const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
-      await this.#line.join();
+      await Promise.all([lastOfTurn(), this.#line.join()]);
       if (this.#timer !== timer) return;
       this.#scheduleSample();
       this.#takeSample(clock.monotonicMs() - fromMs, this.#arrivals - arrivals);
