@@ -63,9 +63,9 @@ test("a lock that is never released gives an error naming the file", async () =>
   onTestFinished(() => clock.mockRestore());
   const change = vi.fn();
   const waiting = withFileLock(path.join(directory, "contexts.json.lock"), change);
-  const error = await waiting.catch((thrown) => thrown);
-  expect([error.code, exitCodeOf(error), change.mock.calls]).toEqual(["file_busy", 8, []]);
-  expect(error.message).toMatch(/contexts\.json\.lock was there for 15 s/);
+  const message = expect.stringContaining("contexts.json.lock was there for 15 s");
+  await expect(waiting).rejects.toMatchObject({ code: "file_busy", message });
+  expect([await waiting.catch(exitCodeOf), change.mock.calls]).toEqual([8, []]);
 });
 
 test("dry runs and lists do not wait for the lock", async () => {

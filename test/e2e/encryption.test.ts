@@ -40,7 +40,7 @@ test("a killed server leaves no plaintext, nor does a backup by a keyless client
   expect(server.stderr()).toContain("bundle.readable");
   keys.bundle("rotated", "old.pem");
   server.child.kill("SIGHUP");
-  await expect.poll(server.stderr, { timeout: 10_000 }).toContain("storage.key.restart_needed");
+  await server.says("storage.key.restart_needed");
   keys.bundle("old");
   await fill(server.lockd);
   const [found, backup, refused] = await Promise.all([

@@ -5,7 +5,7 @@ import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
 
-test("keys and messages on two islands have one fate", { timeout: 120_000 }, async (context) => {
+test("keys and messages on two islands have one fate", async (context) => {
   const sites = await IslandSites.make(context, { count: 2, ownCas: true });
   await sites.startAll({ "tc-require-spiffe": "true" });
   const [eu, us] = [sites.site(0), sites.site(1)];

@@ -1,5 +1,5 @@
 /** Queries as bytes on the wire. */
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Engine } from "../../src/engine/engine.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
@@ -312,8 +312,7 @@ describe("documents", () => {
     const connection = new RawConnection(url);
     connection.say("GET /v1/query?exists=/nowhere HTTP/1.1\r\nHost: x\r\n\r\n");
     await until(() => scans === 1);
-    // A reset: a half-close alone would not show that the client is gone.
-    connection.socket.resetAndDestroy();
+    connection.socket.resetAndDestroy(); // A half-close would not show that the client is gone.
     await connection.closed();
     // The server notices the disconnect asynchronously.
     await call(`${url}/healthz`);
@@ -326,16 +325,15 @@ describe("documents", () => {
   test("an endless query is aborted after its client half-closes", async () => {
     const scan = store.scan;
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    onTestFinished(() => void vi.useRealTimers());
     store.scan = async (prefix, options) => {
       await new Promise(setImmediate);
-      vi.advanceTimersByTime(1_000);
       return { ...(await scan.call(store, prefix, { ...options, after: prefix })), more: true };
     };
     const connection = new RawConnection(url);
     connection.say("GET /v1/query?exists=/nowhere HTTP/1.1\r\nHost: x\r\n\r\n");
     connection.hangUp();
-    await connection.closed();
+    await until(() => vi.advanceTimersByTime(500) && connection.socket.closed);
+    vi.useRealTimers();
     store.scan = scan;
     expect(connection.heard).toMatch(/^HTTP\/1\.1 409 Conflict\r\n/);
   });

@@ -61,4 +61,4 @@ test("what was acknowledged is seen while segments are filled, moved and used ag
     expect(Number(Buffer.from(seen?.bytes ?? "0").toString())).toBe(round);
   }
   expect((await beside.list("n/", { limit: 10 })).names).toHaveLength(7);
-}, 60_000);
+});

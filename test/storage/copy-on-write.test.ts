@@ -95,7 +95,7 @@ describe("on a full copy-on-write file system", () => {
     expect(await beside.apply([step])).toMatchObject({ kind: "applied" });
     expect(await beside.get("k/1")).toBeUndefined();
     await beside.close();
-  }, 60_000);
+  });
 
   test.each(["exclusive", "shared"] as const)(
     "a process that used a store in the %s gear exits normally",

@@ -100,13 +100,14 @@ describe("mistakes", () => {
     const { wire, url } = await served();
     await wire.call("acquire", taking("held"));
     const answer = await fetch(`${url}/v1/acquire`, { method: "POST", body: JSON.stringify(args) });
-    const { retry_after_seconds: _varies, ...body } = (await answer.json()) as Record<
-      string,
-      string
-    >;
+    const json = (await answer.json()) as Record<string, string>;
+    const { retry_after_seconds: _varies, detail, ...body } = json;
     expect(body.error).toBeDefined();
     const error = await wire.call("acquire", args, { correlation_id: "mine" });
     expect(error).toMatchObject({ ...body, status: answer.status, correlation_id: "mine" });
+    // The seconds that a lease has left may tick between the two calls.
+    const [framed, plain] = [error.detail, detail].map((text) => `${text}`.replace(/\d+ s\b/, ""));
+    expect(framed).toBe(plain);
   });
 
   test.each([
