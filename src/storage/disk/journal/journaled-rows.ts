@@ -84,10 +84,11 @@ export class JournaledRows {
     },
   ): PageOf<T> {
     const limit = Math.min(options.limit, listLimitMax);
-    for (let { after } = options; ; ) {
-      const rows = places.rows(after, limit);
-      const { names, more } = this.#overlay.page(prefix, { after, limit });
-      if (names.length === 0) return rows;
+    // Each round walks the whole overlay, so a long run of deleted names is crossed in long steps.
+    for (let { after } = options, step = limit; ; step = Math.min(8 * step, listLimitMax)) {
+      const rows = places.rows(after, step);
+      const { names, more } = this.#overlay.page(prefix, { after, limit: step });
+      if (names.length === 0 && step === limit) return rows;
       const stored = rows.objects.filter(({ name }) => this.#overlay.get(name) === undefined);
       const fresh = names.flatMap((name) => {
         const entry = this.#overlay.get(name);
