@@ -189,11 +189,12 @@ export class QueueRecords {
 
   /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
   enqueued(view: View, at: MessageAt, message: Message): Decision<Enqueued> {
-    const key = message.dedupe && view.look(this.#key(at, message.dedupe.key));
+    const ref = message.dedupe && this.#key(at, message.dedupe.key);
+    const key = ref && view.look(ref);
     if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
     const next = this.#behindLast(view, at, message);
     const writes = [this.created(view, at, next)];
-    if (next.dedupe !== undefined) writes.push(this.#keyEntered(view, at, next));
+    if (ref !== undefined) writes.push(this.#keyEntered(view, ref, at, next));
     if (next.group !== undefined) writes.push(this.#asLast(at, next.group));
     return { kind: "write", writes, answer: { kind: "new", message: next } };
   }
@@ -222,9 +223,10 @@ export class QueueRecords {
     const beside: Write[] = [];
     if (dedupe !== undefined) {
       const times = { decidedAtMs, windowEndMs: dedupe.untilMs };
-      const verdict = keyVerdict(view.look(this.#key(at, dedupe.key)), times);
+      const ref = this.#key(at, dedupe.key);
+      const verdict = keyVerdict(view.look(ref), times);
       if (verdict === "second") return this.decided(view, seen, { kind: "delete", answer });
-      if (verdict === "enter") beside.push(this.#keyEntered(view, at, message));
+      if (verdict === "enter") beside.push(this.#keyEntered(view, ref, at, message));
     }
     const next = this.#behindLast(view, at, message);
     if (group !== undefined) beside.push(this.#asLast(at, group));
@@ -268,9 +270,9 @@ export class QueueRecords {
     return put(this.#group(at, group), { writeId: "", tail: at.messageId });
   }
 
-  #keyEntered({ nowMs }: View, at: MessageAt, message: Message): Write {
-    const ref = this.#key(at, message.dedupe?.key ?? "");
-    return put(ref, dedupeRecordOf(at, message, nowMs), () => this.#expiredKeys.entered(at));
+  #keyEntered({ nowMs }: View, ref: Ref<DedupeRecord>, at: MessageAt, message: Message): Write {
+    const record = dedupeRecordOf(at, message, nowMs);
+    return put(ref, record, () => this.#expiredKeys.entered(at, record.untilMs));
   }
 
   #message(at: MessageAt): Ref<StoredMessage> {

@@ -1,5 +1,5 @@
 /** Expired dedupe keys are deleted even on a store that is never idle. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry, type Telemetry } from "../../../src/engine/ports/telemetry.ts";
 import { dedupeKeyGraceMs } from "../../../src/engine/queue/groups-and-keys.ts";
@@ -39,6 +39,16 @@ test("enqueues delete expired keys without any idle sweep", async () => {
   for (let at = 0; at < 600; at += 1) await put(world, `new ${at}`);
   await world.engine.close();
   expect(keysIn(store)).toBe(700);
+});
+
+test("no keys are read while none can have expired", async () => {
+  const world = testEngine();
+  for (let at = 0; at < 200; at += 1) await put(world, `early ${at}`);
+  await settled();
+  const scan = vi.spyOn(world.store, "scan");
+  for (let at = 0; at < 200; at += 1) await put(world, `later ${at}`);
+  await world.engine.close();
+  expect(scan.mock.calls.filter(([prefix]) => prefix === "d/")).toEqual([]);
 });
 
 test("unexpired keys are never deleted, however many are added", async () => {
