@@ -15,7 +15,7 @@ import { addressOf, refusal } from "../conformance/lockd-suite.ts";
 import { Fleet, leaseMs, type Member } from "../support/fleet.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { hang, refusingUrl, ScriptedServer } from "../support/scripted-server.ts";
+import { failed, hang, refusingUrl, ScriptedServer } from "../support/scripted-server.ts";
 import { until } from "../support/until.ts";
 
 const store = "aws://never-asked";
@@ -285,6 +285,25 @@ test.concurrent("an owner that lives beyond reach is named", async (context) => 
   });
   expect(error).toMatchObject({ code: "store_owned" });
   expect(String(error)).toContain(`owned by far-away at ${endpoint}, which is running`);
+});
+
+test.concurrent("a watch that is opened while no server serves waits for one", async (context) => {
+  const fleet = new Fleet(context);
+  const [a, b] = [await fleet.start(), await fleet.start()];
+  await kill(a);
+  const passive = await ScriptedServer.start(() =>
+    failed(503, "node_passive", { retry_after_seconds: 600 }),
+  );
+  context.onTestFinished(() => passive.close());
+  const client = createClient({ endpoints: [passive.url, b.url], httpTimeoutMs: 60_000 });
+  context.onTestFinished(() => client.close());
+  const events = client.watch("jobs")[Symbol.asyncIterator]();
+  const first = events.next();
+  // The servers name a later takeover than a single call waits for, so each round is a new call.
+  await Promise.race([first, until(() => passive.requests.length > 2)]);
+  fleet.skip(leaseMs + 2_000);
+  expect((await first).value).toMatchObject({ queue: "jobs", available: false });
+  await events.return?.();
 });
 
 test.concurrent("sessions and streams move to the next server", async (context) => {

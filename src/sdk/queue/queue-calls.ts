@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import { isReplayable } from "../../api/bodies.ts";
 import type { CarrierCall } from "../../api/carrier-call.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
@@ -7,7 +8,6 @@ import * as answers from "../answers.ts";
 import { streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
 import { ClientBase } from "../client-base.ts";
-import { generateCorrelationId } from "../free-functions.ts";
 import type { CallOptions, InNamespace } from "../types.ts";
 import { type Message, receivedMessage } from "./message.ts";
 import { queueAdmin } from "./queue-admin.ts";
@@ -39,7 +39,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
     const body = payload === null ? new Uint8Array(0) : streamedBody(payload);
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
-    const repeatKey = isRepeatable ? generateCorrelationId() : undefined;
+    const repeatKey = isRepeatable ? randomUUID() : undefined;
     const keyed: CarrierCall = { ...call, repeatKey };
     return answers.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
   };
@@ -72,8 +72,8 @@ export class QueueCalls extends ClientBase implements QueueClient {
   async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {
     const { namespace = this.namespace, signal } = callOptions(o);
     for (;;) {
-      const events = await this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
       try {
+        const events = await this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
         for await (const event of events) yield answers.queueEvent(event);
       } catch (error) {
         if (!this.options.mayFailOver || !isStreamLost(error)) throw error;
