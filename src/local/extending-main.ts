@@ -8,9 +8,11 @@ import { HttpLockd } from "../http/http-lockd.ts";
 import { heldSince, LeaseKeeper } from "../sdk/lease-keeper.ts";
 import type {
   ExtendingCarrier,
+  ExtendingData,
   ExtendingNews,
   ExtendingOrder,
 } from "../sdk/queue/extending-thread.ts";
+import { OfferedRuns } from "../sdk/queue/offered-runs.ts";
 import { isNotOurs, withNewestTag } from "../sdk/queue/queue-terms.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
@@ -18,7 +20,8 @@ function carrierOf(data: ExtendingCarrier): Lockd {
   return data.kind === "local" ? new LocalLockd(data) : new HttpLockd(data);
 }
 
-const lockd = carrierOf(workerData as ExtendingCarrier);
+const { carrier, offers } = workerData as ExtendingData;
+const lockd = carrierOf(carrier);
 const clock = new SystemClock();
 const keepers = new Map<number, LeaseKeeper>();
 
@@ -60,6 +63,8 @@ async function stop(id: number): Promise<void> {
   keepers.delete(id);
   tell({ kind: "stopped", id });
 }
+
+void new OfferedRuns(offers).takeAll((order) => start(JSON.parse(order)));
 
 parentPort?.on("message", (order: ExtendingOrder) => {
   if (order.kind === "start") start(order);

@@ -111,7 +111,8 @@ class ConfiguredConsumer {
   constructor(client: InsideClient, config: ConsumerConfig, signal: AbortSignal) {
     this.#client = client;
     this.#config = config;
-    this.#signal = signal;
+    // Its own, since adding a listener takes the longer the more a signal has.
+    this.#signal = AbortSignal.any([signal]);
     this.#policy = restartPolicy(config.restart);
     const { namespace, withState } = config;
     const owner = config.subscribe?.owner ?? this.#owner();
@@ -151,10 +152,20 @@ class ConfiguredConsumer {
     const { handler, settle } = this.#config;
     const manual = settle === "manual";
     const { state, attempts: attempt } = message;
-    const context = { message, ...(state && { state }), client, logger, name: this.#name, attempt };
-    const handled = await handleMessage(client, message, this.#signal, (signal) =>
-      this.#withinLimit((async () => handler({ ...context, signal }))()),
-    );
+    const handled = await handleMessage(client, message, this.#signal, (signal) => {
+      const context = {
+        get signal() {
+          return signal();
+        },
+        message,
+        client,
+        logger,
+        name: this.#name,
+        attempt,
+        ...(state && { state }),
+      };
+      return this.#withinLimit((async () => handler(context))());
+    });
     let failure = handled.kind === "done" ? undefined : { error: handled.error };
     try {
       if (handled.kind === "done" && !manual && !message.settled) {

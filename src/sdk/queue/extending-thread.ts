@@ -8,6 +8,7 @@ import type { ClientClock } from "../../host/client-ports.ts";
 import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
 import type { Extender, Message } from "./message.ts";
+import { OfferedRuns } from "./offered-runs.ts";
 import { isNotOurs } from "./queue-terms.ts";
 
 /** How the thread reaches the queues by itself. */
@@ -25,6 +26,12 @@ export type ExtendingCarrier =
       readonly log?: { readonly settings: object };
       readonly owner?: { readonly credentials: Credentials | undefined };
     };
+
+export interface ExtendingData {
+  readonly carrier: ExtendingCarrier;
+  /** The memory of `OfferedRuns`. */
+  readonly offers: SharedArrayBuffer;
+}
 
 /** Identifies a run: one message from `start` to `stop`. A restart gets a new id. */
 interface OfRun {
@@ -101,6 +108,8 @@ interface Run {
   readonly lost: (error: unknown) => void;
   /** Called when the thread no longer extends the message; `isGone`: because it has exited. */
   readonly stopped: (isGone: boolean) => void;
+  /** Set while the run is offered; true if the thread had not taken it. */
+  withdraw?: (() => boolean) | undefined;
 }
 
 /**
@@ -115,6 +124,7 @@ export class ExtendingThread {
   readonly #runs = new Map<number, Run>();
   #count = 0;
   #worker: Worker | undefined;
+  #offers: OfferedRuns | undefined;
   #isGone = false;
 
   constructor(carrier: ExtendingCarrier) {
@@ -122,30 +132,30 @@ export class ExtendingThread {
   }
 
   extender(message: Message, clock: ClientClock, lost: (error: unknown) => void): Extender {
-    const loop = loopExtender(message, clock, lost);
+    let loop: Extender | undefined;
+    const startLoop = (): void => {
+      loop ??= loopExtender(message, clock, lost);
+      loop.start();
+    };
     let run: { readonly id: number; readonly over: Promise<void> } | undefined;
-    let isAlone = false;
     const start = (): void => {
-      isAlone ||= !this.#open();
-      if (isAlone) loop.start();
+      if (loop !== undefined || !this.#open()) startLoop();
       else if (run === undefined) {
         const { promise: over, resolve } = Promise.withResolvers<void>();
         const stopped = (isGone: boolean): void => {
           resolve();
-          if (!isGone) return;
-          isAlone = true;
-          loop.start();
+          if (isGone) startLoop();
         };
         run = { id: this.#begin({ message, lost, stopped }), over };
       }
     };
     const stop = async (): Promise<void> => {
-      if (run !== undefined && this.#runs.has(run.id)) {
-        this.#worker?.postMessage({ kind: "stop", id: run.id } satisfies ExtendingOrder);
+      if (run !== undefined && !this.#withdraw(run.id)) {
+        if (this.#runs.has(run.id)) this.#order({ kind: "stop", id: run.id });
+        await run.over;
       }
-      await run?.over;
       run = undefined;
-      await loop.stop();
+      if (loop !== undefined) await loop.stop();
     };
     return { start, stop };
   }
@@ -164,7 +174,7 @@ export class ExtendingThread {
     const id = this.#count;
     this.#runs.set(id, run);
     // Keep the process alive until the message is settled.
-    this.#worker?.ref();
+    if (this.#runs.size === 1) this.#worker?.ref();
     const { message } = run;
     const order: ExtendingOrder = {
       kind: "start",
@@ -173,8 +183,28 @@ export class ExtendingThread {
       hold: message.hold,
       correlationId: message.correlationId,
     };
-    this.#worker?.postMessage(order);
+    run.withdraw = this.#offers?.offer(JSON.stringify(order));
+    if (run.withdraw === undefined) this.#order(order);
     return id;
+  }
+
+  #order(order: ExtendingOrder): void {
+    this.#worker?.postMessage(order);
+  }
+
+  /** Frees the slot of a run's offer; true if that has ended the run, unknown to the thread. */
+  #withdraw(id: number): boolean {
+    const run = this.#runs.get(id);
+    if (run?.withdraw === undefined) return false;
+    const isWithdrawn = run.withdraw();
+    run.withdraw = undefined;
+    if (isWithdrawn) this.#forget(id);
+    return isWithdrawn;
+  }
+
+  #forget(id: number): void {
+    this.#runs.delete(id);
+    if (this.#runs.size === 0) this.#worker?.unref();
   }
 
   #open(): boolean {
@@ -183,8 +213,9 @@ export class ExtendingThread {
     const file = threadFile(import.meta.url);
     this.isMissing = file === undefined;
     if (file === undefined) return false;
+    this.#offers = new OfferedRuns();
     const worker = new Worker(file, {
-      workerData: this.#carrier,
+      workerData: { carrier: this.#carrier, offers: this.#offers.memory } satisfies ExtendingData,
       // The program's own flags, such as --input-type, may be invalid for a file.
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: heapMegabytes },
@@ -200,12 +231,12 @@ export class ExtendingThread {
   #heard(news: ExtendingNews): void {
     const run = this.#runs.get(news.id);
     if (run === undefined) return;
+    this.#withdraw(news.id);
     if (news.kind === "extended") {
       run.message.adopt(news.result, news.sentAt);
       return;
     }
-    this.#runs.delete(news.id);
-    if (this.#runs.size === 0) this.#worker?.unref();
+    this.#forget(news.id);
     if (news.kind === "lost" && !run.message.settled) run.lost(errorOf(news));
     run.stopped(false);
   }

@@ -105,8 +105,8 @@ export async function handleAll(
       ended.abort();
     },
     work: async (message) => {
-      const handled = await handleMessage(client, message, stopped, (aborted) =>
-        handler(message, aborted),
+      const handled = await handleMessage(client, message, stopped, (signal) =>
+        handler(message, signal()),
       );
       const failure = handled.kind === "done" ? undefined : { error: handled.error };
       const failed = handled.kind !== "stopped" && !stopped.aborted;
@@ -145,13 +145,21 @@ export async function handleMessage(
   client: ClientBase,
   message: Message,
   stopped: AbortSignal,
-  run: (signal: AbortSignal) => Promise<void>,
+  run: (signal: () => AbortSignal) => Promise<void>,
 ): Promise<Handled> {
-  const abort = new AbortController();
   let lost: { readonly error: unknown } | undefined;
+  let abort: AbortController | undefined;
+  let either: AbortSignal | undefined;
+  // Made when it is first asked for: it costs more than the rest of a short handler's run.
+  const signal = (): AbortSignal => {
+    abort ??= new AbortController();
+    if (lost !== undefined) abort.abort(lost.error);
+    either ??= AbortSignal.any([stopped, abort.signal]);
+    return either;
+  };
   const onLost = (error: unknown): void => {
     lost = { error };
-    abort.abort(error);
+    abort?.abort(error);
   };
   const { clock } = client.options;
   const { extending } = client.shared;
@@ -165,7 +173,7 @@ export async function handleMessage(
   }
   let outcome: Handled = { kind: "done" };
   try {
-    await run(AbortSignal.any([stopped, abort.signal]));
+    await run(signal);
   } catch (error) {
     outcome = { kind: stopped.aborted ? "stopped" : "failed", error };
   }
