@@ -258,18 +258,26 @@ export class HttpCarrier {
     correlationId: string | undefined,
   ): Promise<Answer | ExchangeFault> {
     const link = this.#connections.wireTo(endpoint);
+    let { limitMs } = limits;
     if (link !== undefined && outgoing.form !== undefined) {
       if (link.ready === undefined) await link.open(outgoing.form.streams, limits);
       const frame = link.ready && outgoing.asFrame(correlationId);
+      const sentAt = limits.clock.monotonicMs();
       const outcome = frame && (await link.ready?.call(frame, limits));
       // A proxy may cut the wire and let HTTP through; reading again does no harm.
       const isLost = outcome !== undefined && "kind" in outcome && outcome.reason === "connection";
       if (outcome !== undefined && (!isLost || outgoing.changes)) return outcome;
+      if (frame !== undefined && !isLost) {
+        // A consumer may have waited long for the message that is too long for a frame.
+        const waitedMs = limits.clock.monotonicMs() - sentAt;
+        outgoing.shortenWait(waitedMs);
+        limitMs &&= Math.max(1, limitMs - waitedMs);
+      }
     }
     const dispatcher = await this.#connections.to(endpoint);
     const request = outgoing.asHttp(this.#connections.prefixAt(endpoint), correlationId);
     if (link?.isAnnounced === false) request.headers.push(wireHeader, wireProtocol);
-    const outcome = await exchange(dispatcher, request, limits);
+    const outcome = await exchange(dispatcher, request, { ...limits, limitMs });
     if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
     return outcome;
   }

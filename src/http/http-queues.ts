@@ -24,7 +24,7 @@ import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
 import { type CallProgress, mintRepeatKey, withRepeatKey } from "./retry.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
-import { WireDeliveries, withStateMember } from "./wire-deliveries.ts";
+import { deliveryIn, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
 
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
@@ -95,6 +95,8 @@ export class HttpQueues extends CarriedQueues implements Queues {
       ...pairsAnswer,
       progress: this.#carrier.begin(call, closing),
       framed: (page: { readonly deliveries: Delivery[] }) => page.deliveries.map(withStateMember),
+      // A nack would roll back the caller's transaction.
+      unwanted: (page) => request.txnId || this.#deferUnwanted(page.deliveries),
     });
     if (!(taken instanceof PairReader)) return taken;
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
@@ -126,6 +128,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
       ...streamedAnswer,
       progress,
       onlyByHttp,
+      unwanted: (delivery) => request.txnId || this.#deferUnwanted([delivery]),
       // So nothing is leased for a consumer that has not got to the messages before.
       window: Math.max(1, request.pageSize ?? 1),
       read: (answer) => new HttpDeliveries(new PairReader(answer), giveBack),
@@ -154,6 +157,12 @@ export class HttpQueues extends CarriedQueues implements Queues {
     }
     return { letter: readMembers(deadLetter.answer, { ...letter }), payload: pair.payload };
   };
+
+  /** Messages that were on their way when their call was given up. */
+  #deferUnwanted(items: unknown): void {
+    const defer = async () => await this.#deferAll((items as Json[]).map(deliveryIn));
+    defer().catch(() => {});
+  }
 
   /** Best effort: a message that cannot be returned is redelivered when its lease expires. */
   async #deferAll(unread: readonly UnreadDelivery[]): Promise<void> {

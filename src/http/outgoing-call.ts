@@ -26,6 +26,7 @@ export interface CallDetails
   readonly tryLimitMs?: number | undefined;
   /** Items of a stream on the wire that may come ahead of their reader. */
   readonly window?: number | undefined;
+  readonly unwanted?: OutgoingFrame["unwanted"];
 }
 
 /** States up to this size are read whole; longer ones are streamed. */
@@ -63,7 +64,7 @@ export class OutgoingCall {
   /** Headers of the trace that the next try belongs to: a flat list of names and values. */
   trace: readonly string[] = [];
   readonly #entry: Entry;
-  readonly #request: Json;
+  #request: Json;
   readonly #details: CallDetails;
 
   constructor(operation: object, request: unknown, details: CallDetails, limitMs?: number) {
@@ -79,6 +80,14 @@ export class OutgoingCall {
     this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
     this.mayStream = details.mayStream ?? false;
     this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
+  }
+
+  /** Takes what was waited already off a limited wait for messages. */
+  shortenWait(waitedMs: number): void {
+    const { waitSeconds } = this.#request;
+    if (typeof waitSeconds !== "number" || waitSeconds <= 0) return;
+    const left = Math.max(1, waitSeconds - Math.floor(waitedMs / 1_000));
+    this.#request = { ...this.#request, waitSeconds: left };
   }
 
   /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
@@ -117,7 +126,9 @@ export class OutgoingCall {
       for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
       text += `,${JSON.stringify(context)}`;
     }
-    return text.length > frameLengthMax ? undefined : { text, window };
+    return text.length > frameLengthMax
+      ? undefined
+      : { text, window, unwanted: this.#details.unwanted };
   }
 }
 

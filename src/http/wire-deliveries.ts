@@ -78,7 +78,7 @@ export function withStateMember(delivery: Delivery): Delivery {
   return "state" in delivery ? delivery : Object.assign(delivery, { state: undefined });
 }
 
-function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
+export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
   return withStateMember(readMembers(framedDelivery, item));
 }
 

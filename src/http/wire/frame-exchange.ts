@@ -23,6 +23,8 @@ export interface OutgoingFrame {
   readonly text: string;
   /** For a stream: how many items may come ahead of their reader. */
   readonly window: number | undefined;
+  /** Gets the result, or the items, that arrive after the call was given up unanswered. */
+  readonly unwanted: ((json: Record<string, unknown>) => void) | undefined;
 }
 
 const noBody = new Uint8Array(0);
@@ -35,19 +37,27 @@ export class FrameExchange implements Interruptible {
   readonly #line: FrameLine;
   readonly #window: number | undefined;
   readonly #watch: LimitWatch;
+  readonly #unwanted: OutgoingFrame["unwanted"];
   #stream: FrameStream | undefined;
+  #isGivenUp = false;
 
-  constructor(id: number, { window }: OutgoingFrame, limits: CallLimits, line: FrameLine) {
+  constructor(id: number, frame: OutgoingFrame, limits: CallLimits, line: FrameLine) {
     this.id = id;
     this.#line = line;
-    this.#window = window;
+    this.#window = frame.window;
+    this.#unwanted = frame.unwanted;
     this.#watch = new LimitWatch(limits, this);
   }
 
   /** Takes a frame from the server; true if it is the call's last. */
   take([, value, error]: Frame): boolean {
     const window = this.#window;
-    if (window === undefined || value === undefined || error !== undefined) {
+    const isLast = window === undefined || value === undefined || error !== undefined;
+    if (this.#isGivenUp && this.#stream === undefined) {
+      if (isJsonObject(value)) this.#unwanted?.(value);
+      return isLast;
+    }
+    if (isLast) {
       this.#watch.release();
       if (this.#stream !== undefined) this.#stream.end(error && brokenOff(error));
       else if (isJsonObject(error)) this.outcome.resolve(this.#refusal(error));
@@ -81,6 +91,7 @@ export class FrameExchange implements Interruptible {
   }
 
   giveUp(reason: unknown): void {
+    this.#isGivenUp = true;
     this.#watch.release();
     this.outcome.reject(reason);
     this.#stream?.fail(reason);

@@ -36,6 +36,18 @@ export class Front {
     for (const [client, server] of this.#wires) server.unpipe(client).resume();
   }
 
+  /** What the server sends over its wires is kept back until the returned function is called. */
+  hold(): () => void {
+    for (const [client, server] of this.#wires) server.unpipe(client);
+    return () => {
+      for (const [client, server] of this.#wires) server.pipe(client);
+    };
+  }
+
+  get heldBytes(): number {
+    return this.#wires.reduce((sum, [, server]) => sum + server.readableLength, 0);
+  }
+
   cut(): void {
     for (const [client] of this.#wires) client.destroy();
   }
