@@ -2,13 +2,14 @@
  * A server's metrics, in their own registry. Loaded only if a metrics listener is configured.
  * Gauges of current state are sampled at each scrape.
  */
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
+import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import {
   histogramBounds,
   type IndexMeasures,
   type MeasureLabels,
 } from "../../engine/ports/metrics.ts";
 import { type MetricName, type MetricRow, metricTable, prometheusName } from "./metric-table.ts";
+import { expose, SeriesTree } from "./series.ts";
 
 type NamesOf<Kind extends MetricRow["kind"]> = {
   [Name in MetricName]: (typeof metricTable)[Name]["kind"] extends Kind ? Name : never;
@@ -24,31 +25,31 @@ export interface MetricsSettings {
 export class LockdMetrics implements IndexMeasures {
   readonly registry = new Registry();
   readonly defaultNamespace: string;
-  readonly #metrics: ReadonlyMap<string, Counter | Histogram | Gauge>;
+  readonly #metrics: ReadonlyMap<string, SeriesTree | Gauge>;
   readonly #namespaces = new LabelValues();
   readonly #queues = new LabelValues();
   #scrapes: Promise<unknown> = Promise.resolve();
 
   constructor(settings: MetricsSettings) {
     this.defaultNamespace = settings.defaultNamespace;
-    const registers = [this.registry];
+    const { registry } = this;
     const rows = Object.entries<MetricRow>(metricTable);
-    this.#metrics = new Map(rows.map(([name, row]) => [name, declared(name, row, registers)]));
+    this.#metrics = new Map(rows.map(([name, row]) => [name, declared(name, row, registry)]));
     new Gauge({
       name: "target_info",
       help: "what this is",
       labelNames: ["service_name", "service_version"],
-      registers,
+      registers: [registry],
     }).set({ service_name: "lockd", service_version: settings.version }, 1);
-    if (settings.profiling) collectDefaultMetrics({ register: this.registry });
+    if (settings.profiling) collectDefaultMetrics({ register: registry });
   }
 
   count(name: NamesOf<"counter">, by: number, labels: MeasureLabels): void {
-    (this.#metrics.get(name) as Counter).inc(this.#bounded(labels), by);
+    (this.#metrics.get(name) as SeriesTree).add(this.#bounded(labels), by);
   }
 
   observe(name: NamesOf<"histogram">, value: number, labels: MeasureLabels): void {
-    (this.#metrics.get(name) as Histogram).observe(this.#bounded(labels), value);
+    (this.#metrics.get(name) as SeriesTree).add(this.#bounded(labels), value);
   }
 
   gauge(name: NamesOf<"gauge">): Gauge {
@@ -97,12 +98,14 @@ export class LockdMetrics implements IndexMeasures {
   }
 }
 
-function declared(name: string, row: MetricRow, registers: Registry[]) {
+function declared(name: string, row: MetricRow, registry: Registry): SeriesTree | Gauge {
   const { kind, labels, help, buckets = histogramBounds } = row;
-  const shared = { name: prometheusName(name, row), help, labelNames: [...labels], registers };
-  if (kind === "counter") return new Counter(shared);
-  if (kind === "gauge") return new Gauge(shared);
-  return new Histogram({ ...shared, buckets: [...buckets] });
+  const shared = { name: prometheusName(name, row), help, labelNames: labels };
+  if (kind === "gauge") return new Gauge({ ...shared, registers: [registry] });
+  const family = { ...shared, bounds: kind === "histogram" ? buckets : undefined };
+  const tree = new SeriesTree(family);
+  expose(registry, family, () => tree.all);
+  return tree;
 }
 
 /** Maximum number of values of one label; a client that invents names must not fill the memory. */

@@ -1,11 +1,10 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import { Counter, type Histogram, type Registry } from "prom-client";
+import type { Registry } from "prom-client";
 import {
   type EngineCounter,
   type EngineHistogram,
   engineCounters,
   engineHistograms,
-  type HistogramSeries,
   histogramBounds,
   type MeterReader,
 } from "../../engine/ports/metrics.ts";
@@ -13,8 +12,9 @@ import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { headersTimeoutMs } from "../limits.ts";
 import { type ListenerAddress, listen } from "../listener.ts";
 import type { LockdMetrics } from "./lockd-metrics.ts";
-import { prometheusName } from "./metric-table.ts";
+import { type MetricRow, prometheusName } from "./metric-table.ts";
 import { type GaugeSources, sampleGauges } from "./sampled-gauges.ts";
+import { expose, type Family } from "./series.ts";
 
 export interface MetricsOptions extends GaugeSources {
   readonly metrics: LockdMetrics;
@@ -78,70 +78,35 @@ export async function startMetrics(options: MetricsOptions): Promise<RunningMetr
 /** Adds every metric of the engine; each scrape reads what the meter has by then. */
 function addEngineMetrics(registry: Registry, meter: MeterReader): void {
   for (const name of Object.keys(engineCounters) as EngineCounter[]) {
-    addCounter(registry, meter, name);
+    const family = familyOf(name, "counter", engineCounters[name]);
+    expose(registry, family, () =>
+      meter
+        .counterSeries(name)
+        .map(({ values, total }) => ({ labels: labelled(family, values), sum: total })),
+    );
   }
   for (const name of Object.keys(engineHistograms) as EngineHistogram[]) {
-    addHistogram(registry, meter, name);
+    const family = familyOf(name, "histogram", engineHistograms[name]);
+    expose(registry, family, () =>
+      meter.histogramSeries(name).map((one) => ({ ...one, labels: labelled(family, one.values) })),
+    );
   }
 }
 
-/** `txn.state` -> `lockd_txn_state`. */
-function labelName(label: string): string {
-  return `lockd_${label.replaceAll(".", "_")}`;
-}
-
-function labelled(labels: readonly string[], values: readonly string[]): Record<string, string> {
-  return Object.fromEntries(labels.map((label, at) => [labelName(label), values[at] ?? ""]));
-}
-
-function addCounter(registry: Registry, meter: MeterReader, name: EngineCounter): void {
-  const { labels, help } = engineCounters[name];
-  new Counter({
-    name: prometheusName(`lockd.${name}`, { kind: "counter" }),
+/** The label `txn.state` becomes `lockd_txn_state`. */
+function familyOf(
+  name: string,
+  kind: MetricRow["kind"],
+  { labels, help }: Pick<MetricRow, "labels" | "help">,
+): Family {
+  return {
+    name: prometheusName(`lockd.${name}`, { kind, ...(name.endsWith("_ms") && { unit: "ms" }) }),
     help,
-    labelNames: labels.map(labelName),
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const { values, total } of meter.counterSeries(name)) {
-        this.inc(labelled(labels, values), total);
-      }
-    },
-  });
-}
-
-/**
- * Exposes a histogram that the engine keeps, and fills from its start even if nobody scrapes. The
- * registry accepts any object with a name and a `get` method.
- */
-function addHistogram(registry: Registry, meter: MeterReader, name: EngineHistogram): void {
-  const { labels, help } = engineHistograms[name];
-  const unit = name.endsWith("_ms") ? { unit: "ms" as const } : {};
-  const prefix = prometheusName(`lockd.${name}`, { kind: "histogram", ...unit });
-  const family = { name: prefix, help, type: "histogram", aggregator: "sum" };
-  const metric = {
-    ...family,
-    reset() {},
-    async get() {
-      const values = meter
-        .histogramSeries(name)
-        .flatMap((series) => valuesOf(prefix, series, labelled(labels, series.values)));
-      return { ...family, values };
-    },
+    labelNames: labels.map((label) => `lockd_${label.replaceAll(".", "_")}`),
+    bounds: kind === "histogram" ? histogramBounds : undefined,
   };
-  registry.registerMetric(metric as unknown as Histogram);
 }
 
-function valuesOf(prefix: string, series: HistogramSeries, labels: Record<string, string>) {
-  let sum = 0;
-  const buckets = series.buckets.map((count, at) => {
-    sum += count;
-    const le = String(histogramBounds[at] ?? "+Inf");
-    return { metricName: `${prefix}_bucket`, labels: { le, ...labels }, value: sum };
-  });
-  return [
-    ...buckets,
-    { metricName: `${prefix}_sum`, labels, value: series.sum },
-    { metricName: `${prefix}_count`, labels, value: series.count },
-  ];
+function labelled({ labelNames }: Family, values: readonly string[]): Record<string, string> {
+  return Object.fromEntries(labelNames.map((label, at) => [label, values[at] ?? ""]));
 }
