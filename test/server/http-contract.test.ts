@@ -78,6 +78,7 @@ describe("acquire", () => {
     ["a quoted number", '{"owner":"w","ttl_seconds":"5"}'],
     ["a fraction", '{"owner":"w","ttl_seconds":5.0}'],
     ["an exponent", '{"owner":"w","ttl_seconds":1e1}'],
+    ["a signed fraction on a line of its own", '{"owner":"w","block_seconds":\n\t-1.0}'],
     ["a number of more than 64 bits", '{"owner":"w","ttl_seconds":9223372036854775808}'],
     ["an array", "[]"],
     ["nothing", ""],

@@ -83,6 +83,15 @@ describe("a client that leaves", () => {
     expect(found.status).toBe(404);
   });
 
+  test("by a reset right behind its headers leaves no request open", async () => {
+    const story = await tlsStory();
+    const client = story.http2();
+    await client.ask("/healthz");
+    client.begin("/v1/acquire", { "content-length": "20" }).stream.close(NGHTTP2_INTERNAL_ERROR);
+    await story.logged({ event: "http.request.abandoned" });
+    await until(() => expect(story.server.server.suspects()).toEqual([]));
+  });
+
   test("may do so thousands of times on one connection", async () => {
     const client = (await tlsStory()).http2();
     for (let round = 0; round < 5; round += 1) {

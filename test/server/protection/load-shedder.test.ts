@@ -2,6 +2,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { MachineSample } from "../../../src/engine/ports/metrics.ts";
+import { endOfTurn } from "../../../src/server/end-of-turn.ts";
 import { CallsInFlight } from "../../../src/server/protection/calls-in-flight.ts";
 import { LoadShedder } from "../../../src/server/protection/load-shedder.ts";
 import { watchedLockd } from "../../../src/server/protection/watched-calls.ts";
@@ -60,7 +61,9 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
   /** The next sample is taken while `calls` requests come in, and the turn takes `lagMs`. */
   const sampleBehind = (calls: number, lagMs: number): Promise<void> => {
     afterTimer = () => {
-      for (let at = 0; at < calls; at += 1) void lockd.get({ key: "x", public: true });
+      // As over HTTP, the calls are made when all of them have been read.
+      const get = () => lockd.get({ key: "x", public: true });
+      for (let at = 0; at < calls; at += 1) void endOfTurn().then(get);
       clock.work(lagMs);
     };
     return clock.advance(200).then(() => clock.work(lagMs));
