@@ -135,14 +135,16 @@ export class RunningChild {
    * nothing overlaps with the next holder.
    */
   async clear({ all, waits, onLeftovers, onSurvivors }: Clearing): Promise<void> {
-    const leftovers = all() ? [] : await this.#leftovers();
+    const outsiders = new Set<number>();
+    const leftovers = all() ? [] : await this.#leftovers(outsiders);
     if (leftovers.length > 0) onLeftovers(leftovers);
     const until = performance.now() + goneMsMax;
     let isReported = false;
     for (;;) {
       if (all()) killTree(this.#tree);
-      const left = all() ? members(this.#tree) : sweepTree(this.#tree);
+      const left = all() ? members(this.#tree) : sweepTree(this.#tree, outsiders);
       if (left.length === 0) return;
+      outsiders.clear();
       if (performance.now() > until) {
         if (!isReported) onSurvivors(left);
         isReported = true;
@@ -154,10 +156,10 @@ export class RunningChild {
   }
 
   /** Processes still running after a short delay, which lets the rest of a pipeline finish. */
-  async #leftovers(): Promise<readonly ProcessEntry[]> {
+  async #leftovers(outsiders: Set<number>): Promise<readonly ProcessEntry[]> {
     const until = performance.now() + leftoverMs;
     for (;;) {
-      const left = leftovers(this.#tree);
+      const left = leftovers(this.#tree, outsiders);
       if (left.length === 0 || performance.now() > until) return left;
       await new Promise((resolve) => setTimeout(resolve, gonePollMs));
     }

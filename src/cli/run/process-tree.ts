@@ -76,8 +76,8 @@ export function killTree(tree: ProcessTree): void {
 }
 
 /** Kills and returns what a command left behind, except daemons (in a session of their own). */
-export function sweepTree(tree: ProcessTree): readonly ProcessEntry[] {
-  const left = leftovers(tree);
+export function sweepTree(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
+  const left = leftovers(tree, outsiders);
   if (tree.scope === "group" && tree.pid !== undefined) sendTo(-tree.pid, "SIGKILL");
   for (const { pid } of left) sendTo(pid, "SIGKILL");
   return left;
@@ -109,12 +109,17 @@ function isInGroup({ scope, pid }: ProcessTree, { group }: ProcessEntry): boolea
   return scope === "group" && pid !== undefined && group === pid;
 }
 
-/** The command's processes that still run in the session in which it was started. */
-export function leftovers(tree: ProcessTree): readonly ProcessEntry[] {
+/**
+ * The command's processes that still run in the session in which it was started. No process can
+ * join a session, so those of others are added to `outsiders` and not read again. Ids are reused:
+ * keep that set only for a moment.
+ */
+export function leftovers(tree: ProcessTree, outsiders: Set<number>): readonly ProcessEntry[] {
   const { leaseId, scope, pid } = tree;
-  const table = processTable();
+  const table = processTable(outsiders);
   const own = table.find((entry) => entry.pid === process.pid)?.session;
   const session = scope === "group" ? pid : own;
+  for (const entry of table) if (entry.session !== session) outsiders.add(entry.pid);
   return table
     .filter(isOther)
     .filter(
@@ -197,11 +202,11 @@ export interface ProcessEntry {
 /** Milliseconds; `ps` is only asked where there is no /proc. */
 const psMsMax = 2_000;
 
-/** All processes that can be seen, our own among them. */
-export function processTable(): ProcessEntry[] {
+/** All processes that can be seen, our own among them; `unwanted` ones may be left out. */
+export function processTable(unwanted?: ReadonlySet<number>): ProcessEntry[] {
   const names = orUndefined(() => readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
   if (names === undefined) return psTable();
-  return names.flatMap((name) => procEntry(Number(name)) ?? []);
+  return names.map(Number).flatMap((pid) => (unwanted?.has(pid) ? [] : (procEntry(pid) ?? [])));
 }
 
 /** Index of the start time among the fields after the name in /proc/PID/stat. */
