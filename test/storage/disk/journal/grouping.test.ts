@@ -1,0 +1,48 @@
+/** Which writes share a frame, and so a sync. */
+import { afterEach, expect, test } from "vitest";
+import { CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";
+import { RecordingFiles } from "./recording-files.ts";
+
+const cleanUps = new CleanUps();
+afterEach(() => cleanUps.run());
+
+async function open() {
+  const directory = cleanUps.directory("grouping");
+  const files = new RecordingFiles(() => undefined);
+  const rows = cleanUps.rows(directory);
+  const { store } = await openJournal({ directory, rows, files, segmentBytes: 64 * 1024 });
+  cleanUps.add(() => store.close());
+  files.log.length = 0;
+  const entriesOfFrames = (): number[] =>
+    files.log.flatMap(({ operation }) =>
+      operation.kind === "writeSynced" ? [operation.bytes.readUInt32LE(12)] : [],
+    );
+  const writeMany = (length: number): Promise<string[]> =>
+    Promise.all(Array.from({ length }, (_, n) => outcomeOf(put(store, `a${n}`, `${n}`))));
+  return { store, rows, entriesOfFrames, writeMany };
+}
+
+test("a few writes of one turn of the event loop share a frame", async () => {
+  const { entriesOfFrames, writeMany } = await open();
+  const first = writeMany(3);
+  await new Promise((resolve) => process.nextTick(resolve));
+  await Promise.all([first, writeMany(20)]);
+  expect(entriesOfFrames()).toEqual([23]);
+});
+
+test("of many writes the first are on their way at once, and the rest share a frame", async () => {
+  const { store, entriesOfFrames, writeMany } = await open();
+  const outcomes = writeMany(100);
+  expect(entriesOfFrames()).toEqual([32]);
+  expect(new Set(await outcomes)).toEqual(new Set(["applied"]));
+  expect(entriesOfFrames()).toEqual([32, 68]);
+  expect(await textOf(store, "a99")).toBe("99");
+});
+
+test("a write that still waits for its frame is made by closing", async () => {
+  const { store, rows, writeMany } = await open();
+  const outcomes = writeMany(1);
+  await store.close();
+  expect(await outcomes).toEqual(["applied"]);
+  expect(await textOf(rows, "a0")).toBe("0");
+});
