@@ -12,6 +12,13 @@ export interface CallLimits {
   readonly watch?: ((cut: (cause: Error) => void) => () => void) | undefined;
 }
 
+/** The limits for the rest of a try that began at the monotonic time `startedAt`. */
+export function limitsLeft<Limits extends CallLimits>(limits: Limits, startedAt: number): Limits {
+  const { clock, limitMs } = limits;
+  if (limitMs === undefined) return limits;
+  return { ...limits, limitMs: Math.max(1, limitMs - Math.floor(clock.monotonicMs() - startedAt)) };
+}
+
 /** A try that is under way. */
 export interface Interruptible {
   /** Its caller gets `reason`. */

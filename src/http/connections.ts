@@ -69,7 +69,7 @@ export class Connections {
   /** The wire to an endpoint; undefined if this client uses only HTTP. */
   wireTo(endpoint: Endpoint): WireLink | undefined {
     let link = this.#links.get(endpoint);
-    const { wire, clock } = this.#options;
+    const { wire, clock, credentials, bundleAdvice } = this.#options;
     if (link !== undefined || wire === "never") return link;
     link = new WireLink({
       clock,
@@ -77,6 +77,7 @@ export class Connections {
       host: new URL(endpoint.origin).host,
       path: this.prefixAt(endpoint) + wirePath,
       connect: async () => (await this.#connector(endpoint))?.connect() ?? plainSocket(endpoint),
+      refusalIn: (failure) => tlsRefusal(failure, credentials ?? bundleAdvice),
     });
     this.#links.set(endpoint, link);
     return link;

@@ -8,6 +8,7 @@ import { wireHeader, wireProtocol } from "../api/wire/protocol.ts";
 import { pause } from "../host/pause.ts";
 import { traceHeaders } from "../host/trace-context.ts";
 import { errorOfAnswer } from "./answer-error.ts";
+import { limitsLeft } from "./call-limits.ts";
 import { Connections } from "./connections.ts";
 import { EndpointWatch } from "./endpoint-watch.ts";
 import type { Endpoint } from "./endpoints.ts";
@@ -258,26 +259,25 @@ export class HttpCarrier {
     correlationId: string | undefined,
   ): Promise<Answer | ExchangeFault> {
     const link = this.#connections.wireTo(endpoint);
-    let { limitMs } = limits;
+    let left = limits;
     if (link !== undefined && outgoing.form !== undefined) {
-      if (link.ready === undefined) await link.open(outgoing.form.streams, limits);
-      const frame = link.ready && outgoing.asFrame(correlationId);
-      const sentAt = limits.clock.monotonicMs();
-      const outcome = frame && (await link.ready?.call(frame, limits));
-      // A proxy may cut the wire and let HTTP through; reading again does no harm.
-      const isLost = outcome !== undefined && "kind" in outcome && outcome.reason === "connection";
-      if (outcome !== undefined && (!isLost || outgoing.changes)) return outcome;
-      if (frame !== undefined && !isLost) {
-        // A consumer may have waited long for the message that is too long for a frame.
-        const waitedMs = limits.clock.monotonicMs() - sentAt;
-        outgoing.shortenWait(waitedMs);
-        limitMs &&= Math.max(1, limitMs - waitedMs);
+      const startedAt = limits.clock.monotonicMs();
+      if (link.ready === undefined) {
+        const cause = await link.open(outgoing.form.streams, limits);
+        if (cause !== undefined) return { kind: "fault", sent: false, reason: "connection", cause };
+        left = limitsLeft(limits, startedAt);
       }
+      const frame = link.ready && outgoing.asFrame(correlationId);
+      const outcome = frame && (await link.ready?.call(frame, left));
+      if (outcome !== undefined) return outcome;
+      // A consumer may have waited long for the message that is too long for a frame.
+      outgoing.shortenWait(limits.clock.monotonicMs() - startedAt);
+      left = limitsLeft(limits, startedAt);
     }
     const dispatcher = await this.#connections.to(endpoint);
     const request = outgoing.asHttp(this.#connections.prefixAt(endpoint), correlationId);
     if (link?.isAnnounced === false) request.headers.push(wireHeader, wireProtocol);
-    const outcome = await exchange(dispatcher, request, { ...limits, limitMs });
+    const outcome = await exchange(dispatcher, request, left);
     if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
     return outcome;
   }

@@ -38,6 +38,7 @@ import {
   headerDecimal,
   headerText,
   readAnswer,
+  readMembers,
   smallBody,
 } from "./read-answer.ts";
 import { acquireWaiting, isRepeatableMutate, withIdempotencyKey } from "./retry.ts";
@@ -87,11 +88,19 @@ export class HttpLockd implements Lockd {
           progress,
           headers,
           read: acquireResult,
+          // A repeated request may get the same lease, and a release would decide a transaction.
+          unwanted: idempotencyKey || request.txnId ? undefined : this.#giveBack,
           tryLimitMs: acquireLimitMs(seconds, options.httpTimeoutMs),
           collectBytesMax: jsonAnswerBytesMax + collectedStateBytesMax,
         },
       ),
     );
+  };
+
+  /** A lease that was on its way when its acquire was given up. If this fails, it expires. */
+  readonly #giveBack = (grant: Record<string, unknown>): void => {
+    const release = async () => await this.release(readMembers(keyCalls.acquire.answer, grant));
+    release().catch(() => {});
   };
 
   readonly keepAlive: Lockd["keepAlive"] = (request, call) =>

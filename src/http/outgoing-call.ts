@@ -4,7 +4,7 @@ import { printJson } from "../api/json-text.ts";
 import { type Row, rowsOf, writeMembers, written } from "../api/operations/fields.ts";
 import type { Operation } from "../api/operations/operation.ts";
 import { frameBytes } from "../api/wire/frame-bytes.ts";
-import { type FrameForm, frameFormOf } from "../api/wire/frame-forms.ts";
+import { type FrameForm, frameFormOf, isWellTyped } from "../api/wire/frame-forms.ts";
 import { frameBodyBytesMax, frameLengthMax, windowDefault } from "../api/wire/protocol.ts";
 import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
 import type { Envelope, OutgoingBody } from "./outgoing-body.ts";
@@ -114,7 +114,7 @@ export class OutgoingCall {
   asFrame(correlationId: string | undefined): OutgoingFrame | undefined {
     const { form, body, trace } = this;
     const bytes = body?.whole;
-    if (form === undefined) return undefined;
+    if (form === undefined || !isWellTyped(form, this.#request)) return undefined;
     if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
       return undefined;
     const args = writeMembers(form.request, this.#request);
@@ -128,7 +128,7 @@ export class OutgoingCall {
     }
     return text.length > frameLengthMax
       ? undefined
-      : { text, window, unwanted: this.#details.unwanted };
+      : { text, changes: this.changes, window, unwanted: this.#details.unwanted };
   }
 }
 

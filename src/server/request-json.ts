@@ -1,7 +1,7 @@
 /** Decodes the JSON bodies of requests as the operation table describes them. */
 import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { isJsonObject, parseJson } from "../api/json-text.ts";
+import { isJsonObject, JsonText, parseJson } from "../api/json-text.ts";
 import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts";
 import { isFrameBytes } from "../api/wire/frame-bytes.ts";
 
@@ -107,7 +107,7 @@ function isOfKind(value: unknown, { kind, orText }: Field<unknown>): boolean {
     case "list":
       return Array.isArray(value) && value.every(isJsonObject);
     case "object":
-      return isJsonObject(value);
+      return value instanceof JsonText ? value.text.startsWith("{") : isJsonObject(value);
     case "any":
       return true;
     default:

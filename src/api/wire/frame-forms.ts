@@ -122,14 +122,48 @@ function mapFields(fields: is.AnyFields, change: (field: AnyField) => AnyField):
   return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, change(field)]));
 }
 
-/** What HTTP sends as text is taken as text here too, so that the same values are refused. */
+/** What HTTP sends as text may be text here too, and what no header can carry is refused. */
 function inArguments(given: AnyField, isInAddress: boolean): AnyField {
   const { header, inQuery, ignored: _ignored, ...field } = given;
   const isText = isInAddress || header !== undefined || inQuery === true;
   if (!isText && field.orHeader === undefined) return field;
   if (field.kind !== "string") return { ...field, orText: true };
-  const name = header ?? field.orHeader;
-  return { ...field, sent: name === undefined ? String : (value) => headerValue(name, value) };
+  const name = header ?? (isInAddress ? undefined : field.orHeader);
+  return name === undefined ? field : { ...field, sent: (value) => headerValue(name, value) };
+}
+
+/**
+ * False if a member is not of its type, or only white space. Such a call goes by HTTP, where odd
+ * values have a settled meaning: a header refuses `ifVersion: NaN`, but JSON would drop it.
+ */
+export function isWellTyped({ operation }: FrameForm, request: Record<string, unknown>): boolean {
+  for (const { name, field } of is.rowsOf(operation.request)) {
+    const value = request[name];
+    if (value !== undefined && !isOfType(value, field)) return false;
+  }
+  return true;
+}
+
+function isOfType(value: unknown, { kind, words }: AnyField): boolean {
+  switch (kind) {
+    case "string":
+      if (typeof value !== "string" || words?.includes(value) === false) return false;
+      return value === "" || value.trim() !== "";
+    case "boolean":
+      return typeof value === "boolean";
+    case "strings":
+      return Array.isArray(value) && value.every((item) => typeof item === "string");
+    case "integer":
+      return Number.isSafeInteger(value);
+    case "decimal":
+      return typeof value === "string" ? /^\d+$/.test(value) : Number.isSafeInteger(value);
+    case "object":
+    case "list":
+    case "any":
+      return true;
+    default:
+      return typeof value === "number" && Number.isSafeInteger(Math.ceil(value));
+  }
 }
 
 function inResult({ header: _header, ...field }: AnyField): AnyField {

@@ -21,6 +21,7 @@ export interface FrameLine {
 export interface OutgoingFrame {
   /** The JSON text of name, arguments and context, joined by commas. */
   readonly text: string;
+  readonly changes: boolean;
   /** For a stream: how many items may come ahead of their reader. */
   readonly window: number | undefined;
   /** Gets the result, or the items, that arrive after the call was given up unanswered. */
@@ -35,6 +36,7 @@ export class FrameExchange implements Interruptible {
   readonly id: number;
   readonly outcome = Promise.withResolvers<FrameOutcome>();
   readonly #line: FrameLine;
+  readonly #changes: boolean;
   readonly #window: number | undefined;
   readonly #watch: LimitWatch;
   readonly #unwanted: OutgoingFrame["unwanted"];
@@ -44,6 +46,7 @@ export class FrameExchange implements Interruptible {
   constructor(id: number, frame: OutgoingFrame, limits: CallLimits, line: FrameLine) {
     this.id = id;
     this.#line = line;
+    this.#changes = frame.changes;
     this.#window = frame.window;
     this.#unwanted = frame.unwanted;
     this.#watch = new LimitWatch(limits, this);
@@ -81,7 +84,8 @@ export class FrameExchange implements Interruptible {
     this.#watch.release();
     this.#stream?.end(brokenOff(cause));
     const fault = { kind: "fault", sent: true, reason: "connection", cause } as const;
-    this.outcome.resolve(begun ? fault : undefined);
+    // A proxy may cut the wire and let HTTP through; reading again does no harm.
+    this.outcome.resolve(begun && this.#changes ? fault : undefined);
   }
 
   cut(reason: ExchangeFault["reason"], cause: Error): void {

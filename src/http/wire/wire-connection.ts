@@ -40,8 +40,8 @@ export interface ConnectionParts {
 
 export class WireConnection implements FrameLine {
   isDraining = false;
-  /** Settles when the server has greeted, or the connection has ended without that. */
-  readonly greeted: Promise<void>;
+  /** Resolves when the server has greeted, or with the reason why the connection ended before. */
+  readonly greeted: Promise<Error | undefined>;
   readonly ended: Promise<Ending>;
   readonly #parts: ConnectionParts;
   readonly #webSocket: WebSocket;
@@ -49,7 +49,7 @@ export class WireConnection implements FrameLine {
   /** Until their last frame, which a cancelled call gets too. */
   readonly #open = new Map<number, FrameExchange>();
   readonly #cancelled = new Set<number>();
-  readonly #greeting = Promise.withResolvers<void>();
+  readonly #greeting = Promise.withResolvers<Error | undefined>();
   readonly #end = Promise.withResolvers<Ending>();
   #lastId = 0;
   /** The last call that was sent before the server was last heard. */
@@ -144,7 +144,7 @@ export class WireConnection implements FrameLine {
     this.#callsMax = calls_max ?? this.#callsMax;
     this.isDraining ||= draining === true;
     if (closing === true) this.#closing = "retired";
-    this.#greeting.resolve();
+    this.#greeting.resolve(undefined);
   }
 
   #heard(): void {
@@ -181,6 +181,6 @@ export class WireConnection implements FrameLine {
     this.#end.resolve(this.#closing ?? "lost");
     for (const exchange of this.#open.values()) exchange.lose(cause, !isInOrder);
     this.#open.clear();
-    this.#greeting.resolve();
+    this.#greeting.resolve(cause);
   }
 }

@@ -17,6 +17,14 @@ interface LinkParts {
   readonly host: string;
   readonly path: string;
   readonly connect: () => Promise<Socket>;
+  /** The refusal by TLS that is behind a failure to connect, if any. */
+  readonly refusalIn: (failure: Error) => Error | undefined;
+}
+
+interface Opening {
+  readonly over: AbortSignal;
+  readonly untilMs: number;
+  refusal?: Error | undefined;
 }
 
 export class WireLink {
@@ -25,7 +33,7 @@ export class WireLink {
   readonly #parts: LinkParts;
   #connection: WireConnection | undefined;
   /** While a connection is being opened. */
-  #opening: { readonly over: AbortSignal; readonly untilMs: number } | undefined;
+  #opening: Opening | undefined;
   /** From the first step of a connection to its end. */
   #life: Promise<void> | undefined;
   #restsUntilMs = -Infinity;
@@ -41,21 +49,23 @@ export class WireLink {
     return this.#connection?.takesCalls === true ? this.#connection : undefined;
   }
 
-  /** Opens a connection where one is worth trying, and waits a short time for it. */
-  async open(isStream: boolean, { signal, limitMs = Infinity }: CallLimits): Promise<void> {
-    const { clock } = this.#parts;
-    const nowMs = clock.monotonicMs();
+  /**
+   * Opens a connection where one is worth trying, and waits a short time for it.
+   * @returns a refusal by TLS, which HTTP need not repeat: servers block after a few of them
+   */
+  async open(isStream: boolean, limits: CallLimits): Promise<Error | undefined> {
+    const nowMs = this.#parts.clock.monotonicMs();
     const isWorth = (this.isAnnounced || isStream) && nowMs >= this.#restsUntilMs;
     if (isWorth && !this.#isClosed) this.#life ??= this.#live(nowMs);
-    if (this.#opening === undefined) return;
-    const { over, untilMs } = this.#opening;
-    const waitMs = Math.min(untilMs - nowMs, limitMs / 4);
-    const either = signal === undefined ? over : AbortSignal.any([over, signal]);
-    if (waitMs > 0) await pause(clock, waitMs, either).catch(() => {});
+    const opening = this.#opening;
+    if (opening !== undefined) await this.#waitFor(opening, limits);
+    return opening?.refusal;
   }
 
   /** Resolves when the open calls are over and the connection has ended. */
   async close(): Promise<void> {
+    // Servers also count a connection against us that ends before its first byte.
+    if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();
     await this.#life;
@@ -66,26 +76,37 @@ export class WireLink {
     this.#connection?.destroy(new Error("the client was closed"));
   }
 
+  async #waitFor({ over, untilMs }: Opening, limits: Partial<CallLimits>): Promise<void> {
+    const { clock } = this.#parts;
+    const { signal, limitMs = Infinity } = limits;
+    const waitMs = Math.min(untilMs - clock.monotonicMs(), limitMs / 4);
+    if (waitMs <= 0) return;
+    const either = signal === undefined ? over : AbortSignal.any([over, signal]);
+    await pause(clock, waitMs, either).catch(() => {});
+  }
+
   async #live(nowMs: number): Promise<void> {
     const over = new AbortController();
-    this.#opening = { over: over.signal, untilMs: nowMs + openingMsMax };
-    const connection = await this.#connect().catch(() => undefined);
+    const opening: Opening = { over: over.signal, untilMs: nowMs + openingMsMax };
+    this.#opening = opening;
+    const failure = await this.#connect().catch((error: Error) => error);
+    opening.refusal = failure && this.#parts.refusalIn(failure);
     this.#opening = undefined;
     over.abort();
-    const ending = (await connection?.ended) ?? "lost";
+    const ending = (await this.#connection?.ended) ?? "lost";
     this.#connection = undefined;
     this.#life = undefined;
     this.#restsUntilMs = this.#parts.clock.monotonicMs() + restMs[ending];
   }
 
-  async #connect(): Promise<WireConnection> {
+  /** Resolves as the connection's `greeted`. */
+  async #connect(): Promise<Error | undefined> {
     const { WireConnection } = await import("./wire-connection.ts");
     const socket = await this.#parts.connect();
     this.#connection = new WireConnection({ ...this.#parts, socket });
     // Callers who wait for it keep the process alive themselves.
     socket.unref();
     if (this.#isClosed) this.#connection.close();
-    await this.#connection.greeted;
-    return this.#connection;
+    return await this.#connection.greeted;
   }
 }

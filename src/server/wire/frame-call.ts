@@ -65,10 +65,10 @@ export class FrameCall implements LockdCall {
     this.#onRoom?.();
   }
 
-  /** The client has room for `count` more items. */
+  /** The client has room for `count` more items. A stream that waits looks again, also for 0. */
   widen(count: number): void {
     this.#window += count;
-    if (this.#window > 0) this.#onRoom?.();
+    this.#onRoom?.();
   }
 
   haStatus(): HaStatus | undefined {
@@ -119,24 +119,25 @@ export class FrameCall implements LockdCall {
     const { session } = this.#parts;
     session.send(`[${this.id},null]`);
     try {
-      if (this.#window <= 0) await this.#room();
-      if (this.#isCancelled) return;
+      if (!(await this.#goesOn())) return;
       for await (const item of items) {
         session.send(`[${this.id},${printJson(writeMembers(fields, item))}]`);
         this.#window -= 1;
-        if (this.#window <= 0) await this.#room();
-        if (this.#isCancelled) return;
+        if (!(await this.#goesOn())) return;
       }
     } finally {
       await items.close?.();
     }
   }
 
-  #room(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onRoom = resolve;
-      if (this.#isCancelled) resolve();
-    });
+  /** Waits for room; false if the stream is to end. A slow reader must not hold up a shutdown. */
+  async #goesOn(): Promise<boolean> {
+    const { session } = this.#parts;
+    while (!this.#isCancelled && (this.#window <= 0 || session.isClogged)) {
+      if (session.isRetired) return false;
+      await new Promise<void>((resolve) => (this.#onRoom = resolve));
+    }
+    return !this.#isCancelled;
   }
 
   /** Ends the call with HTTP's error body, and with what HTTP says in status and headers. */

@@ -15,7 +15,7 @@ import type { Router } from "../router.ts";
 import { FrameCall } from "./frame-call.ts";
 import { frameRoutes } from "./frame-routes.ts";
 
-/** With this many bytes unsent, no more calls are read until the client has taken them. */
+/** With this many bytes unsent, calls and streams stand still until the client has taken them. */
 const unsentBytesMax = 4 * 1024 * 1024;
 
 /** WebSocket's close code for a message that breaks the rules. */
@@ -30,10 +30,12 @@ interface SessionParts {
 }
 
 export class WireSession {
+  isRetired = false;
+  /** True while the client does not take what it is sent. */
+  isClogged = false;
   readonly #parts: SessionParts;
   readonly #calls = new Map<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
-  #isRetired = false;
   #isOver = false;
   #saidDraining = false;
 
@@ -41,6 +43,8 @@ export class WireSession {
     this.#parts = parts;
     const { webSocket, request, callsMax } = parts;
     webSocket.on("message", (data: Buffer) => this.#read(data.toString()));
+    // Each ping is answered, and so adds to what is unsent.
+    webSocket.on("ping", () => this.#holdIfClogged());
     webSocket.on("error", () => this.#abandon());
     webSocket.on("close", () => this.#abandon());
     request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
@@ -60,9 +64,10 @@ export class WireSession {
 
   /** Begins no more calls, and closes once the open ones are over. */
   retire(): void {
-    if (this.#isRetired) return;
-    this.#isRetired = true;
+    if (this.isRetired) return;
+    this.isRetired = true;
     this.#notify({ closing: true });
+    this.#wakeStreams();
     this.#closeIfDone();
   }
 
@@ -99,7 +104,7 @@ export class WireSession {
     const { callsMax } = this.#parts;
     if (route === undefined) {
       call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
-    } else if (this.#isRetired) call.fail(failure("use_http", "this connection is closing"));
+    } else if (this.isRetired) call.fail(failure("use_http", "this connection is closing"));
     else if (this.#calls.size >= callsMax) {
       call.fail(failure("use_http", `${callsMax} calls are open on this connection`));
     } else {
@@ -112,7 +117,7 @@ export class WireSession {
   end(call: FrameCall, frame: string): void {
     this.send(frame);
     this.#calls.delete(call.id);
-    if (this.#isRetired) this.#closeIfDone();
+    if (this.isRetired) this.#closeIfDone();
   }
 
   #closeIfDone(): void {
@@ -129,12 +134,23 @@ export class WireSession {
 
   #write(message: string): void {
     if (this.#isOver) return;
-    const { webSocket } = this.#parts;
-    if (webSocket.bufferedAmount < unsentBytesMax) {
-      webSocket.send(message);
-      return;
-    }
+    this.#parts.webSocket.send(message);
+    this.#holdIfClogged();
+  }
+
+  #holdIfClogged(): void {
+    const { webSocket, request } = this.#parts;
+    if (this.isClogged || webSocket.bufferedAmount < unsentBytesMax) return;
+    this.isClogged = true;
     webSocket.pause();
-    webSocket.send(message, () => webSocket.resume());
+    request.socket.once("drain", () => {
+      this.isClogged = false;
+      webSocket.resume();
+      this.#wakeStreams();
+    });
+  }
+
+  #wakeStreams(): void {
+    for (const call of this.#calls.values()) call.widen(0);
   }
 }

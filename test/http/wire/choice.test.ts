@@ -1,5 +1,6 @@
 /** When the client takes the wire, and how it gets on without it. */
 import { describe, expect, onTestFinished, test } from "vitest";
+import { LockdTimeoutError } from "../../../src/api/errors.ts";
 import type { WireUse } from "../../../src/host/client-ports.ts";
 import { credentialsIn } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
@@ -14,12 +15,23 @@ const taking = { key: "k", owner: "w", ttlSeconds: 600, blockSeconds: 0 };
 
 /** The client's clock stands still, so no wait for the wire runs out by itself. */
 async function behindFront(wire: WireUse = "first") {
-  const server = await startRealServer({});
+  const shut = Promise.withResolvers<undefined>();
+  const gate = {
+    isShut: false,
+    admit: () => (gate.isShut ? shut.promise : undefined),
+    look: async () => undefined,
+    isLoss: () => false,
+    status: () => expect.unreachable(),
+  };
+  const server = await startRealServer({ serverOptions: { gate } });
   const front = await Front.before(server.url);
   const clock = new ManualClock();
   const lockd = carrier(front.url, { wire, clock });
-  onTestFinished(() => server.stop());
-  return { engine: server.lockd, front, clock, lockd };
+  onTestFinished(() => {
+    shut.resolve(undefined);
+    return server.stop();
+  });
+  return { engine: server.lockd, front, clock, lockd, gate };
 }
 
 describe("which way calls go", () => {
@@ -73,7 +85,31 @@ describe("which way calls go", () => {
   });
 });
 
+test.each([
+  [{ ifVersion: Number.NaN }, "invalid_version"],
+  [{ ifVersion: null }, "invalid_version"],
+  [{ expectedBytes: Number.NaN }, "invalid_expected_bytes"],
+  [{ key: null }, "missing_key"],
+  [{ fencingToken: 9n }, "fencing_mismatch"],
+])("an update with %o is refused with %s, as over HTTP", async (odd, code) => {
+  const { lockd } = await behindFront();
+  const request = { ...(await lockd.acquire(taking)), ...(odd as object) };
+  expect(await failureOf(lockd.update(request, Buffer.from("1")))).toMatchObject({ code });
+});
+
 describe("a proxy in the way", () => {
+  test("the time spent on a wire that is lost counts against the call's limit", async () => {
+    const { front, lockd, clock, gate } = await behindFront();
+    await lockd.status(key);
+    gate.isShut = true;
+    const reading = failureOf(lockd.status(key, { timeoutMs: 1_000 }));
+    await clock.advance(600);
+    front.cut();
+    await until(() => front.paths.length === 1);
+    await clock.advance(400);
+    expect(await reading).toBeInstanceOf(LockdTimeoutError);
+  });
+
   test("refuses the upgrade: HTTP, and another try after a while", async () => {
     const { front, lockd, clock } = await behindFront();
     front.upgrading = "refuses";
@@ -153,6 +189,27 @@ test("an abort ends the wait at the server, and the connection stays", async () 
   expect([front.paths, front.upgrades]).toEqual([[], 1]);
 });
 
+test("a lease that is on its way when its acquire is aborted is released", async () => {
+  const { front, lockd, engine } = await behindFront();
+  await lockd.status(key);
+  const letThrough = front.hold();
+  const abort = new AbortController();
+  const acquiring = failureOf(lockd.acquire(taking, { signal: abort.signal }));
+  await until(async () => (await engine.status(key)).held);
+  abort.abort();
+  await acquiring;
+  letThrough();
+  await until(async () => !(await engine.status(key)).held);
+});
+
+test("closing while the wire opens leaves no connection without a byte", async () => {
+  const { front, lockd } = await behindFront();
+  const reading = lockd.status(key);
+  await lockd.close();
+  await reading;
+  expect([front.upgrades, front.connections.used]).toEqual([1, front.connections.made]);
+});
+
 test("closing lets a call finish", async () => {
   const { lockd } = await behindFront();
   const lease = await lockd.acquire(taking);
@@ -183,6 +240,14 @@ describe("with mutual TLS", async () => {
     const refusals = [lockd, http].map((one) => failureOf(one.update(lease, Buffer.from("1"))));
     const [framed, plain] = (await Promise.all(refusals)) as Error[];
     expect(framed).toMatchObject({ code: "namespace_forbidden", message: plain?.message });
+  });
+
+  test("a handshake that has failed for the wire is not repeated for HTTP", async () => {
+    const { server } = await secure();
+    const front = await Front.before(server.url);
+    const distrusting = carrier(front.url.replace("http:", "https:"), { wire: "first" });
+    expect(await failureOf(distrusting.status(key))).toMatchObject({ code: "tls_fatal" });
+    expect(front.connections.made).toBe(1);
   });
 
   test("a revocation ends the open calls, and says why", async () => {

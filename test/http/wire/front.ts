@@ -10,6 +10,8 @@ export class Front {
   url = "";
   upgrading: Upgrading = "passes";
   upgrades = 0;
+  /** Connections that were made, and those that have sent something. */
+  readonly connections = { made: 0, used: 0 };
   /** The paths of the HTTP requests that have passed. */
   readonly paths: string[] = [];
   readonly #wires: (readonly [client: Socket, server: Socket])[] = [];
@@ -53,6 +55,9 @@ export class Front {
   }
 
   #join(client: Socket, server: Socket): void {
+    const { connections } = this;
+    connections.made += 1;
+    client.once("data", () => (connections.used += 1));
     client.on("error", () => {}).on("close", () => server.destroy());
     server.on("error", () => {}).on("close", () => client.end());
     server.pipe(client);

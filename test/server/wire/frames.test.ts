@@ -1,7 +1,8 @@
 /** The wire as any client sees it. */
 import { readFileSync } from "node:fs";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
+import type { ChangeEvent } from "../../../src/api/observation.ts";
 import { ownerPath } from "../../../src/api/owner-path.ts";
 import type { Gate } from "../../../src/server/gate.ts";
 import { frameRoutes } from "../../../src/server/wire/frame-routes.ts";
@@ -121,6 +122,12 @@ describe("mistakes", () => {
     expect(await wire.call("status", { key: "k" })).toMatchObject({ held: false });
   });
 
+  test("attributes that are kept as text must be an object too", async () => {
+    const { wire } = await served();
+    wire.socket.send('[[1,"queue.enqueue",{"queue":"q","attributes":[1.0]}]]');
+    expect(await wire.answer(1)).toMatchObject({ error: "invalid_body" });
+  });
+
   test.each([
     "nonsense",
     "{}",
@@ -161,6 +168,35 @@ describe("streams", () => {
     wire.send([1]);
     await until(() => wire.of(1).at(-1)?.length === 0);
     expect(keys()).toEqual([undefined, undefined, "a", "b", "c", undefined]);
+  });
+
+  test("stand still while their client does not read, whatever the window", async () => {
+    const { wire, lockd } = await served();
+    // Far more than the buffers of the system and of the server hold.
+    const count = 600;
+    const id = "x".repeat(60_000);
+    let made = 0;
+    vi.spyOn(lockd.observation, "changes").mockResolvedValue({
+      async *[Symbol.asyncIterator]() {
+        for (; made < count; made += 1) yield { id, kind: "ready", atUnixMs: 0 } as ChangeEvent;
+      },
+      close: async () => {},
+    });
+    wire.socket.pause();
+    wire.send([1, "x.events", {}, { window: 2 * count }]);
+    await until(() => made > 0);
+    expect(made).toBeLessThan(count);
+    wire.socket.resume();
+    await until(() => wire.of(1).at(-1)?.length === 0);
+    expect(wire.of(1)).toHaveLength(count + 2);
+  });
+
+  test("that wait for room end when the server leaves", async () => {
+    const { wire, server } = await served({ serverOptions: { shutdownTimeoutMs: 0 } });
+    wire.send([1, "x.events", {}, { window: 1 }]);
+    await until(() => wire.of(1).length === 2);
+    await server.stop();
+    expect([await wire.closed, wire.of(1).at(-1)]).toEqual([4000, []]);
   });
 });
 
