@@ -27,7 +27,13 @@ lockd_exec_if_new_enough() { # MAJOR MINOR, then the words of the command line
   [ "$1" = 22 ] && shift 2 && exec "$lockd_node" "$lockd_file" "$@"
   shift 2
   # Young generation size in MiB. By default a busy server takes four times as much, for no gain.
-  exec "$lockd_node" --max-semi-space-size=16 "$lockd_file" "$@"
+  lockd_heap=--max-semi-space-size=16
+  case $1 in
+    "" | -* | client | dev | run | serve | subscribe | work) ;;
+    # With room from the start a short command never collects garbage, which saves it 4 ms.
+    *) exec "$lockd_node" "$lockd_heap" --min-semi-space-size=4 "$lockd_file" "$@" ;;
+  esac
+  exec "$lockd_node" "$lockd_heap" "$lockd_file" "$@"
 }
 
 # Reading the version from the header file is faster than running `node --version`, the fallback.

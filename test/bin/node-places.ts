@@ -17,7 +17,7 @@ import path from "node:path";
 /** Stands in for the built program: reports on itself, exits as instructed, or counts signals. */
 const program = `
 exports.launch = async ([what, value]) => {
-  const { pid, execPath, argv, env } = process;
+  const { pid, execPath, execArgv, argv, env } = process;
   if (what === "exit") process.exitCode = Number(value);
   else if (what === "die") process.kill(pid, value);
   else if (what === "wait") {
@@ -25,7 +25,7 @@ exports.launch = async ([what, value]) => {
       process.on(name, () => console.log(name));
     console.log("ready " + pid);
     await new Promise((resolve) => setTimeout(resolve, 60_000));
-  } else console.log(JSON.stringify({ pid, execPath, words: argv.slice(2), env }));
+  } else console.log(JSON.stringify({ pid, execPath, execArgv, words: argv.slice(2), env }));
 };
 `;
 
@@ -45,6 +45,7 @@ export interface Start {
 export interface Told {
   readonly pid: number;
   readonly execPath: string;
+  readonly execArgv: readonly string[];
   readonly words: readonly string[];
   readonly env: Readonly<Record<string, string>>;
 }

@@ -128,6 +128,17 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
   });
 });
 
+test.each([
+  [24, "serve", ["--max-semi-space-size=16"]],
+  [24, "get", ["--max-semi-space-size=16", "--min-semi-space-size=4"]],
+  [22, "get", []],
+])("Node.js %i runs %s with the flags %j", (major, command, flags) => {
+  const folder = places.node("new", "new");
+  places.header(folder, major);
+  const told = places.tell([places.install("lockd"), command, "a b"], { folders: [folder] });
+  expect([told.execArgv, told.words]).toEqual([flags, [command, "a b"]]);
+});
+
 test("NODE_OPTIONS applies to lockd, not to the version check", () => {
   const script = places.install("lockd");
   const folders = [places.node("new", "new")];
