@@ -47,10 +47,29 @@ test("a command that asks a server once loads neither cryptography nor file hand
   }
 });
 
+test("the wire to the socket of a store's owner loads neither TLS nor compression", async () => {
+  const server = await place.serve();
+  try {
+    const loaded = await loadedBy(["get", "k", "--public"]);
+    expect(loaded).toEqual(expect.arrayContaining(["http", "crypto"]));
+    expect(loaded.filter((name) => ["zlib", "https", "tls"].includes(name))).toEqual([]);
+  } finally {
+    server.child.kill("SIGTERM");
+    await server.ended;
+  }
+});
+
 test("an inline command loads neither HTTP nor threads", async () => {
   const loaded = await loadedBy(["acquire"]);
   expect(loaded).toContain("crypto");
-  const without = ["http", "_http_client", "timers/promises", ...threads, ...files];
+  const without = [
+    "http",
+    "_http_client",
+    "timers/promises",
+    "child_process",
+    ...threads,
+    ...files,
+  ];
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
