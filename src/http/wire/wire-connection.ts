@@ -4,11 +4,13 @@ import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../api/json-text.ts";
 import {
   closedInOrder,
+  type Frame,
   framesIn,
   type Notice,
   Outbox,
   wireProtocol,
 } from "../../api/wire/protocol.ts";
+import { BusyMap } from "../../bytes/busy-map.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import type { CallLimits } from "../call-limits.ts";
 import {
@@ -23,6 +25,12 @@ const pingMs = 10_000;
 
 /** Checks in a row that find silence: with open calls the server is gone, without them unneeded. */
 const silentChecksMax = { busy: 3, idle: 5 };
+
+/**
+ * Answers that are handed out in one turn of the event loop. The calls that follow from them leave
+ * before the next ones are looked at, so client and server work at the same time, not in turns.
+ */
+const framesPerTurn = 16;
 
 /** Above the longest JSON answer. */
 const answerBytesMax = 64 * 1024 * 1024;
@@ -47,10 +55,11 @@ export class WireConnection implements FrameLine {
   readonly #webSocket: WebSocket;
   readonly #outbox = new Outbox((message) => this.#webSocket.send(message));
   /** Until their last frame, which a cancelled call gets too. */
-  readonly #open = new Map<number, FrameExchange>();
+  readonly #open = new BusyMap<number, FrameExchange>();
   readonly #cancelled = new Set<number>();
   readonly #greeting = Promise.withResolvers<Error | undefined>();
   readonly #end = Promise.withResolvers<Ending>();
+  #arrived: Frame[] = [];
   #lastId = 0;
   /** The last call that was sent before the server was last heard. */
   #heardAfterId = 0;
@@ -102,7 +111,7 @@ export class WireConnection implements FrameLine {
   }
 
   cancel({ id }: FrameExchange): void {
-    if (!this.#open.has(id) || this.#cancelled.has(id)) return;
+    if (this.#open.get(id) === undefined || this.#cancelled.has(id)) return;
     this.#cancelled.add(id);
     this.#isDoubted ||= id > this.#heardAfterId;
     this.#outbox.add(`[${id}]`);
@@ -129,7 +138,15 @@ export class WireConnection implements FrameLine {
     const frames = framesIn(text);
     if (frames === undefined)
       this.destroy(new Error("the server sent something other than frames"));
-    for (const frame of frames ?? []) {
+    const isWorking = this.#arrived.length > 0;
+    this.#arrived = this.#arrived.concat(frames ?? []);
+    if (!isWorking) this.#handOut(framesPerTurn);
+  }
+
+  #handOut(count: number): void {
+    const frames = this.#arrived.splice(0, count);
+    if (this.#arrived.length > 0) setImmediate(() => this.#handOut(framesPerTurn));
+    for (const frame of frames) {
       const [id, notice] = frame;
       if (id === 0 && isJsonObject(notice)) this.#note(notice);
       else if (this.#open.get(id)?.take(frame) === true) {
@@ -175,12 +192,15 @@ export class WireConnection implements FrameLine {
   }
 
   #closed(isInOrder: boolean): void {
+    this.#handOut(Infinity);
     this.#check.cancel();
     this.#parts.socket.destroy();
     const cause = this.#cause ?? new Error("the connection was closed");
     this.#end.resolve(this.#closing ?? "lost");
-    for (const exchange of this.#open.values()) exchange.lose(cause, !isInOrder);
-    this.#open.clear();
+    for (const exchange of [...this.#open.values()]) {
+      this.#open.delete(exchange.id);
+      exchange.lose(cause, !isInOrder);
+    }
     this.#greeting.resolve(cause);
   }
 }

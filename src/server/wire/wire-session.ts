@@ -10,6 +10,7 @@ import {
   type Notice,
   Outbox,
 } from "../../api/wire/protocol.ts";
+import { BusyMap } from "../../bytes/busy-map.ts";
 import { idleConnectionMs } from "../limits.ts";
 import type { Router } from "../router.ts";
 import { FrameCall } from "./frame-call.ts";
@@ -34,7 +35,7 @@ export class WireSession {
   /** True while the client does not take what it is sent. */
   isClogged = false;
   readonly #parts: SessionParts;
-  readonly #calls = new Map<number, FrameCall>();
+  readonly #calls = new BusyMap<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
   #isOver = false;
   #saidDraining = false;

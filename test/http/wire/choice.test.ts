@@ -210,6 +210,18 @@ test("closing while the wire opens leaves no connection without a byte", async (
   expect([front.upgrades, front.connections.used]).toEqual([1, front.connections.made]);
 });
 
+test("answers that have arrived count, however soon the server closes after them", async () => {
+  const server = await startRealServer({});
+  const lockd = carrier(server.url, { wire: "first", clock: new ManualClock() });
+  await lockd.acquire(taking);
+  const waits = Array.from({ length: 200 }, () => lockd.acquire({ ...taking, blockSeconds: -2 }));
+  const errors = Promise.all(waits.map(failureOf));
+  await until(async () => (await server.lockd.status(key)).waiters === 200);
+  await server.stop();
+  const codes = (await errors).map((error) => (error as { code: string }).code);
+  expect(new Set(codes)).toEqual(new Set(["shutdown_draining"]));
+});
+
 test("closing lets a call finish", async () => {
   const { lockd } = await behindFront();
   const lease = await lockd.acquire(taking);
