@@ -134,6 +134,12 @@ const setMeta =
 /** Above every name with the prefix, also one that goes on with the last character. */
 const prefixEnd = "@prefix || x'ff'";
 
+/**
+ * Always true. With one bound on `seq` and two on `name`, SQLite prefers the index of names, and
+ * reads and sorts all keys for each page. INDEXED BY would fail where `changes` is not made yet.
+ */
+const isBoundedSeq = `seq <= ${Number.MAX_SAFE_INTEGER}`;
+
 const texts = (objects: string) => ({
   begin: "BEGIN IMMEDIATE",
   view: "BEGIN",
@@ -151,7 +157,7 @@ const texts = (objects: string) => ({
   scan: `SELECT name, seq, bytes FROM ${objects} WHERE name >= @from AND name > @after
     AND name < ${prefixEnd} ORDER BY name LIMIT @limit`,
   changes: `SELECT name, seq, bytes FROM ${objects}
-    WHERE seq > ? AND ${isTracked} ORDER BY seq LIMIT ?`,
+    WHERE seq > ? AND ${isBoundedSeq} AND ${isTracked} ORDER BY seq LIMIT ?`,
   trackedAt: `SELECT 1 FROM ${objects} WHERE seq > 0 AND ${isTracked} LIMIT 1 OFFSET ?`,
   meta: "SELECT value FROM meta WHERE key = ?",
   setMeta,
