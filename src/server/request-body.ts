@@ -3,7 +3,6 @@ import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
-import { endOfTurn } from "./end-of-turn.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
@@ -26,12 +25,13 @@ function hasNoBody(request: HttpRequest): boolean {
  * The whole body.
  * @throws `code` beyond `bytesMax`; rejects when the client breaks off
  */
-function collect({ request }: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
+function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
+  const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
   const length = announcedLength(request);
   if (length === undefined) return gather(request, bytesMax, code);
   if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
-  return endOfTurn().then(() => {
+  return exchange.endOfTurn().then(() => {
     if (request.destroyed) throw request.errored ?? new ClientGone();
     // Most bodies have arrived by now, and need no listeners.
     if (!request.complete || request.readableLength !== length) {

@@ -83,6 +83,7 @@ test("answering without checking the access rule is a bug, and nothing is sent",
         cluster: noCluster,
         lockd: undefined as unknown as ServedLockd,
         callerOf: () => undefined,
+        endOfTurn: async () => {},
       },
     });
     for (const answer of [

@@ -40,7 +40,13 @@ async function serving(body: () => AsyncIterable<Uint8Array>, size: number) {
 }
 
 const lockd = {} as ServedLockd;
-const calm = { draining: false, cluster: noCluster, lockd, callerOf: () => undefined };
+const calm = {
+  draining: false,
+  cluster: noCluster,
+  lockd,
+  callerOf: () => undefined,
+  endOfTurn: async () => {},
+};
 
 test("the answer ends with the last byte, whatever its source still has to do", async () => {
   async function* source(): AsyncGenerator<Uint8Array> {

@@ -1,7 +1,6 @@
 /** Endpoints for the state and metadata of a key. */
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
-import { endOfTurn } from "../end-of-turn.ts";
 import type { Exchange } from "../exchange.ts";
 import {
   bodyReader,
@@ -22,7 +21,7 @@ const mutateBodyBytesMax = 100 * 1024 * 1024;
 const metadataBodyBytesMax = 4096;
 
 async function get(exchange: Exchange): Promise<void> {
-  await endOfTurn();
+  await exchange.endOfTurn();
   const request = readHead(keyCalls.get, exchange);
   const state = await exchange.lockdFor(keyCalls.get, request).get(request, exchange);
   // get takes no body; what came anyway is read and dropped.

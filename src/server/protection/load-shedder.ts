@@ -5,13 +5,13 @@
  * only while this server is backed up, and then makes new work give way to the holders of leases:
  * see docs/decisions/0018-what-default-limits-do.md.
  */
+import { setImmediate } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
 import type { LeaseAddress, LockdCall } from "../../api/lockd.ts";
 import type { QrfState } from "../../api/observation.ts";
 import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
 import type { MachineSample } from "../../engine/ports/metrics.ts";
 import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
-import { lastOfTurn } from "../end-of-turn.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 import type { CallsInFlight, LoadClass } from "./calls-in-flight.ts";
 import {
@@ -185,8 +185,10 @@ export class LoadShedder {
     const { clock, plan } = this.#parts;
     const timer = clock.schedule(plan.sampleMs, async () => {
       // The sample queues like a call, which measures the backlog in the sockets and in the line.
+      // From the end of a turn on: most calls over HTTP are made only then.
+      await setImmediate();
       const [fromMs, arrivals] = [clock.monotonicMs(), this.#arrivals];
-      await Promise.all([lastOfTurn(), this.#line.join()]);
+      await this.#line.join();
       if (this.#timer !== timer) return;
       this.#scheduleSample();
       this.#takeSample(clock.monotonicMs() - fromMs, this.#arrivals - arrivals);

@@ -2,7 +2,6 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { MachineSample } from "../../../src/engine/ports/metrics.ts";
-import { endOfTurn } from "../../../src/server/end-of-turn.ts";
 import { CallsInFlight } from "../../../src/server/protection/calls-in-flight.ts";
 import { LoadShedder } from "../../../src/server/protection/load-shedder.ts";
 import { watchedLockd } from "../../../src/server/protection/watched-calls.ts";
@@ -40,7 +39,8 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
     schedule: (delayMs, run) =>
       clock.schedule(delayMs, () => {
         run();
-        afterTimer?.();
+        // As over HTTP, calls are made at the end of the turn.
+        if (afterTimer !== undefined) setImmediate(afterTimer);
         afterTimer = undefined;
       }),
   };
@@ -61,9 +61,7 @@ function shedding(flags: SettingFlags, load: Partial<MachineSample> = {}) {
   /** The next sample is taken while `calls` requests come in, and the turn takes `lagMs`. */
   const sampleBehind = (calls: number, lagMs: number): Promise<void> => {
     afterTimer = () => {
-      // As over HTTP, the calls are made when all of them have been read.
-      const get = () => lockd.get({ key: "x", public: true });
-      for (let at = 0; at < calls; at += 1) void endOfTurn().then(get);
+      for (let at = 0; at < calls; at += 1) void lockd.get({ key: "x", public: true });
       clock.work(lagMs);
     };
     return clock.advance(200).then(() => clock.work(lagMs));
