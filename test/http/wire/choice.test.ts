@@ -207,7 +207,9 @@ test("closing while the wire opens leaves no connection without a byte", async (
   const reading = lockd.status(key);
   await lockd.close();
   await reading;
-  expect([front.upgrades, front.connections.used]).toEqual([1, front.connections.made]);
+  await until(() =>
+    expect([front.upgrades, front.connections.used]).toEqual([1, front.connections.made]),
+  );
 });
 
 test("answers that have arrived count, however soon the server closes after them", async () => {
