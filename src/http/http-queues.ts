@@ -24,7 +24,7 @@ import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
 import { type CallProgress, mintRepeatKey, withRepeatKey } from "./retry.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
-import { deliveryIn, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
+import { deliveryIn, serversReason, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
 
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
@@ -202,7 +202,12 @@ type Taking = Omit<DequeueRequest, "withState">;
 type Json = Readonly<Record<string, unknown>>;
 
 async function* watchEvents(events: AsyncIterable<Json>): AsyncGenerator<QueueWatchEvent> {
-  for await (const event of events) yield readMembers(queueCalls.watch.answer, event);
+  try {
+    for await (const event of events) yield readMembers(queueCalls.watch.answer, event);
+  } catch (error) {
+    // After a failure of the server a watch just ends, on the wire as over HTTP.
+    if (serversReason(error) === undefined) throw error;
+  }
 }
 
 async function* eventsIn({ body }: HttpAnswer): AsyncGenerator<Json> {

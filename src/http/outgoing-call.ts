@@ -126,9 +126,9 @@ export class OutgoingCall {
       for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
       text += `,${JSON.stringify(context)}`;
     }
-    return text.length > frameLengthMax
-      ? undefined
-      : { text, changes: this.changes, window, unwanted: this.#details.unwanted };
+    if (text.length > frameLengthMax) return undefined;
+    const { changes, neverShed: isUrgent = false } = this.#entry;
+    return { text, changes, isUrgent, window, unwanted: this.#details.unwanted };
   }
 }
 

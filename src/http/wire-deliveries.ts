@@ -83,7 +83,7 @@ export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
 }
 
 /** The code of the error with which the server has ended a stream. */
-function serversReason(error: unknown): unknown {
+export function serversReason(error: unknown): unknown {
   if (!(error instanceof LockdTransportError)) return undefined;
   return (error.cause as { readonly error?: unknown } | undefined)?.error;
 }

@@ -22,6 +22,8 @@ export interface OutgoingFrame {
   /** The JSON text of name, arguments and context, joined by commas. */
   readonly text: string;
   readonly changes: boolean;
+  /** It renews or ends a lease, and so must not wait behind the bodies of other calls. */
+  readonly isUrgent: boolean;
   /** For a stream: how many items may come ahead of their reader. */
   readonly window: number | undefined;
   /** Gets the result, or the items, that arrive after the call was given up unanswered. */

@@ -32,6 +32,9 @@ const silentChecksMax = { busy: 3, idle: 5 };
  */
 const framesPerTurn = 16;
 
+/** With more bytes than this still to be sent, an urgent call is quicker over HTTP. */
+const backlogBytesMax = 256 * 1024;
+
 /** Above the longest JSON answer. */
 const answerBytesMax = 64 * 1024 * 1024;
 
@@ -88,7 +91,8 @@ export class WireConnection implements FrameLine {
       .on("error", (error) => {
         this.#cause ??= error;
       })
-      .on("close", (code) => this.#closed(code === closedInOrder));
+      // After a failure, answers may have been skipped on the way to the close code.
+      .on("close", (code) => this.#closed(code === closedInOrder && this.#cause === undefined));
     this.#check = clock.schedule(pingMs, () => this.#checkSilence());
   }
 
@@ -101,6 +105,9 @@ export class WireConnection implements FrameLine {
   /** Resolves as `exchange` does. Only while it `takesCalls`. */
   call(frame: OutgoingFrame, limits: CallLimits): Promise<FrameOutcome> {
     if (limits.signal?.aborted === true) return Promise.reject(limits.signal.reason);
+    if (frame.isUrgent && this.#webSocket.bufferedAmount > backlogBytesMax) {
+      return Promise.resolve(undefined);
+    }
     if (this.#open.size === 0) this.#silentChecks = 0;
     this.#lastId += 1;
     const exchange = new FrameExchange(this.#lastId, frame, limits, this);

@@ -1,5 +1,5 @@
 /** When the client takes the wire, and how it gets on without it. */
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LockdTimeoutError } from "../../../src/api/errors.ts";
 import type { WireUse } from "../../../src/host/client-ports.ts";
 import { credentialsIn } from "../../../src/security/client-credentials.ts";
@@ -75,6 +75,16 @@ describe("which way calls go", () => {
     const results = await Promise.all(leases.map((lease) => lockd.update(lease, state)));
     expect(new Set(results.map(({ bytes }) => bytes))).toEqual(new Set([state.length]));
     expect(front.paths).toEqual([]);
+  });
+
+  test("a renewal does not wait behind the bodies of other calls", async () => {
+    const { front, lockd } = await behindFront();
+    const lease = await lockd.acquire(taking);
+    const body = Buffer.alloc(60_000, "x");
+    // More than the system takes at once; without a queue's name, none of it is stored.
+    const bulk = Array.from({ length: 300 }, () => failureOf(lockd.queues.enqueue({}, body)));
+    await Promise.all([...bulk, lockd.keepAlive(lease)]);
+    expect(front.paths).toEqual(["/v1/keepalive"]);
   });
 
   test("a value that no header can carry is refused on the wire too", async () => {
@@ -200,6 +210,14 @@ test("a lease that is on its way when its acquire is aborted is released", async
   await acquiring;
   letThrough();
   await until(async () => !(await engine.status(key)).held);
+});
+
+test.each(["first", "never"] as const)("wire %s: a watch that fails just ends", async (wire) => {
+  const { lockd, engine } = await behindFront(wire);
+  vi.spyOn(engine.queues, "watch").mockResolvedValue({
+    [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(new Error("the disk is gone")) }),
+  });
+  expect(await Array.fromAsync(await lockd.queues.watch({ queue: "q" }))).toEqual([]);
 });
 
 test("closing while the wire opens leaves no connection without a byte", async () => {
