@@ -46,7 +46,8 @@ export async function soak({ seconds, say }: SoakPlan): Promise<SoakReport> {
   const port = await freePort();
   const server = new SoakServer(directory, port);
   const endpoints = `http://127.0.0.1:${port}`;
-  const lockd = new HttpLockd({ endpoints, failureRetries: 0 });
+  // One client uses HTTP, the other the wire.
+  const lockd = new HttpLockd({ endpoints, failureRetries: 0, wire: "never" });
   const client = createClient({ endpoints });
   try {
     await untilServing(lockd);

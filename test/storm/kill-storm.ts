@@ -6,9 +6,9 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
 import type { AcquireResult } from "../../src/api/lockd.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import type { HttpLockd } from "../../src/http/http-lockd.ts";
 import { Ledger } from "./ledger.ts";
-import { freePort, startServer, untilServing } from "./storm-server.ts";
+import { clientOf, freePort, startServer, untilServing } from "./storm-server.ts";
 
 /** Clients with a key of their own, and clients that share one. */
 const ownLanes = 6;
@@ -64,7 +64,7 @@ export async function killStorm({ cycles, say }: KillStorm): Promise<string> {
   const nextValue = (): number => ++value;
   for (let cycle = 0; cycle <= cycles; cycle += 1) {
     const server = startServer(directory, port);
-    const lockd = new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0 });
+    const lockd = clientOf(port, cycle);
     await untilServing(lockd);
     await checkAll(lockd, ledger);
     if (cycle === cycles) {

@@ -9,10 +9,10 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdApiError, LockdError } from "../../src/api/errors.ts";
 import type { Delivery } from "../../src/api/queues.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import type { HttpLockd } from "../../src/http/http-lockd.ts";
 import type { KillStorm } from "./kill-storm.ts";
 import { QueueLedger } from "./queue-ledger.ts";
-import { encrypting, freePort, startServer, untilServing } from "./storm-server.ts";
+import { clientOf, encrypting, freePort, startServer, untilServing } from "./storm-server.ts";
 
 const producers = 4;
 const consumers = 4;
@@ -123,7 +123,7 @@ export async function queueStorm({ cycles, say }: KillStorm): Promise<string> {
   const { ledger } = storm;
   for (let cycle = 0; cycle <= cycles; cycle += 1) {
     const server = startServer(directory, port, flags);
-    const lockd = new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0 });
+    const lockd = clientOf(port, cycle);
     await untilServing(lockd);
     if (cycle === cycles) {
       await storm.drain(lockd);

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { TestCa } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 
@@ -41,6 +41,12 @@ export function startServer(directory: string, port: number, flags: string[] = [
     if (code !== null && code !== 0) throw new Error(`the server ended with ${code}`);
   });
   return child;
+}
+
+/** The cycles take turns: one over the wire, the next over HTTP. */
+export function clientOf(port: number, cycle: number): HttpLockd {
+  const wire = cycle % 2 === 0 ? "announced" : "never";
+  return new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0, wire });
 }
 
 export async function untilServing(lockd: HttpLockd): Promise<void> {
