@@ -87,7 +87,10 @@ export interface DequeueOptions {
 
 export interface SubscribeOptions
   extends Omit<DequeueOptions, "pageSize" | "txnId" | "txnLocal" | "txnBound"> {
-  /** Messages the server may send ahead, 1 to 64. */
+  /**
+   * Messages that may be unsettled at once, 1 to 64; default 1. The leases of those that wait for
+   * their turn are running, so keep it below the visibility timeout divided by a handler's time.
+   */
   prefetch?: number | undefined;
   withState?: boolean | undefined;
 }

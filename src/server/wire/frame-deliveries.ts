@@ -2,6 +2,7 @@
  * Messages on their way into frames. The engine leases none that a frame cannot hold. What is
  * leased for a caller who has left by now is given back; what was sent is the client's to defer.
  */
+import { failure } from "../../api/errors.ts";
 import type { BodyOutStream } from "../../api/lockd.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
 import { ClientGone } from "../exchange.ts";
@@ -12,7 +13,7 @@ export async function dequeue(
   request: DequeueRequest,
   call: FrameCall,
 ): Promise<{ readonly deliveries: readonly Delivery[] }> {
-  return { deliveries: await sendable(queues, await queues.dequeue(request, call), call) };
+  return { deliveries: await sendable(queues, await queues.dequeue(checked(request), call), call) };
 }
 
 export async function subscribe(
@@ -20,7 +21,7 @@ export async function subscribe(
   request: DequeueRequest,
   call: FrameCall,
 ): Promise<DeliveryStream> {
-  const stream = await queues.subscribe(request, call);
+  const stream = await queues.subscribe(checked(request), call);
   return {
     async *[Symbol.asyncIterator]() {
       for await (const delivery of stream) {
@@ -30,6 +31,12 @@ export async function subscribe(
     },
     close: () => stream.close(),
   };
+}
+
+/** Frames let text pass where HTTP has a header, but the engine would read it as false. */
+function checked(request: DequeueRequest): DequeueRequest {
+  if (typeof request.txnBound !== "string" && typeof request.txnLocal !== "string") return request;
+  throw failure("invalid_body", "txn_bound and txn_local must be true or false");
 }
 
 /** With their payloads in memory. @throws ClientGone, or what reading a payload throws */

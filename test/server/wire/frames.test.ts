@@ -115,6 +115,7 @@ describe("mistakes", () => {
     ["acquire", [], "invalid_body"],
     ["update", { key: "k", body: { base64: "not base64!!" } }, "invalid_body"],
     ["update", { key: "k", body: { n: 1 } }, "invalid_body"],
+    ["queue.dequeue", { queue: "q", owner: "w", txn_bound: "true" }, "invalid_body"],
     ["tc.vote", {}, "use_http"],
   ])("%s with %j fails with %s, and the connection goes on", async (name, args, error) => {
     const { wire } = await served();
