@@ -41,12 +41,6 @@ import {
 /** Bytes of one frame at most, one plan excepted; bounds the time a sync takes. */
 const frameBytesMax = 1024 * 1024;
 
-/**
- * Plans that start a frame without waiting for the end of the turn. Otherwise the many callers of
- * one client would stay in step: first all here, then all at the disk, then all in the client.
- */
-const plansWorthAFrame = 32;
-
 /** Bytes of plans waiting for their frame; beyond it a plan is refused, not kept in memory. */
 export const queuedBytesMax = 64 * 1024 * 1024;
 
@@ -146,14 +140,13 @@ export class JournalWriter {
   async moved(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       this.#sealing.push({ resolve, reject });
-      this.#startWriting();
+      this.#writing ??= this.#writeAll();
     });
     await this.#sealed.moved();
   }
 
   /** True when everything is in SQLite now and the journal is empty. */
   async close(): Promise<boolean> {
-    this.#startWriting();
     await this.#writing;
     const moved = await this.#sealed.close();
     const next = await this.#next?.catch(() => undefined);
@@ -185,10 +178,8 @@ export class JournalWriter {
 
   #enqueue(plan: QueuedPlan): void {
     this.#queuedBytes += plan.bytes;
-    const waiting = this.#queue.push(plan);
-    if (waiting >= plansWorthAFrame) this.#startWriting();
-    // The rest of this turn of the event loop joins the frame.
-    else if (waiting === 1) setImmediate(() => this.#startWriting());
+    this.#queue.push(plan);
+    this.#writing ??= this.#writeAll();
   }
 
   /** The tag a name will have once all queued plans are durable; undefined = absent. */
@@ -197,16 +188,10 @@ export class JournalWriter {
     return known === undefined ? this.#rows.tagOf(name) : tagAfter(known);
   }
 
-  get #hasWork(): boolean {
-    return this.#queue.length > 0 || this.#sealing.length > 0;
-  }
-
-  #startWriting(): void {
-    if (this.#hasWork) this.#writing ??= this.#writeAll();
-  }
-
   async #writeAll(): Promise<void> {
-    while (this.#hasWork) {
+    // The rest of this turn of the event loop joins the first frame.
+    await new Promise((resolve) => setImmediate(resolve));
+    while (this.#queue.length > 0 || this.#sealing.length > 0) {
       if (this.#sealing.length > 0) await this.#seal();
       if (this.#queue.length > 0) await this.#writeFrame(this.#takeBatch());
     }

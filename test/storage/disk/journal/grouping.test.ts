@@ -22,21 +22,12 @@ async function open() {
   return { store, rows, entriesOfFrames, writeMany };
 }
 
-test("a few writes of one turn of the event loop share a frame", async () => {
+test("the writes of one turn of the event loop share a frame", async () => {
   const { entriesOfFrames, writeMany } = await open();
   const first = writeMany(3);
   await new Promise((resolve) => process.nextTick(resolve));
-  await Promise.all([first, writeMany(20)]);
-  expect(entriesOfFrames()).toEqual([23]);
-});
-
-test("of many writes the first are on their way at once, and the rest share a frame", async () => {
-  const { store, entriesOfFrames, writeMany } = await open();
-  const outcomes = writeMany(100);
-  expect(entriesOfFrames()).toEqual([32]);
-  expect(new Set(await outcomes)).toEqual(new Set(["applied"]));
-  expect(entriesOfFrames()).toEqual([32, 68]);
-  expect(await textOf(store, "a99")).toBe("99");
+  await Promise.all([first, writeMany(100)]);
+  expect(entriesOfFrames()).toEqual([103]);
 });
 
 test("a write that still waits for its frame is made by closing", async () => {
