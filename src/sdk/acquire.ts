@@ -34,44 +34,23 @@ export async function acquireLease(
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
+  const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
   const startedMs = clock.monotonicMs();
   try {
-    const result = await lockd.acquire(
-      {
-        namespace,
-        key,
-        owner,
-        ifNotExists,
-        txnId,
-        txnLocal,
-        idempotencyKey,
-        ttlSeconds,
-        blockSeconds: wait,
-        returnState,
-      },
-      call,
-    );
+    const asked = { ...request, txnLocal, blockSeconds: wait, returnState };
+    const { state, ...result } = await lockd.acquire(asked, call);
     const sentAt = Math.max(startedMs, clock.monotonicMs() - answerMsMax);
     const hold = heldSince(sentAt, ttlSeconds * 1_000);
-    const joined = txnId !== undefined;
-    if (joined) await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
+    await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     const facts = {
-      namespace: result.namespace,
-      key: result.key,
-      leaseId: result.leaseId,
-      txnId: result.txnId,
-      fencingToken: result.fencingToken,
-      owner: result.owner,
-      expiresAtUnix: result.expiresAtUnix,
-      version: result.version,
-      stateEtag: result.stateEtag,
+      ...result,
       endpoint: noting.endpoint,
       ttlSeconds,
       hold,
-      joined,
+      joined: txnId !== undefined,
       correlationId: result.correlationId || undefined,
     };
-    return { lease: new HeldLease(client, facts), state: result.state };
+    return { lease: new HeldLease(client, facts), state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }

@@ -182,7 +182,7 @@ export class StateCalls implements StateAccess {
     const { lease } = this;
     const call = lease.carrierCall(o);
     const committing = lease.change("update", o, async () => {
-      const request = this.#request(o, "commit");
+      const request: UpdateRequest = { ...this.#request(o), release: "commit" };
       try {
         const result = await lease.lockd.update(request, body, call);
         const answer = staged(lease, result);
@@ -199,25 +199,10 @@ export class StateCalls implements StateAccess {
     return await committing;
   }
 
-  #request(o: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
-    const options = callOptions(o);
-    const { expectedSha256, expectedBytes, queryHidden } = options;
-    const { namespace, key, leaseId, txnId, fencingToken } = this.lease.address();
-    const { ifVersion, ifStateEtag } = conditions(options, this.lease);
-    // Spelled out, since spreading two objects into one takes many times as long.
-    return {
-      namespace,
-      key,
-      leaseId,
-      txnId,
-      fencingToken,
-      ifVersion,
-      ifStateEtag,
-      expectedSha256,
-      expectedBytes,
-      queryHidden,
-      release,
-    };
+  #request(o: Call<UpdateOptions> | undefined): UpdateRequest {
+    const { expectedSha256, expectedBytes, queryHidden, ...cas } = callOptions(o);
+    const known = { ...this.lease.address(), ...conditions(cas, this.lease) };
+    return { ...known, expectedSha256, expectedBytes, queryHidden };
   }
 }
 
