@@ -274,6 +274,23 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
       expect([rest.objects.length, rest.more]).toEqual([1, false]);
     });
 
+    test("short pages cross long runs of deleted objects", async () => {
+      const prefix = `${fresh()}/`;
+      const names = Array.from({ length: 90 }, (_, n) => `${prefix}${100 + n}`);
+      const kept = names.filter((_, n) => [40, 41, 42, 80].includes(n));
+      await Promise.all(names.map((name) => tagAfter(store, put(name, "x"))));
+      const doomed = names.filter((name) => !kept.includes(name));
+      await Promise.all(doomed.map((name) => store.apply([{ kind: "delete", name, when: any }])));
+      const pages: (readonly string[])[] = [];
+      for (let more = true, after = prefix; more; ) {
+        const page = await store.list(prefix, { after, limit: 1 });
+        pages.push(page.names);
+        after = page.names.at(-1) ?? after;
+        ({ more } = page);
+      }
+      expect(pages.filter((page) => page.length > 0)).toEqual(kept.map((name) => [name]));
+    });
+
     test("lists streams page by page, each once, and no objects", async () => {
       const prefix = `${fresh()}/`;
       const names = Array.from({ length: 23 }, (_, n) => `${prefix}${n % 3}/é${n}`);
