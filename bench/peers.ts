@@ -1,7 +1,7 @@
 /**
  * lockd beside what people use today, in turn; peers that are not installed are skipped.
  *
- * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 2] [--rounds 3] [--jobs 64]
+ * node bench/peers.ts [ROW...] [--seconds 2] [--warm-up 5] [--rounds 3] [--jobs 64]
  *   [--only NAME,...] [--documents 100000]
  * The rows, and the names of their contenders, are in peers/rows.ts. Needs `npm run build`.
  */
@@ -13,7 +13,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     seconds: { type: "string", default: "2" },
-    "warm-up": { type: "string", default: "2" },
+    "warm-up": { type: "string", default: "5" },
     rounds: { type: "string", default: "3" },
     jobs: { type: "string", default: "64" },
     documents: { type: "string", default: "100000" },
