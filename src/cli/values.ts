@@ -9,9 +9,11 @@ const unitMs: Readonly<Record<string, number>> = {
   s: 1_000,
   m: 60_000,
   h: 3_600_000,
+  d: 86_400_000,
+  w: 604_800_000,
 };
 
-const durationPart = /(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)/y;
+const durationPart = /(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h|d|w)/y;
 
 /** A hundred years; anything longer is a typo. */
 const durationMsMax = 876_000 * 3_600_000;
@@ -52,7 +54,7 @@ export function parseTimeLimit(text: string, what: string): number {
 
 function badDuration(text: string, what: string): UsageError {
   return new UsageError(
-    `${what} "${text}" is not a duration; write for example 250ms, 30s or 1m30s`,
+    `${what} "${text}" is not a duration; write for example 250ms, 30s, 1h30m or 7d`,
   );
 }
 

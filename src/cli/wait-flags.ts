@@ -1,0 +1,46 @@
+/** `--wait`, `--no-wait` and `--block`: the same three flags on every command that waits. */
+import { Flags } from "./flags.ts";
+import { UsageError } from "./usage-error.ts";
+import { parseDuration } from "./values.ts";
+
+/** For example `waitFlags("for the key", "10s")`; pass the same default to the reader. */
+export const waitFlags = (forWhat: string, byDefault: string) => ({
+  wait: Flags.string({ description: `how long to wait ${forWhat}; default ${byDefault}` }),
+  "no-wait": Flags.boolean({ description: "do not wait; the same as --wait 0" }),
+  block: Flags.string({ description: "like --wait, but 0 means forever" }),
+});
+
+export interface WaitFlags {
+  readonly wait?: string | undefined;
+  readonly "no-wait"?: boolean | undefined;
+  readonly block?: string | undefined;
+}
+
+const foreverWords = new Set(["", "forever", "wait-forever", "waitforever", "infinite"]);
+const neverWords = new Set(["nowait", "no-wait"]);
+
+/**
+ * How long to wait: 0 for not at all, `Infinity` for ever. `--wait 0` gives up at once, as flock
+ * does; `--block 0` waits for ever, as the API does.
+ * @throws UsageError
+ */
+export function waitMsOf(flags: WaitFlags, byDefault: string): number {
+  const { wait, block, "no-wait": noWait } = flags;
+  const given = Object.entries({ wait, block, "no-wait": noWait || undefined })
+    .filter(([, value]) => value !== undefined)
+    .map(([name]) => `--${name}`);
+  if (given.length > 1) throw new UsageError(`give only one of ${given.join(" and ")}`);
+  if (noWait) return 0;
+  const word = (wait ?? block ?? byDefault).trim().toLowerCase();
+  if (foreverWords.has(word)) return Number.POSITIVE_INFINITY;
+  if (neverWords.has(word) || /^-\d/.test(word)) return 0;
+  const ms = parseDuration(/^\d+(\.\d+)?$/.test(word) ? `${word}s` : word, given[0] ?? "--wait");
+  return ms === 0 && block !== undefined ? Number.POSITIVE_INFINITY : ms;
+}
+
+/** The same in the API's whole seconds: -1 for not at all, 0 for ever. @throws UsageError */
+export function waitSecondsOf(flags: WaitFlags, byDefault: string): number {
+  const ms = waitMsOf(flags, byDefault);
+  if (ms === 0) return -1;
+  return Number.isFinite(ms) ? Math.ceil(ms / 1000) : 0;
+}
