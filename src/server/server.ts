@@ -66,7 +66,7 @@ export interface RunningServer {
   readonly endpoints: readonly string[];
   /** Milliseconds since the last request that was not a health check. */
   idleMs(): number;
-  /** Open requests that may have caused an uncaught error: method, path and correlation id. */
+  /** Open requests and frames that may have caused an uncaught error, with correlation ids. */
   suspects(): readonly string[];
   /** Goes by this material from now on, and closes the connections that it does not accept. */
   useTls(material: TlsMaterial): void;

@@ -4,6 +4,8 @@ import type { LogFields, Telemetry } from "../../src/engine/ports/telemetry.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { parseOtlpEndpoint } from "../../src/host/otlp/otlp-endpoint.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { Front } from "../http/wire/front.ts";
+import { ManualClock } from "../support/manual-clock.ts";
 import { startObservedServer } from "../support/observed-server.ts";
 import { startCollector, startGrpcCollector } from "../support/otlp-collector.ts";
 
@@ -22,14 +24,19 @@ function listening(lines: Line[]): Telemetry {
   return { trace: line, debug: line, info: line, warn: line, error: line };
 }
 
-test("a request continues its caller's trace: operation, store, log lines", async () => {
+const ways = ["never", "first"] as const;
+
+test.each(ways)("wire %s: a call continues its caller's trace, down to the store", async (wire) => {
   const collector = await startCollector();
   const lines: Line[] = [];
   const server = await startObservedServer({
     otlp: collector.url,
     telemetry: listening(lines),
   });
-  const lockd = new HttpLockd({ endpoints: server.url, traceContext });
+  const front = await Front.before(server.url);
+  // The clock stands still, so the wait for the wire does not run out.
+  const clock = new ManualClock();
+  const lockd = new HttpLockd({ endpoints: front.url, traceContext, wire, clock });
   const call = { correlationId: "order-4711" };
   await lockd.acquire({ key: "k", owner: "me" }, call);
   const rival = lockd.acquire({ key: "k", owner: "you", blockSeconds: -1 }, call);
@@ -37,6 +44,7 @@ test("a request continues its caller's trace: operation, store, log lines", asyn
   await lockd.close();
   await server.stop();
   await collector.stop();
+  expect(front.paths).toHaveLength(wire === "never" ? 2 : 0);
   const ours = collector.spans.filter((span) => span.traceId === traceId);
   const [request, refused] = ours.filter(({ name }) => name === "lockd.http.acquire");
   expect(request?.parentSpanId).toBe(callerSpan);

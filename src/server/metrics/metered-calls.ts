@@ -4,6 +4,7 @@ import type {
   DeleteAllAttachmentsResult,
   RetrievedAttachment,
 } from "../../api/attachments.ts";
+import { errorRegistry } from "../../api/error-registry.ts";
 import { LockdApiError } from "../../api/errors.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { isQueueStateKey, type Key } from "../../api/names.ts";
@@ -128,7 +129,10 @@ function attachmentMeters(metrics: LockdMetrics): Readonly<Record<string, Meter>
   };
 }
 
-/** Counts requests by operation, a bounded label. `outer` wraps this observer. */
+/**
+ * Counts requests by operation, a bounded label. `outer` wraps this observer. `use_http` is no
+ * failure: the call comes again over HTTP, and is counted then.
+ */
 export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver): RequestObserver {
   const inflight = metrics.gauge("lockd.http.inflight");
   return {
@@ -138,6 +142,7 @@ export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver):
         inflight.inc();
         await run();
         inflight.dec();
+        if (observed.status() === errorRegistry.use_http.status) return;
         const labels = { lockd_operation: observed.operation };
         metrics.observe("lockd.http.duration_ms", performance.now() - from, labels);
         const status = String(observed.status());
@@ -150,7 +155,7 @@ export function meteredRequests(metrics: LockdMetrics, outer?: RequestObserver):
         await (outer?.operation(observed, run) ?? run());
       } catch (error) {
         // Codes come from the error registry, so they are few.
-        if (error instanceof LockdApiError) {
+        if (error instanceof LockdApiError && error.code !== "use_http") {
           metrics.count("lockd.http.errors", 1, { lockd_error_code: error.code });
         }
         throw error;

@@ -11,7 +11,7 @@ import { errorAnswer } from "../error-answer.ts";
 import { ClientGone } from "../exchange.ts";
 import type { ObservedRequest } from "../observe/request-observer.ts";
 import { requestOfFrame } from "../operation-endpoint.ts";
-import type { Router } from "../router.ts";
+import type { OpenCall, Router } from "../router.ts";
 import type { FrameRoute } from "./frame-routes.ts";
 import type { WireSession } from "./wire-session.ts";
 
@@ -26,13 +26,14 @@ interface CallParts {
   readonly session: WireSession;
 }
 
-export class FrameCall implements LockdCall {
+export class FrameCall implements LockdCall, OpenCall {
   readonly id: number;
   readonly correlationId: string;
   readonly caller: Caller | undefined;
   readonly timeoutMs = undefined;
   readonly payloadBytesMax = frameBodyBytesMax;
   readonly #parts: CallParts;
+  #name = "";
   #abort: AbortController | undefined;
   #isCancelled = false;
   /** Items of a stream that the client still has room for. */
@@ -56,6 +57,14 @@ export class FrameCall implements LockdCall {
     this.#abort ??= new AbortController();
     if (this.#isCancelled) this.#abort.abort(new ClientGone());
     return this.#abort.signal;
+  }
+
+  get isAbandoned(): boolean {
+    return this.#isCancelled;
+  }
+
+  get title(): string {
+    return `frame ${this.#name}`;
   }
 
   /** The client has given the call up, or is gone. */
@@ -88,6 +97,8 @@ export class FrameCall implements LockdCall {
     const { router, session } = this.#parts;
     const { operation } = route.form;
     const startedAt = router.lastActivityAt;
+    this.#name = route.form.name;
+    const slot = router.enter(this);
     try {
       const waiting = router.gate?.admit();
       if (waiting !== undefined && (await waiting) !== undefined) {
@@ -101,6 +112,8 @@ export class FrameCall implements LockdCall {
     } catch (error) {
       this.fail(error);
       router.log.failed(operation, this, this.#isCancelled ? new ClientGone() : error);
+    } finally {
+      router.leave(slot);
     }
   }
 

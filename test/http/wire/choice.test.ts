@@ -1,4 +1,6 @@
 /** When the client takes the wire, and how it gets on without it. */
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LockdTimeoutError } from "../../../src/api/errors.ts";
 import type { WireUse } from "../../../src/host/client-ports.ts";
@@ -240,6 +242,36 @@ test("answers that have arrived count, however soon the server closes after them
   await server.stop();
   const codes = (await errors).map((error) => (error as { code: string }).code);
   expect(new Set(codes)).toEqual(new Set(["shutdown_draining"]));
+});
+
+describe("an idle wire", () => {
+  test("is closed within a minute, and the next call opens another", async () => {
+    const { front, lockd, clock } = await behindFront();
+    await lockd.status(key);
+    await clock.advance(30_000);
+    await lockd.status(key);
+    expect([front.upgrades, front.openWires]).toEqual([1, 1]);
+    await clock.advance(60_000);
+    await until(() => front.openWires === 0);
+    await until(() => lockd.status(key).then(() => front.upgrades === 2));
+  });
+
+  test("lets a program end that has not closed its client; a waiting call does not", async () => {
+    const { front, engine } = await behindFront();
+    const held = await engine.acquire(taking);
+    const library = new URL("../../../dist/index.js", import.meta.url);
+    // A wire that kept the program alive would do so for as long as this clock stands still.
+    const program = `
+      const { connect } = await import("${library}");
+      const clock = { wallMs: Date.now, monotonicMs: () => 0, schedule: () => ({ cancel() {} }) };
+      const lockd = connect({ endpoints: "${front.url}", wire: "first", clock });
+      console.log((await lockd.acquire({ key: "k", owner: "w", ttlMs: 600_000 })).fencingToken);`;
+    const ended = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
+    onTestFinished(() => void ended.child.kill());
+    await until(async () => (await engine.status(key)).waiters === 1);
+    await engine.release(held);
+    expect([(await ended).stdout, front.paths]).toEqual(["2\n", []]);
+  });
 });
 
 test("closing lets a call finish", async () => {

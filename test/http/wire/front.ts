@@ -46,6 +46,10 @@ export class Front {
     };
   }
 
+  get openWires(): number {
+    return this.#wires.filter(([client]) => !client.destroyed).length;
+  }
+
   get heldBytes(): number {
     return this.#wires.reduce((sum, [, server]) => sum + server.readableLength, 0);
   }

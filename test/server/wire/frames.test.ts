@@ -277,3 +277,36 @@ test("metrics count a frame as they count a request", async () => {
   }
   expect(page).toContain('lockd_http_errors_total{lockd_error_code="waiting"} 1');
 });
+
+test("a call that is sent to HTTP counts neither as a request nor as an error", async () => {
+  const server = await startObservedServer();
+  onTestFinished(() => server.stop());
+  const wire = await RawWire.open(server.url);
+  const lease = leaseOf(await wire.call("acquire", taking("k")));
+  await wire.call("update", { ...lease, body: `"${"x".repeat(70_000)}"` });
+  expect(await wire.call("get", lease)).toMatchObject({ error: "use_http" });
+  // What arrives of an upgrade behind a proxy that passes none on.
+  expect((await fetch(`${server.url}/v1/wire`)).status).toBe(421);
+  await wire.call("acquire", { ...taking("k"), block_seconds: -1 });
+  const page = await server.scrape();
+  expect(page).toContain('lockd_error_code="waiting"');
+  expect(page).not.toMatch(/"use_http"|"421"/);
+});
+
+test("open frames are among the suspects of an uncaught error, beside requests", async () => {
+  const { wire, server, url, lockd } = await served();
+  await wire.call("acquire", taking("k"));
+  wire.send([1, "acquire", taking("k"), { correlation_id: "framed" }]);
+  await until(async () => (await lockd.status({ key: "k" })).waiters === 1);
+  const abort = new AbortController();
+  const headers = { "x-correlation-id": "plain" };
+  const body = JSON.stringify(taking("k"));
+  fetch(`${url}/v1/acquire`, { method: "POST", headers, body, signal: abort.signal }).catch(
+    () => {},
+  );
+  await until(async () => (await lockd.status({ key: "k" })).waiters === 2);
+  expect(server.suspects()).toEqual(["frame acquire framed", "POST /v1/acquire plain"]);
+  wire.send([1]);
+  abort.abort();
+  await until(() => expect(server.suspects()).toEqual([]));
+});
