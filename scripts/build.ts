@@ -8,10 +8,11 @@ import { createHash } from "node:crypto";
 import { appendFileSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { type BuildOptions, build, type Metafile, type Plugin } from "esbuild";
-import { helpFile, renderedHelp } from "../src/cli/help-page.ts";
 import { outlineFile, outlineOf, readManifest } from "../src/cli/program.ts";
+import { readManifest as readCommands } from "./cli-docs/manifest.ts";
 import { dashboardApart, loadDashboard, withoutDevtools } from "./dashboard-apart.ts";
 import { deferredModules, loadedByOldNode } from "./deferred-modules.ts";
+import { helpPages } from "./help-pages.ts";
 import { linkProgram } from "./link-program.ts";
 import { sqliteInside } from "./sqlite-inside.ts";
 
@@ -224,16 +225,11 @@ function manifest(): void {
 }
 
 /** Help pages are made once here, not at every `--help`. */
-async function helpPages(): Promise<void> {
-  const { commands } = readManifest(root);
-  const topics = Object.keys(commands).flatMap((id) => {
-    const words = id.split(":");
-    return words.slice(1).map((_word, at) => words.slice(0, at + 1).join(":"));
-  });
-  for (const id of new Set(["", ...topics, ...Object.keys(commands)])) {
-    const file = path.join(root, helpFile(id));
+function help(): void {
+  for (const [name, page] of helpPages(readCommands())) {
+    const file = path.join(root, name);
     mkdirSync(path.dirname(file), { recursive: true });
-    writeFileSync(file, await renderedHelp(root, id));
+    writeFileSync(file, page);
   }
 }
 
@@ -243,4 +239,4 @@ declarations();
 await bundle();
 nameBuild();
 manifest();
-await helpPages();
+help();

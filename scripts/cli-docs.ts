@@ -4,57 +4,20 @@
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { commandPart, flagTable, globalFlagsOf } from "./cli-docs/command-part.ts";
+import { commandPart, flagTable } from "./cli-docs/command-part.ts";
+import { globalFlagsOf } from "./cli-docs/command-words.ts";
 import {
   type ManifestCommand,
   readManifest,
   topicDescription,
   typed,
 } from "./cli-docs/manifest.ts";
-import { sortedByPurpose } from "./cli-docs/purposes.ts";
+import { guides, sortedByPurpose } from "./cli-docs/purposes.ts";
 import { savedJsonForms } from "./recording/json-forms.ts";
 
 export const cliDocsFolder = path.join(import.meta.dirname, "..", "docs", "cli");
 
 const madeFrom = "<!-- Made by `npm run docs` from oclif.manifest.json; do not edit. -->";
-
-/** The guides that each page links to. */
-const guides: Readonly<Record<string, readonly string[]>> = {
-  run: ["run.md"],
-  work: ["work.md"],
-  subscribe: ["work.md"],
-  txn: ["transactions.md"],
-  attachments: ["attachments.md"],
-  query: ["queries.md", "lql.md"],
-  index: ["queries.md"],
-  namespace: ["queries.md"],
-  mutate: ["lql.md"],
-  set: ["lql.md"],
-  edit: ["lql.md"],
-  watch: ["watching.md"],
-  top: ["watching.md"],
-  tui: ["tui.md"],
-  dev: ["tui.md"],
-  serve: ["operations.md", "security.md"],
-  auth: ["security.md"],
-  tc: ["islands.md", "security.md"],
-  encrypt: ["encryption.md"],
-  verify: ["operations.md"],
-  config: ["operations.md"],
-  queue: ["queues.md"],
-  enqueue: ["queues.md"],
-  dequeue: ["queues.md"],
-  acquire: ["shell.md", "concepts.md"],
-  release: ["shell.md"],
-  completion: ["shell.md"],
-  context: ["shell.md"],
-  bench: ["operations.md", "performance.md"],
-  fence: ["fencing.md"],
-  doctor: ["operations.md"],
-  backup: ["backup.md"],
-  restore: ["backup.md"],
-  check: ["operations.md"],
-};
 
 function seeAlso(page: string): string {
   const more = (guides[page] ?? []).map((file) => `[${file.replace(".md", "")}](../${file})`);
@@ -116,7 +79,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
     "",
     "# Commands",
     "",
-    "Every command with its flags, exit codes and JSON. `lockd COMMAND --help` tells flags too;",
+    "Every command with its flags, exit codes and JSON. `lockd help COMMAND` has most of it;",
     "for everyday use the [cheat sheet](../cheatsheet.md) is shorter.",
     "",
     "`lockd client COMMAND` is the same as `lockd COMMAND`, for scripts that were written so.",
@@ -126,7 +89,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
     "",
     "They may also stand in front of the command: `lockd -s http://127.0.0.1:9341 status orders`.",
     "",
-    ...flagTable(globals),
+    ...flagTable("", globals),
   ].join("\n");
 }
 

@@ -6,7 +6,7 @@ import { type ErrorEntry, errorRegistry, exitCodes } from "../src/api/error-regi
 const file = path.join(import.meta.dirname, "..", "docs", "errors.md");
 
 /** What each exit code means, for people who write scripts. */
-export const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {
+const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {
   ok: "success",
   error: "an unexpected failure, or one that has no code of its own",
   usage: "a flag, argument, value, input file or config file is wrong; no request was made",
@@ -35,7 +35,7 @@ function row(...cells: readonly (string | number)[]): string {
 }
 
 /** The meaning of each exit code; 126 and 127 follow the shell convention. */
-const meanings: Readonly<Record<number, string>> = {
+export const meaningsByCode: Readonly<Record<number, string>> = {
   ...Object.fromEntries(
     Object.entries(exitCodes).map(([name, code]) => {
       return [code, exitMeanings[name as keyof typeof exitCodes]];
@@ -92,7 +92,7 @@ export function errorsPage(): string {
     "",
     "| code | meaning |",
     "|---|---|",
-    ...Object.entries(meanings).map(([code, meaning]) => row(code, meaning)),
+    ...Object.entries(meaningsByCode).map(([code, meaning]) => row(code, meaning)),
     "",
     "`lockd run` ends with the code of its command, 128 + n when signal n ended it. `lockd check`",
     "ends as monitoring expects: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.",
@@ -103,7 +103,7 @@ export function errorsPage(): string {
     "`error`. In brackets: the HTTP status, unless it is 400.",
     "\\*: the same request may succeed later.",
     "",
-    ...Object.keys(meanings).flatMap(errorsOf),
+    ...Object.keys(meaningsByCode).flatMap(errorsOf),
   ].join("\n");
 }
 

@@ -1,46 +1,20 @@
 /** Renders the documentation of one command. */
+import { meaningOf, ownFlagsOf, spelling, usageLines, variableOf } from "./command-words.ts";
 import { exitNotes } from "./exit-notes.ts";
 import { type ManifestCommand, type ManifestFlag, typed } from "./manifest.ts";
-
-/** Flags of this group are listed only on the index page. */
-export const globalGroup = "GLOBAL";
-
-/** `<%= config.bin %>` as the reader types it. */
-function plain(text: string): string {
-  return text.replaceAll("<%= config.bin %>", "lockd").replaceAll("<%= command.id %>", "");
-}
 
 function cell(text: string): string {
   return text.replaceAll("|", "\\|").replaceAll("\n", " ").replaceAll("<", "&lt;");
 }
 
-function usageLines({ id, usage, args, strict }: ManifestCommand): string[] {
-  if (usage !== undefined) {
-    return [usage].flat().map((line) => `lockd ${plain(line).replace(/^lockd /, "")}`);
-  }
-  const words = Object.values(args).map(({ name, required }) =>
-    required ? name.toUpperCase() : `[${name.toUpperCase()}]`,
-  );
-  return [[typed(id), ...words, ...(strict ? [] : ["..."]), "[FLAGS]"].join(" ")];
-}
-
-function spelling({ name, char, type, allowNo }: ManifestFlag): string {
-  const long = allowNo ? `--[no-]${name}` : `--${name}`;
-  const value = type === "option" ? ` ${name.toUpperCase().replace(/.*-/, "")}` : "";
-  return `\`${char === undefined ? "" : `-${char}, `}${long}${value}\``;
-}
-
-function flagText(flag: ManifestFlag): string {
-  const { description = "", options, multiple, required, exclusive, env } = flag;
+function flagText(id: string, flag: ManifestFlag): string {
+  const variable = variableOf(flag);
   const parts = [
-    description,
-    ...(options === undefined ? [] : [`one of ${options.map((one) => `\`${one}\``).join(", ")}`]),
-    ...(required ? ["required"] : []),
-    ...(multiple && !/repeat|several/.test(description) ? ["may be repeated"] : []),
-    ...(exclusive ?? []).map((other) => `not with \`--${other}\``),
-    ...(env === undefined ? [] : [`variable \`${env}\``]),
+    meaningOf(id, flag),
+    ...(flag.exclusive ?? []).map((other) => `not with \`--${other}\``),
+    ...(variable === undefined ? [] : [`variable \`${variable}\``]),
   ];
-  return cell(parts.filter((part) => part !== "").join("; "));
+  return cell(parts.join("; "));
 }
 
 /** Booleans default to off, which is not shown. */
@@ -50,17 +24,12 @@ function defaultText({ type, default: value }: ManifestFlag): string {
 }
 
 /** A table of flags; nothing when there are none. */
-export function flagTable(flags: readonly ManifestFlag[]): string[] {
-  const shown = flags.filter(({ hidden }) => hidden !== true);
-  if (shown.length === 0) return [];
-  const rows = shown.map(
-    (flag) => `| ${spelling(flag)} | ${flagText(flag)} | ${defaultText(flag)} |`,
+export function flagTable(id: string, flags: readonly ManifestFlag[]): string[] {
+  if (flags.length === 0) return [];
+  const rows = flags.map(
+    (flag) => `| \`${cell(spelling(id, flag))}\` | ${flagText(id, flag)} | ${defaultText(flag)} |`,
   );
   return ["| flag | meaning | default |", "|---|---|---|", ...rows, ""];
-}
-
-export function globalFlagsOf({ flags }: ManifestCommand): ManifestFlag[] {
-  return Object.values(flags).filter(({ helpGroup }) => helpGroup === globalGroup);
 }
 
 function argumentLines({ args }: ManifestCommand): string[] {
@@ -86,23 +55,22 @@ export function commandPart(
   options: { readonly level: "#" | "##"; readonly jsonForm: string | undefined },
 ): string[] {
   const { summary = "", description, examples = [] } = command;
-  const own = Object.values(command.flags).filter(({ helpGroup }) => helpGroup !== globalGroup);
   const below = `${options.level}#`;
   const codes = exitNotes(command.id).map(({ code, meaning }) => `| ${code} | ${cell(meaning)} |`);
   return [
     `${options.level} ${typed(command.id)}`,
     "",
-    `${plain(summary)}.`,
+    `${summary}.`,
     "",
-    ...(description === undefined ? [] : [plain(description), ""]),
+    ...(description === undefined ? [] : [description, ""]),
     "```text",
     ...usageLines(command),
     "```",
     "",
     ...argumentLines(command),
     ...aliasLines(command),
-    ...(examples.length === 0 ? [] : ["```sh", ...examples.map(plain), "```", ""]),
-    ...flagTable(own),
+    ...(examples.length === 0 ? [] : ["```sh", ...examples, "```", ""]),
+    ...flagTable(command.id, ownFlagsOf(command)),
     ...jsonLines(options.jsonForm, below),
     `${below} Exit codes`,
     "",

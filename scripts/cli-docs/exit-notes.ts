@@ -1,7 +1,6 @@
 /** Which exit codes a command has, and what they mean there. */
 
-import { exitCodes } from "../../src/api/error-registry.ts";
-import { exitMeanings } from "../error-docs.ts";
+import { meaningsByCode } from "../error-docs.ts";
 
 /** Every command. */
 const always = [0, 1, 2];
@@ -121,11 +120,6 @@ const particular: Readonly<Record<string, Notes>> = {
   "verify:store": { 11: "a check failed" },
 };
 
-function meaning(code: number): string {
-  const [name] = Object.entries(exitCodes).find(([, value]) => value === code) ?? [];
-  return exitMeanings[name as keyof typeof exitMeanings] ?? "";
-}
-
 /** A command's exit codes with their meanings, ascending: the common ones plus its own. */
 export function exitNotes(id: string): { readonly code: number; readonly meaning: string }[] {
   if (id.startsWith("check:")) return probes;
@@ -135,5 +129,5 @@ export function exitNotes(id: string): { readonly code: number; readonly meaning
   const codes = new Set([...common, ...Object.keys(own).map(Number)]);
   return [...codes]
     .sort((one, other) => one - other)
-    .map((code) => ({ code, meaning: own[code] ?? meaning(code) }));
+    .map((code) => ({ code, meaning: own[code] ?? meaningsByCode[code] ?? "" }));
 }

@@ -106,9 +106,9 @@ async function withHome<T>(load: () => Promise<T>): Promise<T> {
   }
 }
 
-async function showHelp(program: Program, id: string): Promise<void> {
-  const { helpPage } = await import("./help-page.ts");
-  await writeOut(await helpPage(program.root, id));
+async function showHelp(program: Program, id: string, depth?: "full"): Promise<void> {
+  const { helpPage, styledFor } = await import("./help-page.ts");
+  await writeOut(styledFor(1, helpPage(program.root, id, depth), process.env));
 }
 
 /** No arguments: serve if a store is configured (container images rely on this), else show help. */
@@ -118,21 +118,27 @@ async function startOrHelp(program: Program): Promise<void> {
   if (store !== "") return runCommand(program, "serve", { words: [] });
   process.exitCode = 2;
   const { helpPage } = await import("./help-page.ts");
-  note(await helpPage(program.root, ""));
+  note(helpPage(program.root, ""));
 }
 
 async function helpOrSuggest(program: Program, words: readonly string[]): Promise<void> {
   const plain = words.filter((word) => !word.startsWith("-"));
-  const named = plain[0] === "help" ? plain.slice(1) : plain;
+  const asksForHelp = plain[0] === "help";
+  const named = asksForHelp ? plain.slice(plain[1] === "client" ? 2 : 1) : plain;
+  const command = longestCommand(named, program.ids);
+  if (asksForHelp && command !== undefined) return showHelp(program, command.id, "full");
+  const { helpSubjects } = await import("./help-page.ts");
   const topic = named.join(":");
   const ids = Object.values(program.ids).filter((id) => !program.hidden.includes(id));
-  const isTopic = ids.some((id) => id === topic || id.startsWith(`${topic}:`));
+  const subjects = asksForHelp ? Object.keys(helpSubjects) : [];
+  const isTopic = subjects.includes(topic) || ids.some((id) => id.startsWith(`${topic}:`));
   if (named.length === 0 || isTopic) return showHelp(program, topic);
   const { commandFor } = await import("./suggestion.ts");
   const typed = named.slice(0, 2);
-  const known = ids.map((id) => id.replaceAll(":", " "));
+  const known = [...ids, ...subjects].map((id) => id.replaceAll(":", " "));
   const near = commandFor(typed, known);
-  const hint = near === undefined ? "" : `; did you mean "lockd ${near}"?`;
+  const meant = `lockd ${asksForHelp ? "help " : ""}${near}`;
+  const hint = near === undefined ? "" : `; did you mean "${meant}"?`;
   const [first = ""] = typed;
   const topicHelp = ids.some((id) => id.startsWith(`${first}:`)) ? `${first} --help` : "--help";
   throw new UsageError(`there is no command "${typed.join(" ")}"${hint} (see lockd ${topicHelp})`);

@@ -1,9 +1,11 @@
 /** Every command has help, with examples that its own parser accepts. */
-import { globSync, readFileSync } from "node:fs";
+import { existsSync, globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { parse } from "@oclif/core/parser";
 import { expect, test } from "vitest";
-import { helpFile } from "../../src/cli/help-page.ts";
+import { readManifest as readCommands } from "../../scripts/cli-docs/manifest.ts";
+import { helpPages } from "../../scripts/help-pages.ts";
+import { helpPage } from "../../src/cli/help-page.ts";
 import { readManifest } from "../../src/cli/program.ts";
 import { commandClass } from "../support/command-class.ts";
 
@@ -12,7 +14,6 @@ const commands = Object.keys(readManifest(root).commands);
 const e2e = globSync("test/e2e/*.test.ts", { cwd: root })
   .map((file) => readFileSync(path.join(root, file), "utf8"))
   .join("\n");
-const page = (id: string): string => readFileSync(path.join(root, helpFile(id)), "utf8");
 
 /** The words of one call, up to the first shell operator. */
 function shellWords(text: string): string[] {
@@ -62,8 +63,46 @@ test.each(commands)("%s has a summary, description, examples and flag help", asy
     const choices = "options" in flag ? flag.options?.join() : undefined;
     expect([name, flag.description ?? choices]).not.toContain(undefined);
   }
-  expect(page(id)).toContain("EXIT CODES");
-  expect(page(id)).toContain("ENVIRONMENT");
+});
+
+test.each(commands)("both help pages of %s name all its flags, and no global one", async (id) => {
+  const { flags } = await commandClass(id);
+  const own = Object.keys(flags).filter((name) => !flags[name]?.hidden);
+  for (const text of [helpPage(root, id), helpPage(root, id, "full")]) {
+    const named = [...text.matchAll(/--(?:\[no-\])?([a-z0-9-]+)/g)].map(([, name]) => name);
+    expect(named).toEqual(expect.arrayContaining(own));
+    expect(text).not.toMatch(/^ +--endpoint-shuffle/m);
+    expect(text).toContain("lockd help flags");
+  }
+  expect(helpPage(root, id, "full")).toMatch(/^EXIT CODES\n {2}0 /m);
+});
+
+test("no page is wider than a terminal, but for what is to be copied", () => {
+  const lines = [...helpPages(readCommands()).values()].flatMap((text) => text.split("\n"));
+  expect(lines.filter((line) => line.length > 80 && !line.startsWith("  $ "))).toEqual([]);
+  expect(lines.filter((line) => /undefined|\[env:/.test(line))).toEqual([]);
+});
+
+test("the first page lists every command and topic once, by task", () => {
+  const text = helpPage(root, "");
+  for (const name of new Set(commands.map((id) => id.replace(/:.*/, "")))) {
+    expect(text.match(new RegExp(`^  ${name}  +[A-Z]`, "gm")), name).toHaveLength(1);
+  }
+  expect(text).toMatch(/^HOLD A KEY\n {2}run /m);
+  expect(text).not.toMatch(/^MORE$/m);
+});
+
+test("the global flags, the variables and the exit codes have pages of their own", () => {
+  expect(helpPage(root, "flags")).toMatch(/^ {2}-s, --server URL /m);
+  expect(helpPage(root, "environment")).toMatch(/^ {2}LOCKD_CLIENT_SERVER +--server$/m);
+  expect(helpPage(root, "exit-codes")).toMatch(/^ {2}6 +the lease is gone/m);
+});
+
+test("help names pages of the manual where they are installed", () => {
+  const texts = ["", "exit-codes", ...commands].map((id) => helpPage(root, id, "full"));
+  const named = texts.flatMap((text) => text.match(/(?<= )\/.*\.md$/gm) ?? []);
+  expect(named.length).toBeGreaterThan(commands.length);
+  expect(named.filter((file) => !existsSync(file))).toEqual([]);
 });
 
 test.each(commands)("the examples of %s call it and parse", async (id) => {

@@ -1,6 +1,7 @@
 /** Extracts lockd command lines from the docs and checks them. */
 import path from "node:path";
 import { readManifest } from "../../scripts/cli-docs/manifest.ts";
+import { helpSubjects } from "../../src/cli/help-page.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
 import { readProgram } from "../../src/cli/program.ts";
 
@@ -57,6 +58,7 @@ function isTopicOrHelp(words: readonly string[]): boolean {
   const named = words.filter((word) => !builtIn.has(word) && word !== "help" && word !== "client");
   if (named.length === 0 || /^[A-Z]+$/.test(named[0] ?? "")) return true;
   const id = named.join(":");
+  if (words[0] === "help" && id in helpSubjects) return true;
   return [...manifest.keys()].some((known) => known.startsWith(`${id}:`) || known === id);
 }
 

@@ -166,7 +166,15 @@ describe.concurrent("usage", () => {
     const { code, stderr, stdout } = await place.run([]);
     expect([code, stdout]).toEqual([2, ""]);
     expect(stderr).toContain("USAGE");
-    expect(stderr).toContain("BEGIN WITH\n  $ lockd run nightly");
+    expect(stderr).toContain("EXAMPLES\n  $ lockd run nightly");
+  });
+
+  test("help knows subjects and second names, and suggests the nearest", async () => {
+    const help = (...words: string[]) => place.run(["help", ...words]);
+    const [flags, alias, typo] = await Promise.all([help("flags"), help("q", "ack"), help("flgs")]);
+    expect(flags.stdout).toContain("GLOBAL FLAGS");
+    expect(alias.stdout).toMatch(/^ {2}lockd ack .*EXIT CODES/ms);
+    expect([typo.code, typo.stderr]).toEqual([2, expect.stringContaining('"lockd help flags"?')]);
   });
 
   test("version", async () => {
