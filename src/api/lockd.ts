@@ -12,6 +12,7 @@
 import type { Attachments } from "./attachments.ts";
 import type { Backups } from "./backups.ts";
 import type { Cluster } from "./cluster.ts";
+import type { Exact } from "./exact-seconds.ts";
 import type { Islands } from "./islands.ts";
 import type { Observation } from "./observation.ts";
 import type { Caller } from "./operations/operation.ts";
@@ -66,7 +67,7 @@ export interface LeaseAddress extends KeyAddress {
   readonly fencingToken?: Decimal | undefined;
 }
 
-export interface AcquireRequest extends KeyAddress {
+export interface AcquireRequest extends KeyAddress, Exact {
   readonly owner?: string | undefined;
   /** <= 0 or absent: the default (30); above the maximum: clamped. */
   readonly ttlSeconds?: number | undefined;
@@ -97,6 +98,8 @@ export interface AcquireResult {
   readonly leaseId: string;
   readonly txnId: string;
   readonly expiresAtUnix: number;
+  /** Only for exact seconds: when the lease ends. `expiresAtUnix` is this, rounded up. */
+  readonly expiresAtMs?: number | undefined;
   /** Committed version; 0 for a new key. */
   readonly version: number;
   readonly stateEtag: string | undefined;
@@ -108,12 +111,14 @@ export interface AcquireResult {
   readonly state: StateResult | undefined;
 }
 
-export interface KeepAliveRequest extends LeaseAddress {
+export interface KeepAliveRequest extends LeaseAddress, Exact {
   readonly ttlSeconds?: number | undefined;
 }
 
 export interface KeepAliveResult {
   readonly expiresAtUnix: number;
+  /** Only for exact seconds: when the lease ends. */
+  readonly expiresAtMs?: number | undefined;
   readonly fencingToken: number;
   /** The version the holder sees; 0 if nothing was ever committed or staged. */
   readonly version: number;

@@ -1,6 +1,6 @@
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../api/lockd.ts";
 import type { EngineParts } from "./engine-parts.ts";
-import { isUndecided, runningLease } from "./lease/lease-rules.ts";
+import { isUndecided, leaseEndMs, runningLease } from "./lease/lease-rules.ts";
 import { absentRecord, recordName } from "./record/key-record.ts";
 import { requireKey } from "./requests/checked.ts";
 
@@ -27,7 +27,7 @@ export async function keyStatus(parts: EngineParts, request: KeyAddress): Promis
     acquiredAtUnix: running?.acquiredAtUnix,
     fencingToken: record.fencingToken,
     txnId: running?.txnId,
-    remainingMs: running && Math.max(0, running.expiresAtUnix * 1000 - clock.wallMs()),
+    remainingMs: running && Math.max(0, leaseEndMs(running) - clock.wallMs()),
     waiters: store.capabilities.exclusive ? parts.room().waiting(name) : undefined,
     staged: record.staged !== undefined && running !== undefined,
     ...(isInDoubt && { inDoubt: true }),

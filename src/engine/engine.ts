@@ -18,7 +18,7 @@ import type { EngineParts } from "./engine-parts.ts";
 import { GarbageCollector } from "./garbage.ts";
 import { noCluster } from "./island/no-island.ts";
 import { acquireLease, ttlSecondsOf } from "./lease/acquire.ts";
-import { leaseEndUnix } from "./lease/lease-rules.ts";
+import { leaseEnd } from "./lease/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./lease/release.ts";
 import { WaitingRoom } from "./lease/waiting-room.ts";
 import { Meter } from "./metering/meter.ts";
@@ -214,13 +214,14 @@ export class Engine implements api.ServedLockd {
     const kept = await this.transactions.joining.transact(
       claim,
       (record, nowUnix, view) => {
-        const expiresAtUnix = leaseEndUnix(view.nowMs, ttlSeconds);
-        return keepLeaseAlive(record, claim, expiresAtUnix, nowUnix);
+        const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
+        return keepLeaseAlive(record, claim, end, nowUnix);
       },
       { renewal: true },
     );
     return {
       expiresAtUnix: kept.lease.expiresAtUnix,
+      ...(request.exact === true ? { expiresAtMs: kept.lease.expiresAtMs } : {}),
       fencingToken: kept.lease.fencingToken,
       version: kept.view.version,
       stateEtag: kept.view.removed || kept.view.etag === "" ? undefined : kept.view.etag,

@@ -184,7 +184,7 @@ export class HttpLockd implements Lockd {
 /** The timeout of an acquire is its wait plus the ordinary request timeout. */
 function acquireLimitMs(blockSeconds: number, httpTimeoutMs: number): number | undefined {
   if (blockSeconds === -1) return httpTimeoutMs;
-  return blockSeconds <= 0 ? undefined : blockSeconds * 1_000 + httpTimeoutMs;
+  return blockSeconds <= 0 ? undefined : Math.ceil(blockSeconds) * 1_000 + httpTimeoutMs;
 }
 
 /** Parses a grant, splitting off the state if the server appended it to the JSON. */

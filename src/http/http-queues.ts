@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { chunksOf, isReplayable } from "../api/bodies.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LockdApiError, LockdError, LockdProtocolError } from "../api/errors.ts";
+import { splitExact } from "../api/exact-seconds.ts";
 import { printJson } from "../api/json-text.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { writeMembers } from "../api/operations/fields.ts";
@@ -235,7 +236,8 @@ const boundaryRandomBytes = 20;
 /** The multipart form around the payload of an enqueue; the request is its first part. */
 function enqueueForm(request: EnqueueRequest): Envelope {
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
-  const meta = printJson(writeMembers(queueCalls.enqueue.request, request));
+  const fields = queueCalls.enqueue.request;
+  const meta = printJson(writeMembers(fields, splitExact(fields, request).whole));
   // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
   const { payloadContentType: given = "" } = request;
   const partType = /^[\x20-\x7e]+$/.test(given) ? given : "application/octet-stream";

@@ -1,4 +1,5 @@
 /** Calls as they leave the client, written as the operation table describes them. */
+import { exactHeader, splitExact } from "../api/exact-seconds.ts";
 import { headerValue } from "../api/header-value.ts";
 import { printJson } from "../api/json-text.ts";
 import { type Row, rowsOf, writeMembers, written } from "../api/operations/fields.ts";
@@ -86,7 +87,7 @@ export class OutgoingCall {
   shortenWait(waitedMs: number): void {
     const { waitSeconds } = this.#request;
     if (typeof waitSeconds !== "number" || waitSeconds <= 0) return;
-    const left = Math.max(1, waitSeconds - Math.floor(waitedMs / 1_000));
+    const left = Math.max(Math.min(1, waitSeconds), waitSeconds - Math.floor(waitedMs / 1_000));
     this.#request = { ...this.#request, waitSeconds: left };
   }
 
@@ -95,7 +96,9 @@ export class OutgoingCall {
     const { method = "POST", path, sends = jsonType } = this.#entry;
     const around = this.#details.envelope?.();
     const { contentType = around?.contentType ?? sends, headers: more = [] } = this.#details;
-    const { headers, query, json } = spread(this.#entry, this.#request);
+    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    const { headers, query, json } = spread(this.#entry, whole);
+    if (exact !== undefined) headers.push(exactHeader, exact);
     const body = this.body?.open(around) ?? (json && Buffer.from(printJson(json))) ?? null;
     if (body !== null) {
       if (contentType === jsonType) headers.unshift("content-type", jsonType);
@@ -114,15 +117,17 @@ export class OutgoingCall {
   asFrame(correlationId: string | undefined): OutgoingFrame | undefined {
     const { form, body, trace } = this;
     const bytes = body?.whole;
-    if (form === undefined || !isWellTyped(form, this.#request)) return undefined;
+    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    if (form === undefined || !isWellTyped(form, whole)) return undefined;
     if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
       return undefined;
-    const args = writeMembers(form.request, this.#request);
+    const args = writeMembers(form.request, whole);
     args.body = bytes && frameBytes(bytes);
     const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
     let text = `"${form.name}",${printJson(args)}`;
-    if (correlationId !== undefined || window !== undefined || trace.length > 0) {
+    if ((correlationId ?? window ?? exact) !== undefined || trace.length > 0) {
       const context: Record<string, unknown> = { correlation_id: correlationId, window };
+      context.exact_seconds = exact;
       for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
       text += `,${JSON.stringify(context)}`;
     }

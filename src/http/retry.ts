@@ -80,7 +80,7 @@ export async function acquireWaiting<T>(
     let failure: unknown;
     try {
       const leftMs = endMs - clock.monotonicMs();
-      return await attempt(leftMs === Infinity ? 0 : Math.max(1, Math.ceil(leftMs / 1_000)));
+      return await attempt(leftMs === Infinity ? 0 : Math.max(1, Math.ceil(leftMs)) / 1_000);
     } catch (error) {
       failure = error;
     }

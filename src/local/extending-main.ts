@@ -13,7 +13,7 @@ import type {
   ExtendingOrder,
 } from "../sdk/queue/extending-thread.ts";
 import { OfferedRuns } from "../sdk/queue/offered-runs.ts";
-import { isNotOurs, withNewestTag } from "../sdk/queue/queue-terms.ts";
+import { isNotOurs, visibilityOf, withNewestTag } from "../sdk/queue/queue-terms.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
 function carrierOf(data: ExtendingCarrier): Lockd {
@@ -43,7 +43,7 @@ function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "s
       );
       if (result.metaEtag !== "") metaEtag = result.metaEtag;
       tell({ kind: "extended", id, sentAt, result });
-      return heldSince(sentAt, result.visibilityTimeoutSeconds * 1_000 || hold.ttlMs);
+      return heldSince(sentAt, visibilityOf(result).visibilityMs || hold.ttlMs);
     },
     isLost: isNotOurs,
     lost: (error) => {

@@ -60,7 +60,9 @@ export class LocalLockd implements Lockd {
       operation: "acquire",
       changes: true,
       repeatable: () => true,
-      ...(request.blockSeconds === -1 ? {} : { waits: { seconds: request.blockSeconds } }),
+      ...(request.blockSeconds === -1
+        ? {}
+        : { waits: { seconds: request.blockSeconds, exact: request.exact } }),
       run: (lockd, limited, blockSeconds = request.blockSeconds) =>
         lockd.acquire({ ...keyed, blockSeconds }, limited),
     });

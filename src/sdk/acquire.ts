@@ -37,7 +37,7 @@ export async function acquireLease(
   const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
   const startedMs = clock.monotonicMs();
   try {
-    const asked = { ...request, txnLocal, blockSeconds: wait, returnState };
+    const asked = { ...request, txnLocal, blockSeconds: wait, exact: true, returnState };
     const { state, ...result } = await lockd.acquire(asked, call);
     const sentAt = Math.max(startedMs, clock.monotonicMs() - answerMsMax);
     const hold = heldSince(sentAt, ttlSeconds * 1_000);

@@ -5,6 +5,7 @@ import {
   LockdTimeoutError,
   LockdTransportError,
 } from "../api/errors.ts";
+import { msOfSeconds } from "../api/exact-seconds.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import type { AcquireRequest, Call, CallOptions } from "./types.ts";
 
@@ -23,9 +24,9 @@ export function positiveMs(name: string, value: number): number {
   throw new LockdConfigError("invalid_option", `${name} must be a number above 0`);
 }
 
-/** Converts to whole seconds, rounding up. @throws LockdConfigError unless above 0 */
+/** Converts to the seconds of an exact request. @throws LockdConfigError unless above 0 */
 export function wireSeconds(name: string, milliseconds: number): number {
-  return Math.ceil(positiveMs(name, milliseconds) / 1_000);
+  return Math.ceil(positiveMs(name, milliseconds)) / 1_000;
 }
 
 /** As {@link wireSeconds}, but undefined and 0 give undefined. */
@@ -41,9 +42,10 @@ export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
 }
 
 /** The rest of a wait in the wire's seconds: -1 once it is over; 0 and -1 stay as they are. */
-export function blockSecondsLeft(seconds: number, waitedMs: number): number {
+export function blockSecondsLeft(seconds: number, waitedMs: number, exact = false): number {
   if (seconds <= 0) return seconds;
-  const left = Math.ceil(seconds - waitedMs / 1_000);
+  const leftMs = Math.ceil(msOfSeconds(seconds) - waitedMs);
+  const left = exact ? leftMs / 1_000 : Math.ceil(leftMs / 1_000);
   return left > 0 ? left : -1;
 }
 

@@ -18,6 +18,7 @@ export interface LeaseFacts {
   readonly fencingToken: number;
   readonly owner?: string;
   readonly expiresAtUnix?: number;
+  readonly expiresAtMs?: number | undefined;
   readonly version?: number;
   readonly stateEtag?: string | undefined;
   readonly correlationId?: string | undefined;
@@ -42,6 +43,8 @@ export class HeldLease {
   readonly options: ResolvedSessionOptions;
   readonly facts: LeaseFacts;
   expiresAtUnix: number;
+  /** Absent where the server counts whole seconds. */
+  expiresAtMs: number | undefined;
   fencingToken: number;
   hold: Hold | undefined;
   /** Longest lease time that the server was found to grant. */
@@ -78,6 +81,7 @@ export class HeldLease {
     this.options = options;
     this.facts = facts;
     this.expiresAtUnix = facts.expiresAtUnix ?? 0;
+    this.expiresAtMs = facts.expiresAtMs;
     this.fencingToken = facts.fencingToken;
     this.hold = facts.hold;
     this.version = facts.version ?? 0;

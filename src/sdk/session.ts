@@ -52,7 +52,7 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   get expiresAt(): Date {
-    return new Date(this.lease.expiresAtUnix * 1_000);
+    return new Date(this.lease.expiresAtMs ?? this.lease.expiresAtUnix * 1_000);
   }
 
   get raw(): { readonly expiresAtUnix: number } {
@@ -92,7 +92,7 @@ export class Session extends StateCalls implements LeaseSession {
       const { ttlMs } = callOptions(o);
       const ttlSeconds = ttlMs === undefined ? lease.facts.ttlSeconds : wireSeconds("ttlMs", ttlMs);
       const sentAt = lease.options.clock.monotonicMs();
-      const request = { ...lease.address(), ttlSeconds };
+      const request = { ...lease.address(), ttlSeconds, exact: true };
       const renewing = lease.lockd.keepAlive(request, lease.carrierCall(o));
       const result = await renewing.catch(async (error: unknown) => {
         // Our own commit may be what ended the lease: wait for its answer.
@@ -101,6 +101,7 @@ export class Session extends StateCalls implements LeaseSession {
       });
       lease.sawToken(result.fencingToken);
       lease.expiresAtUnix = result.expiresAtUnix;
+      lease.expiresAtMs = result.expiresAtMs;
       if (ttlSeconds !== undefined) lease.heldFor(sentAt, ttlSeconds * 1_000);
       return lease.hold;
     });

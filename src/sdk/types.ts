@@ -53,7 +53,7 @@ export interface AcquireRequest {
   namespace?: string | undefined;
   /** Identity shown to others; not empty. */
   owner: string;
-  /** Lease time, ms, > 0, rounded up to seconds. */
+  /** Lease time, ms, > 0. Older servers round it up to seconds. */
   ttlMs: number;
   /** Wait for a held key: ms, "forever" (default) or "none" (one request; 0 means the same). */
   waitMs?: number | "forever" | "none" | undefined;

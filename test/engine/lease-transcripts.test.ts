@@ -122,7 +122,9 @@ function newStory(): Interpreter {
           ),
         );
       case "keepalive":
-        return carryOut(keepLeaseAlive(record, claim, now + Number(args.get("ttl")), now));
+        return carryOut(
+          keepLeaseAlive(record, claim, { expiresAtUnix: now + Number(args.get("ttl")) }, now),
+        );
       case "release":
         return carryOut(
           releaseLease(

@@ -31,12 +31,12 @@ describe("acquire of the SDK", () => {
     [undefined, 0],
     ["none", -1],
     [0, -1],
-    [1, 1],
-    [2_500, 3],
+    [1, 0.001],
+    [2_500, 2.5],
   ] as const)("waitMs %s is block_seconds %s", async (waitMs, blockSeconds) => {
     const { client, lockd } = sessionFixture();
     await client.acquire({ ...request, ttlMs: 1_500, waitMs });
-    expect(lockd.requests("acquire")[0]).toMatchObject({ blockSeconds, ttlSeconds: 2 });
+    expect(lockd.requests("acquire")[0]).toMatchObject({ blockSeconds, ttlSeconds: 1.5 });
   });
 
   it("an expired wait is acquire_timeout; without a wait the code is waiting", async () => {

@@ -136,6 +136,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
     key: is.text,
     owner: is.text,
     expiresAtUnix: is.integer,
+    expiresAtMs: is.exactMilliseconds,
     version: { ...is.count, orHeader: "X-Key-Version" },
     stateEtag: is.optionalText,
     fencingToken: { ...is.integer, orHeader: "X-Fencing-Token" },
@@ -157,6 +158,7 @@ const keepAlive: Operation<api.KeepAliveRequest, api.KeepAliveResult> = {
   },
   answer: {
     expiresAtUnix: is.integer,
+    expiresAtMs: is.exactMilliseconds,
     version: { ...is.count, omitEmpty: true },
     stateEtag: is.optionalText,
     fencingToken,

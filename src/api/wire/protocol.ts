@@ -31,6 +31,8 @@ export interface FrameContext {
   readonly baggage?: string;
   /** Items of a stream that may be sent before the client asks for more. */
   readonly window?: number;
+  /** See `exact-seconds.ts`. */
+  readonly exact_seconds?: string;
 }
 
 export const windowDefault = 64;

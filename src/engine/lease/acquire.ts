@@ -1,6 +1,7 @@
 /** Acquire: try at once if nobody is waiting for the key, otherwise join its line. */
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { failure, type LockdError } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { AcquireRequest, AcquireResult, LockdCall } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { EngineParts } from "../engine-parts.ts";
@@ -12,7 +13,7 @@ import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
-import { committedOf, isExpired, leaseEndUnix } from "./lease-rules.ts";
+import { committedOf, isExpired, leaseEnd, leaseEndMs } from "./lease-rules.ts";
 import type { Waiter } from "./waiting-room.ts";
 
 /** Attempts at a grant that keeps expiring while it is written (a stalled store). */
@@ -39,6 +40,7 @@ export async function acquireLease(
     leaseId: lease.id,
     txnId: lease.txnId,
     expiresAtUnix: lease.expiresAtUnix,
+    ...(request.exact ? { expiresAtMs: leaseEndMs(lease) } : {}),
     version: record.version,
     stateEtag: record.state?.etag,
     fencingToken: lease.fencingToken,
@@ -84,6 +86,7 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
     name: recordName(namespace, key),
     owner,
     ttlSeconds,
+    exact: raw.exact === true,
     /** undefined: for ever; 0: do not wait. */
     waitSeconds: waitSecondsOf(raw.blockSeconds ?? 0, options),
     ifNotExists: raw.ifNotExists ?? false,
@@ -129,8 +132,8 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
     const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await shell
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
-        const expiresAtUnix = leaseEndUnix(view.nowMs, ttlSeconds);
-        const asked = { ...request, leaseId, tokenFloor: floor, expiresAtUnix };
+        const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
+        const asked = { ...request, leaseId, tokenFloor: floor, ...end };
         const granted = grantLease(record, asked, nowUnix);
         if (granted.kind !== "write" || !explicit) return granted;
         const { openness, shared } = transactions().joining.openness(
@@ -185,7 +188,7 @@ async function wait(
     leave(waitingError(options, request, room.lastHeld(request.name) ?? seen));
   const { waitSeconds } = request;
   const deadline =
-    waitSeconds === undefined ? undefined : options.clock.schedule(waitSeconds * 1000, late);
+    waitSeconds === undefined ? undefined : options.clock.schedule(msOfSeconds(waitSeconds), late);
   try {
     room.join(request.name, waiter, seen);
     return await promise;
@@ -208,7 +211,7 @@ async function withdraw(
 }
 
 function waitingError({ clock }: EngineOptions, request: CheckedAcquire, held: Held): LockdError {
-  const leftMs = held.lease.expiresAtUnix * 1000 - clock.wallMs();
+  const leftMs = leaseEndMs(held.lease) - clock.wallMs();
   const seconds = Math.max(1, Math.ceil(leftMs / 1000));
   const { shared, txnId } = held.lease;
   const howLong =

@@ -4,16 +4,15 @@ import type { Key, Namespace } from "../../api/names.ts";
 import { exists, type KeyRecord, type Lease } from "../record/key-record.ts";
 import { type Decision, keep, refuse, write } from "../transition.ts";
 import { earlierAttempt, type RequestBinding } from "./idempotency.ts";
-import { cleanedIfExpired, committedOf, runningLease } from "./lease-rules.ts";
+import { cleanedIfExpired, committedOf, type LeaseEnd, runningLease } from "./lease-rules.ts";
 
 /** Seconds in which a repeated acquire with the same idempotency key gets the same lease. */
 const idempotencyWindowSeconds = 30;
 
-export interface GrantRequest {
+export interface GrantRequest extends LeaseEnd {
   readonly namespace: Namespace;
   readonly key: Key;
   readonly owner: string;
-  readonly expiresAtUnix: number;
   readonly ifNotExists: boolean;
   readonly leaseId: string;
   readonly txnId: string;
@@ -71,6 +70,7 @@ export function grantLease(
     fencingToken,
     acquiredAtUnix: nowUnix,
     expiresAtUnix: request.expiresAtUnix,
+    ...(request.expiresAtMs === undefined ? {} : { expiresAtMs: request.expiresAtMs }),
     ...(request.shared === true ? { shared: true } : {}),
   };
   const next: KeyRecord = {

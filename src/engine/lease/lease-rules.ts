@@ -3,6 +3,7 @@
  * pure.
  */
 import { failure, type LockdApiError } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
 import { isQueueStateKey, type Key, type Namespace } from "../../api/names.ts";
 import {
   type KeyRecord,
@@ -24,9 +25,31 @@ export interface LeaseClaim {
   readonly txnId: string | undefined;
 }
 
-/** When a lease of `seconds` from now expires, rounded up to a whole second. */
-export function leaseEndUnix(nowMs: number, seconds: number): number {
-  return Math.ceil(nowMs / 1000) + seconds;
+export type LeaseEnd = Pick<Lease, "expiresAtUnix" | "expiresAtMs">;
+
+/** When a lease of `seconds` from now expires: on the next whole second, unless `exact`. */
+export function leaseEnd(nowMs: number, seconds: number, exact = false): LeaseEnd {
+  if (!exact) return { expiresAtUnix: Math.ceil(nowMs / 1000) + seconds };
+  const expiresAtMs = Math.ceil(nowMs) + msOfSeconds(seconds);
+  return { expiresAtUnix: Math.ceil(expiresAtMs / 1000), expiresAtMs };
+}
+
+/** The exact end no longer counts once the lease was moved to another second. */
+export function leaseEndMs({ expiresAtUnix, expiresAtMs = 0 }: LeaseEnd): number {
+  return Math.ceil(expiresAtMs / 1000) === expiresAtUnix ? expiresAtMs : expiresAtUnix * 1000;
+}
+
+/** The lease with a new end, and nothing of the old one. */
+export function endingAt({ expiresAtMs: _old, ...lease }: Lease, end: LeaseEnd): Lease {
+  return { ...lease, ...end };
+}
+
+/** All other rules count whole seconds: for them, a lease past its exact end ends in this one. */
+export function endedExactly(record: KeyRecord, nowMs: number): KeyRecord {
+  const { lease } = record;
+  if (lease?.expiresAtMs === undefined || nowMs < leaseEndMs(lease)) return record;
+  const expiresAtUnix = Math.floor(leaseEndMs(lease) / 1000);
+  return { ...record, lease: endingAt(lease, { expiresAtUnix }) };
 }
 
 /** Equality counts as expired. */

@@ -13,9 +13,11 @@ import { type Cleaned, type Decision, keep, refuse, write } from "../transition.
 import {
   claimError,
   cleanedIfExpired,
+  endingAt,
   type HolderView,
   holderView,
   type LeaseClaim,
+  type LeaseEnd,
   rolledBack,
   stagedTxnError,
   txnError,
@@ -108,12 +110,12 @@ export function releaseLease(
 export function keepLeaseAlive(
   record: KeyRecord,
   claim: LeaseClaim,
-  expiresAtUnix: number,
+  end: LeaseEnd,
   nowUnix: number,
 ): Decision<{ readonly lease: Lease; readonly view: HolderView }> {
   const error = claimError(record, claim, nowUnix) ?? txnError(record, claim);
   if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
   assert(record.lease !== undefined, "a claim holds only against a lease");
-  const lease: Lease = { ...record.lease, expiresAtUnix };
+  const lease = endingAt(record.lease, end);
   return write({ ...record, lease, updatedAtUnix: nowUnix }, { lease, view: holderView(record) });
 }

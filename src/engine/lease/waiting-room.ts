@@ -10,6 +10,7 @@ import { failure, type LockdError } from "../../api/errors.ts";
 import type { EngineOptions } from "../options.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
 import type { Granted, Held } from "./grant.ts";
+import { leaseEndMs } from "./lease-rules.ts";
 
 /** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
 const waitersPerKeyMax = 10_000;
@@ -181,7 +182,7 @@ export class WaitingRoom {
 
   #lookAgainLater(line: Line): void {
     const { clock, random, store } = this.#ports;
-    const untilExpiryMs = line.lastHeld.lease.expiresAtUnix * 1000 - clock.wallMs();
+    const untilExpiryMs = leaseEndMs(line.lastHeld.lease) - clock.wallMs();
     // The wall clock and the timer may run at different rates: prefer checking early to late, but
     // keep a minimum interval. A lease that stays overdue is in doubt, and is looked at less and
     // less.

@@ -5,6 +5,7 @@
 import { acceptedCorrelationId } from "../../api/correlation-id.ts";
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
+import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import { lastErrorOf } from "../../api/last-error.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
@@ -61,8 +62,13 @@ export function checkQueue(request: api.QueueAddress, defaultNamespace: string):
   return { namespace, queue: normalizeQueue(text) as QueueName };
 }
 
-/** A whole number of seconds; 0 when absent. @throws invalid_body */
-function wholeSeconds(raw: number | undefined, what: string): number {
+/** Seconds, whole unless the request is exact; 0 when absent. @throws invalid_body */
+function secondsOf({ exact }: Exact, raw: number | undefined, what: string): number {
+  return exact === true && raw !== undefined && Number.isFinite(raw) ? raw : whole(raw, what);
+}
+
+/** A whole number; 0 when absent. @throws invalid_body */
+function whole(raw: number | undefined, what: string): number {
   if (raw === undefined) return 0;
   if (!Number.isInteger(raw)) throw failure("invalid_body", `${what} must be a whole number`);
   return raw;
@@ -70,7 +76,7 @@ function wholeSeconds(raw: number | undefined, what: string): number {
 
 /** Converts seconds to milliseconds, clamped to 0..instantMsMax. */
 function durationMs(seconds: number): number {
-  return Math.min(Math.max(0, seconds) * 1000, instantMsMax);
+  return Math.min(msOfSeconds(Math.max(0, seconds)), instantMsMax);
 }
 
 export type CheckedDequeue = ReturnType<typeof checkDequeue>;
@@ -84,8 +90,8 @@ export function checkDequeue(
   const target = checkQueue(request, defaultNamespace);
   const owner = checkOwner(present(request.owner), caller);
   const txnId = chosenTxnId(request.txnId);
-  const wait = wholeSeconds(request.waitSeconds, "wait_seconds");
-  const page = wholeSeconds(request.pageSize, "page_size");
+  const wait = secondsOf(request, request.waitSeconds, "wait_seconds");
+  const page = whole(request.pageSize, "page_size");
   return {
     target,
     owner,
@@ -93,9 +99,14 @@ export function checkDequeue(
     shared: saysShared(request),
     /** If the delivery is lost, its transaction must roll back. */
     txnBound: request.txnBound === true,
-    visibilitySeconds: wholeSeconds(request.visibilityTimeoutSeconds, "visibility_timeout_seconds"),
+    visibilitySeconds: secondsOf(
+      request,
+      request.visibilityTimeoutSeconds,
+      "visibility_timeout_seconds",
+    ),
     /** Undefined: wait forever; 0: do not wait. */
-    waitMs: wait === 0 ? undefined : Math.max(0, wait) * 1000,
+    waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
+    exact: request.exact === true,
     pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
     withState: request.withState === true,
   };
@@ -181,7 +192,7 @@ export function checkNack(request: api.NackRequest, defaultNamespace: string) {
   if (intent === "defer" && lastError !== undefined) {
     throw failure("invalid_nack_last_error", "a deferred message takes no last_error");
   }
-  const delayMs = durationMs(wholeSeconds(request.delaySeconds, "delay_seconds"));
+  const delayMs = durationMs(secondsOf(request, request.delaySeconds, "delay_seconds"));
   requireKnown(settle.claim);
   return { ...settle, delayMs, isFailure: intent !== "defer", lastError };
 }
@@ -190,9 +201,9 @@ export type CheckedExtend = ReturnType<typeof checkExtend>;
 
 export function checkExtend(request: api.ExtendRequest, defaultNamespace: string) {
   const settle = checkSettle(request, defaultNamespace, true);
-  const extendBySeconds = wholeSeconds(request.extendBySeconds, "extend_by_seconds");
+  const extendBySeconds = secondsOf(request, request.extendBySeconds, "extend_by_seconds");
   requireKnown(settle.claim);
-  return { ...settle, extendBySeconds };
+  return { ...settle, extendBySeconds, exact: request.exact === true };
 }
 
 /**
@@ -221,19 +232,23 @@ export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
  */
 export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
   const target = checkQueue(request, defaultNamespace);
-  const ttl = wholeSeconds(request.ttlSeconds, "ttl_seconds");
-  const visibility = wholeSeconds(request.visibilityTimeoutSeconds, "visibility_timeout_seconds");
-  const maxAttempts = wholeSeconds(request.maxAttempts, "max_attempts");
-  const maxDeliveries = wholeSeconds(request.maxDeliveries, "max_deliveries");
+  const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
+  const visibility = secondsOf(
+    request,
+    request.visibilityTimeoutSeconds,
+    "visibility_timeout_seconds",
+  );
+  const maxAttempts = whole(request.maxAttempts, "max_attempts");
+  const maxDeliveries = whole(request.maxDeliveries, "max_deliveries");
   return {
     target,
     /** If set, the message is staged until this transaction commits. */
     txnId: chosenTxnId(request.txnId),
     shared: saysShared(request),
-    delayMs: durationMs(wholeSeconds(request.delaySeconds, "delay_seconds")),
+    delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
     /** 0: lives until it is settled. */
     ttlMs: durationMs(ttl),
-    defaultVisibilitySeconds: visibility <= 0 ? undefined : visibility,
+    defaultVisibilitySeconds: visibility <= 0 ? undefined : Math.ceil(visibility),
     maxAttempts: maxAttempts <= 0 ? maxAttemptsDefault : Math.min(maxAttempts, attemptsMax),
     maxDeliveries: Math.min(Math.max(0, maxDeliveries), attemptsMax),
     attributes: checkAttributes(request.attributes),
@@ -297,11 +312,11 @@ function checkName(raw: string | undefined, bytesMax: number, what: string): str
 function checkDedupe(request: api.EnqueueRequest) {
   const key = checkName(request.dedupeKey, dedupeKeyBytesMax, "dedupe_key");
   if (key === undefined) return undefined;
-  const seconds = wholeSeconds(request.dedupeWindowSeconds, "dedupe_window_seconds");
+  const seconds = secondsOf(request, request.dedupeWindowSeconds, "dedupe_window_seconds");
   if (seconds > dedupeWindowSecondsMax) {
     throw option("dedupe_window_seconds", `at most ${dedupeWindowSecondsMax} (7 days)`);
   }
-  return { key, windowMs: (seconds <= 0 ? dedupeWindowSecondsDefault : seconds) * 1000 };
+  return { key, windowMs: msOfSeconds(seconds <= 0 ? dedupeWindowSecondsDefault : seconds) };
 }
 
 /** The page size of a listing. @throws invalid_queue_option */

@@ -5,7 +5,7 @@
 import { failure } from "../../api/errors.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type * as api from "../../api/queues.ts";
-import { claimError, type LeaseClaim } from "../lease/lease-rules.ts";
+import { claimError, endingAt, type LeaseClaim } from "../lease/lease-rules.ts";
 import { committed } from "../lease/release.ts";
 import { exists } from "../record/key-record.ts";
 import type { Write } from "../records/decision.ts";
@@ -20,7 +20,7 @@ import {
 } from "./message.ts";
 import type { QueueParts } from "./queue-records.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
-import { ack, extend, judgeRolledBack, nack } from "./transitions.ts";
+import { ack, exactVisibility, extend, judgeRolledBack, nack } from "./transitions.ts";
 
 const nothing: readonly Write[] = [];
 
@@ -93,6 +93,7 @@ export async function extendDelivery(
   return {
     leaseExpiresAtUnix: expiresAtUnix,
     visibilityTimeoutSeconds: message.visibilitySeconds,
+    ...exactVisibility(message, checked.extendBySeconds, checked.exact),
     metaEtag: etag,
     stateLeaseExpiresAtUnix: state === undefined ? undefined : expiresAtUnix,
     correlationId: message.correlationId,
@@ -126,7 +127,7 @@ function extendState(
     const error = claimError(current, claim, nowUnix);
     if (error !== undefined) return refuse(error);
     if (current.lease === undefined) return keep(undefined);
-    const lease = { ...current.lease, expiresAtUnix };
+    const lease = endingAt(current.lease, { expiresAtUnix });
     return write({ ...current, lease, updatedAtUnix: nowUnix }, undefined);
   };
 }

@@ -133,15 +133,27 @@ class Subscription implements DeliveryStream {
   }
 
   /** False if the delivery's lease expired while the consumer was busy with earlier ones. */
-  #isHeld({ messageId, leaseId, leaseExpiresAtUnix, payload }: Delivery): boolean {
-    if (leaseExpiresAtUnix * 1000 > this.#nowMs()) return true;
+  #isHeld({
+    messageId,
+    leaseId,
+    leaseExpiresAtUnix,
+    leaseExpiresAtMs,
+    payload,
+  }: Delivery): boolean {
+    if ((leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000) > this.#nowMs()) return true;
     if (this.#unresolved.get(messageId)?.leaseId === leaseId) this.#unresolved.delete(messageId);
     if (!(payload instanceof Uint8Array)) void payload.close().catch(() => undefined);
     return false;
   }
 
-  #track({ messageId, leaseId, fencingToken, leaseExpiresAtUnix }: Delivery): void {
-    const expiresAtMs = leaseExpiresAtUnix * 1000;
+  #track({
+    messageId,
+    leaseId,
+    fencingToken,
+    leaseExpiresAtUnix,
+    leaseExpiresAtMs,
+  }: Delivery): void {
+    const expiresAtMs = leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000;
     this.#unresolved.set(messageId, { leaseId, fencingToken, expiresAtMs });
   }
 
@@ -150,7 +162,7 @@ class Subscription implements DeliveryStream {
     const delivery = this.#unresolved.get(messageId ?? "");
     if (messageId === undefined || delivery === undefined) return;
     if (message?.lease?.id === delivery.leaseId) {
-      delivery.expiresAtMs = message.lease.expiresAtUnix * 1000;
+      delivery.expiresAtMs = message.notVisibleUntilMs;
       return;
     }
     // A late notification of the enqueue, which completed after the delivery: nothing is settled.
@@ -184,8 +196,8 @@ class Subscription implements DeliveryStream {
       const at = { ...request.target, messageId };
       const stored = await parts.records.read(at).catch(() => "unknown" as const);
       if (stored === "unknown") return;
-      const lease = stored?.message.lease;
-      if (lease?.id === delivery.leaseId) delivery.expiresAtMs = lease.expiresAtUnix * 1000;
+      const message = stored?.message;
+      if (message?.lease?.id === delivery.leaseId) delivery.expiresAtMs = message.notVisibleUntilMs;
       else this.#unresolved.delete(messageId);
     }
   }

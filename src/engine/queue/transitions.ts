@@ -10,9 +10,11 @@
  * error. `queue-records.ts` performs the write, and decides again on the fresh record if another
  * writer was faster.
  */
+
 import { failure, type LockdApiError } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
 import type { GrantRequest } from "../lease/grant.ts";
-import { leaseEndUnix } from "../lease/lease-rules.ts";
+import { leaseEnd, leaseEndMs } from "../lease/lease-rules.ts";
 import type { EngineOptions } from "../options.ts";
 import type { ObjectStream } from "../ports/store.ts";
 import type { Lease } from "../record/key-record.ts";
@@ -94,6 +96,7 @@ export interface DeliveryTerms extends Pick<EngineOptions, "defaultTtlSeconds" |
   readonly shared?: boolean | undefined;
   /** The requested lease length if > 0; else the message's or the server's default applies. */
   readonly visibilitySeconds: number;
+  readonly exact?: boolean;
   /** Set if the consumer wants the message's state: terms of that lease, and the initial etag. */
   readonly state: (Pick<GrantRequest, "leaseId" | "tokenFloor"> & { etag: string }) | undefined;
 }
@@ -118,9 +121,14 @@ export function deliver(
   }
   const choice = message.defaultVisibilitySeconds ?? terms.defaultTtlSeconds;
   const wanted = terms.visibilitySeconds > 0 ? terms.visibilitySeconds : choice;
-  const visibilitySeconds = Math.min(wanted, terms.maxTtlSeconds);
+  const seconds = Math.min(wanted, terms.maxTtlSeconds);
   const fencingToken = message.fencingToken + 1;
-  const expiresAtUnix = deliveryEndUnix(nowMs, visibilitySeconds);
+  const notVisibleUntilMs = deliveryEndMs(
+    nowMs,
+    seconds,
+    terms.exact && terms.visibilitySeconds > 0,
+  );
+  const expiresAtUnix = Math.ceil(notVisibleUntilMs / 1000);
   const lease: MessageLease = { ...terms.lease, fencingToken, expiresAtUnix };
   // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
   const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;
@@ -128,8 +136,8 @@ export function deliver(
     ...message,
     attempts: message.attempts + 1,
     fencingToken,
-    notVisibleUntilMs: expiresAtUnix * 1000,
-    visibilitySeconds,
+    notVisibleUntilMs,
+    visibilitySeconds: Math.ceil(seconds),
     lastError: undefined,
     lease,
     stateEtag: message.stateEtag ?? terms.state?.etag,
@@ -178,8 +186,16 @@ function buried(message: Message, reason: string, nowMs: number): MessageDecisio
 }
 
 /** Clamped to the latest timestamp that queues support. */
-function deliveryEndUnix(nowMs: number, seconds: number): number {
-  return Math.min(leaseEndUnix(nowMs, seconds), Math.floor(instantMsMax / 1000));
+function deliveryEndMs(nowMs: number, seconds: number, exact: boolean | undefined): number {
+  const endMs = leaseEndMs(leaseEnd(nowMs, seconds, exact));
+  return Math.min(endMs, Math.floor(instantMsMax / 1000) * 1000);
+}
+
+/** What the answer has in addition if the request named a lease time, and was exact. */
+export function exactVisibility(message: Message, askedSeconds: number, exact: boolean) {
+  if (!exact || askedSeconds <= 0) return {};
+  const visibilityMs = msOfSeconds(Math.min(askedSeconds, message.visibilitySeconds));
+  return { visibilityMs, leaseExpiresAtMs: message.notVisibleUntilMs };
 }
 
 /**
@@ -233,15 +249,15 @@ function judged(message: Message, { isFailure, lastError }: CheckedNack, dueMs: 
 /** Sets the lease to expire the given time from now, which may shorten it. */
 export function extend(
   current: StoredMessage | undefined,
-  { claim, metaEtag, extendBySeconds }: CheckedExtend,
+  { claim, metaEtag, extendBySeconds, exact }: CheckedExtend,
   view: View,
 ): MessageDecision<HeldMessage> {
   const held = heldMessage(current, claim, view.nowMs, metaEtag);
   // Not capped by `maxTtlSeconds`.
   const seconds = extendBySeconds > 0 ? extendBySeconds : held.message.visibilitySeconds;
-  const lease = { ...held.lease, expiresAtUnix: deliveryEndUnix(view.nowMs, seconds) };
-  const notVisibleUntilMs = lease.expiresAtUnix * 1000;
-  const next = { ...held.message, lease, visibilitySeconds: seconds, notVisibleUntilMs };
+  const notVisibleUntilMs = deliveryEndMs(view.nowMs, seconds, exact && extendBySeconds > 0);
+  const lease = { ...held.lease, expiresAtUnix: Math.ceil(notVisibleUntilMs / 1000) };
+  const next = { ...held.message, lease, visibilitySeconds: Math.ceil(seconds), notVisibleUntilMs };
   return { kind: "put", next, answer: { message: next, lease, etag: view.writeId } };
 }
 

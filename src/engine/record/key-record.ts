@@ -29,6 +29,8 @@ export interface Lease {
   readonly acquiredAtUnix: number;
   /** Equality with now counts as expired. */
   readonly expiresAtUnix: number;
+  /** The exact end, within the second before `expiresAtUnix`; read it with `leaseEndMs`. */
+  readonly expiresAtMs?: number | undefined;
 }
 
 /** Uncommitted changes of exactly one transaction. */

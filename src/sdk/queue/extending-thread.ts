@@ -179,7 +179,7 @@ export class ExtendingThread {
     const order: ExtendingOrder = {
       kind: "start",
       id,
-      request: { ...message.address(), extendBySeconds: Math.ceil(message.visibilityMs / 1_000) },
+      request: { ...message.address(), extendBySeconds: message.visibilityMs / 1_000, exact: true },
       hold: message.hold,
       correlationId: message.correlationId,
     };

@@ -21,7 +21,7 @@ import { ReadOnceBody } from "../once-body.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import type { Call } from "../types.ts";
 import { QueueState } from "./queue-state.ts";
-import { addressOf, isNotOurs, isOldTag, withNewestTag } from "./queue-terms.ts";
+import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./queue-terms.ts";
 import type { QueueMessage } from "./queue-types.ts";
 import { redeliveryPauseMs } from "./retry-pauses.ts";
 
@@ -106,8 +106,9 @@ export class Message implements QueueMessage {
     this.fencingToken = delivery.fencingToken;
     this.contentType = delivery.payloadContentType;
     this.metaEtag = delivery.metaEtag;
-    this.visibilityMs = delivery.visibilityTimeoutSeconds * 1_000;
-    this.leaseExpiresAt = new Date(delivery.leaseExpiresAtUnix * 1_000);
+    const { visibilityMs, leaseExpiresAt } = visibilityOf(delivery);
+    this.visibilityMs = visibilityMs;
+    this.leaseExpiresAt = leaseExpiresAt;
     this.hold = this.#holdOnArrival();
     this.attributes = plainJson(delivery.attributes) as Record<string, unknown>;
     this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
@@ -183,7 +184,7 @@ export class Message implements QueueMessage {
     return this.#settle(how, o, async (call) => {
       const delaySeconds = secondsOf("delayMs", delayMs);
       const { queues } = this.#host.lockd;
-      const given = { ...this.address(), delaySeconds, ...why };
+      const given = { ...this.address(), delaySeconds, exact: true, ...why };
       await withNewestTag(given, (request) => queues.nack(request, call));
     });
   }
@@ -198,7 +199,10 @@ export class Message implements QueueMessage {
     return this.#calls.run(async () => {
       this.#assertUnsettled("extend");
       const { queues } = this.#host.lockd;
-      const given = { ...this.address(), extendBySeconds: secondsOf("byMs", byMs) };
+      // The server remembers a lease time in whole seconds only.
+      const ownMs = this.#parts.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
+      const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
+      const given = { ...this.address(), extendBySeconds, exact: true };
       const sentAt = this.#host.options.clock.monotonicMs();
       const call = this.#carrierCall(o);
       this.adopt(await withNewestTag(given, (request) => queues.extend(request, call)), sentAt);
@@ -214,9 +218,9 @@ export class Message implements QueueMessage {
   /** Adopts the result of an extension, ignoring members that the server left empty. */
   adopt(result: ExtendResult, sentAt: number): void {
     if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
-    const { visibilityTimeoutSeconds, leaseExpiresAtUnix } = result;
-    if (visibilityTimeoutSeconds > 0) this.visibilityMs = visibilityTimeoutSeconds * 1_000;
-    if (leaseExpiresAtUnix > 0) this.leaseExpiresAt = new Date(leaseExpiresAtUnix * 1_000);
+    const { visibilityMs, leaseExpiresAt } = visibilityOf(result);
+    if (visibilityMs > 0) this.visibilityMs = visibilityMs;
+    if (leaseExpiresAt.getTime() > 0) this.leaseExpiresAt = leaseExpiresAt;
     this.hold = heldSince(sentAt, this.visibilityMs || visibilityMsUnknown);
   }
 

@@ -5,7 +5,7 @@ import { callOptions, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import type { InNamespace } from "../types.ts";
-import { damagedLetters } from "./queue-terms.ts";
+import { damagedLetters, visibilityOf } from "./queue-terms.ts";
 import type { MessageIds, QueueAdmin } from "./queue-types.ts";
 
 /** Whole queues, dead letters, and deliveries known only by their ids. */
@@ -48,20 +48,16 @@ export function queueAdmin(client: ClientBase): QueueAdmin {
     async nack(ids, o) {
       const { delayMs, error: lastError, intent } = callOptions(o);
       const delaySeconds = secondsOf("delayMs", delayMs);
-      const request = { ...messageOf(client, ids), delaySeconds, lastError, intent };
+      const request = { ...messageOf(client, ids), delaySeconds, exact: true, lastError, intent };
       const { metaEtag } = await queues().nack(request, client.carrierCall(o));
       return { metaEtag };
     },
 
     async extend(ids, o) {
       const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
-      const request = { ...messageOf(client, ids), extendBySeconds };
+      const request = { ...messageOf(client, ids), extendBySeconds, exact: true };
       const result = await queues().extend(request, client.carrierCall(o));
-      return {
-        leaseExpiresAt: new Date(result.leaseExpiresAtUnix * 1_000),
-        visibilityMs: result.visibilityTimeoutSeconds * 1_000,
-        metaEtag: result.metaEtag,
-      };
+      return { ...visibilityOf(result), metaEtag: result.metaEtag };
     },
   };
 }

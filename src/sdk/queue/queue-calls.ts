@@ -128,5 +128,6 @@ function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
     maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
     dedupeKey: dedupeKey === false ? undefined : dedupeKey,
     dedupeWindowSeconds: secondsOf("dedupeWindowMs", o.dedupeWindowMs),
+    exact: true,
   };
 }

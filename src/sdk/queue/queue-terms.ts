@@ -1,6 +1,6 @@
 /** Request members and error checks shared by everything that takes or settles messages. */
 import { failure, LockdApiError } from "../../api/errors.ts";
-import type { DamagedLetter, Delivery, MessageAddress } from "../../api/queues.ts";
+import type { DamagedLetter, Delivery, ExtendResult, MessageAddress } from "../../api/queues.ts";
 import { blockSeconds, checkOwner, secondsOf } from "../call-options.ts";
 import { saysLost } from "../lease-keeper.ts";
 import type { DequeueOptions } from "./queue-types.ts";
@@ -19,7 +19,16 @@ export function consumerTerms(queue: string, o: DequeueOptions) {
     txnBound: o.txnBound === true ? true : undefined,
     visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
     waitSeconds: blockSeconds(o.waitMs),
+    exact: true,
     startAfter: o.startAfter,
+  };
+}
+
+/** The lease of a delivery or an extension; 0 for what the server left empty. */
+export function visibilityOf(answer: Delivery | ExtendResult) {
+  return {
+    visibilityMs: answer.visibilityMs ?? answer.visibilityTimeoutSeconds * 1_000,
+    leaseExpiresAt: new Date(answer.leaseExpiresAtMs ?? answer.leaseExpiresAtUnix * 1_000),
   };
 }
 

@@ -1,6 +1,7 @@
 /** One call that came in a frame; also the call context that the engine gets. */
 import type { IncomingMessage } from "node:http";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
@@ -118,8 +119,9 @@ export class FrameCall implements LockdCall, OpenCall {
   }
 
   async #carryOut({ form, run }: FrameRoute, args: unknown): Promise<void> {
-    const { router, session } = this.#parts;
-    const request = requestOfFrame(form, args) as never;
+    const { router, session, context } = this.#parts;
+    const whole = requestOfFrame(form, args);
+    const request = joinExact(form.request, whole, context.exact_seconds) as never;
     this.caller?.require(permissionsFor(form.operation, request));
     const result = await run(router.lockd, request, this);
     if (form.streams) await this.#relay(form.answer, result as AsyncIterable<Json>);

@@ -38,7 +38,7 @@ describe("enqueue", () => {
     expect(await client.enqueue("q", null)).toMatchObject({ payloadBytes: 0, attempts: 0 });
   });
 
-  test("durations are rounded up, and deliveries are limited by default", async () => {
+  test("durations are exact, and deliveries are limited by default", async () => {
     const fixture = queueFixture();
     await fixture.client.enqueue("q", "x", {
       delayMs: 1,
@@ -52,12 +52,12 @@ describe("enqueue", () => {
     const [first, second] = fixture.requests("enqueue");
     expect(first).toMatchObject({
       namespace: "default",
-      delaySeconds: 1,
-      visibilityTimeoutSeconds: 2,
-      ttlSeconds: 3,
+      delaySeconds: 0.001,
+      visibilityTimeoutSeconds: 1.5,
+      ttlSeconds: 2.001,
       maxDeliveries: 100,
       dedupeKey: "k",
-      dedupeWindowSeconds: 1,
+      dedupeWindowSeconds: 0.01,
       payloadContentType: "text/plain",
     });
     expect(second).toMatchObject({ maxDeliveries: undefined, dedupeKey: undefined });
@@ -143,7 +143,9 @@ describe("settling", () => {
   test("the error of a nack and the delays arrive", async () => {
     const fixture = queueFixture();
     await (await inHand(fixture)).nack({ delayMs: 1_001, error: { why: "x" } });
-    expect(fixture.requests("nack")).toMatchObject([{ delaySeconds: 2, lastError: { why: "x" } }]);
+    expect(fixture.requests("nack")).toMatchObject([
+      { delaySeconds: 1.001, lastError: { why: "x" } },
+    ]);
   });
 
   test("nacks without a delay back off further each time", async () => {
