@@ -7,7 +7,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   api: [],
   bytes: [],
   ids: [],
-  lql: ["api"],
+  lql: ["api", "bytes"],
   multipart: [],
   security: ["api", "bytes"],
   engine: ["api", "bytes", "lql"],

@@ -1,6 +1,7 @@
 import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
-import { LockdConfigError } from "../api/errors.ts";
+import { failure, LockdConfigError } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
+import { NotText, toUtf8 } from "../bytes/text-encoding.ts";
 import { type KeptBody, keepBody } from "../host/body-spool.ts";
 import type { BodyInput, BodySource } from "./types.ts";
 
@@ -33,6 +34,15 @@ export function jsonBody(value: unknown): Uint8Array {
   const text: unknown = JSON.stringify(value);
   if (typeof text === "string") return Buffer.from(text);
   throw invalid("a value without JSON form cannot be saved");
+}
+
+/** JSON as a file may have it, with a mark or in UTF-16, as plain UTF-8. @throws invalid_body */
+export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
+  try {
+    return toUtf8(bytes, "the document");
+  } catch (error) {
+    throw error instanceof NotText ? failure("invalid_body", error.message) : error;
+  }
 }
 
 function readAgain(

@@ -1,7 +1,7 @@
 import { utf8Text } from "../bytes/utf8-text.ts";
 import { applyToBytes } from "../lql/mutation/apply-mutations.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
-import { jsonBody } from "./body-input.ts";
+import { jsonBody, plainJsonBytes } from "./body-input.ts";
 import type { OnceBody } from "./types.ts";
 
 /** What a document can be made from: a state, a row of a query, JSON as bytes or text, a value. */
@@ -21,7 +21,7 @@ export class Document {
   /** @throws LockdApiError with code invalid_body for anything but one JSON object */
   constructor(json: Uint8Array | string = "{}") {
     const bytes = typeof json === "string" ? Buffer.from(json) : json;
-    this.#bytes = Buffer.from(applyToBytes(bytes, []));
+    this.#bytes = Buffer.from(applyToBytes(plainJsonBytes(bytes), []));
   }
 
   /** Reads a one-shot body to its end; a state that does not exist gives an empty document. */

@@ -2,6 +2,7 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { chunksOf } from "../api/bodies.ts";
 import type { BodyOut, StateResult } from "../api/lockd.ts";
+import { lenientText } from "../bytes/text-encoding.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
 import type { OnceBody, StateSnapshot } from "./types.ts";
 
@@ -40,7 +41,7 @@ export class ReadOnceBody implements OnceBody {
   }
 
   async json<T = unknown>(): Promise<T> {
-    return JSON.parse(await this.text()) as T;
+    return JSON.parse(lenientText(await this.bytes(), "the body")) as T;
   }
 
   async pipeTo(dst: WritableStream<Uint8Array> | NodeJS.WritableStream): Promise<number> {

@@ -7,7 +7,7 @@ import type {
   UpdateResult as Updated,
   UpdateRequest,
 } from "../api/lockd.ts";
-import { jsonBody, oneShotBody, replayableBody } from "./body-input.ts";
+import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
@@ -58,7 +58,7 @@ export class StateCalls implements StateAccess {
   }
 
   async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withKept(body, (kept) => this.updateBytes(kept, o));
+    return await withKept(body, o, (kept) => this.updateBytes(kept, o));
   }
 
   updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -100,7 +100,7 @@ export class StateCalls implements StateAccess {
   }
 
   async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await withKept(body, (kept) => this.#sendAndRelease(kept, o));
+    return await withKept(body, o, (kept) => this.#sendAndRelease(kept, o));
   }
 
   async saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
@@ -213,10 +213,18 @@ export async function documentOf<T>(state: StateSnapshot, key: string): Promise<
   throw new StateNotFoundError("state_not_found", message, { operation: "load" });
 }
 
-async function withKept<T>(body: BodyInput, send: (kept: BodyIn) => Promise<T>): Promise<T> {
+async function withKept<T>(
+  body: BodyInput,
+  o: Call<UpdateOptions> | undefined,
+  send: (kept: BodyIn) => Promise<T>,
+): Promise<T> {
   const kept = await replayableBody(body);
   try {
-    return await send(kept.body);
+    // An announced size or hash is that of the bytes as they were given.
+    const { expectedBytes, expectedSha256 } = callOptions(o);
+    const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
+    const bytes = kept.body;
+    return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);
   } finally {
     await kept.dispose();
   }

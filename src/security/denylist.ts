@@ -1,7 +1,7 @@
 /** A file of revoked serials: one a line, `#` begins a comment. */
 import { readFileSync } from "node:fs";
 import { LockdConfigError } from "../api/errors.ts";
-import { detectEncoding } from "../bytes/byte-order-mark.ts";
+import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
 import { normalSerial } from "./certificate.ts";
 
 export interface Denylist {
@@ -34,9 +34,16 @@ export function parseDenylist(text: string): Denylist {
 /** A missing file is an error: it must not pass for an empty list. @throws invalid_bundle */
 export function readDenylist(file: string): Denylist {
   try {
-    const { decoder, rest } = detectEncoding(readFileSync(file));
-    return parseDenylist(decoder?.decode(rest) ?? Buffer.from(rest).toString("utf8"));
+    const bytes = readFileSync(file);
+    const text = lenientText(bytes, file);
+    const list = parseDenylist(text);
+    // Comments may be in any encoding, but no serial must be missed because of one.
+    const mayHide = list.ignoredLines.length > 0 || text.includes("\0");
+    return mayHide ? parseDenylist(readText(bytes, file)) : list;
   } catch (cause) {
+    if (cause instanceof NotText) {
+      throw new LockdConfigError("invalid_bundle", `denylist ${cause.message}`, { cause });
+    }
     const { code, message } = cause as NodeJS.ErrnoException;
     const problem =
       code === "ENOENT"

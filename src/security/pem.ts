@@ -1,6 +1,6 @@
 /** PEM files: labelled blocks of base64, with optional headers. */
 import { LockdConfigError } from "../api/errors.ts";
-import { detectEncoding } from "../bytes/byte-order-mark.ts";
+import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
 
 export interface PemBlock {
   readonly label: string;
@@ -16,7 +16,7 @@ export function invalidBundle(source: string, problem: string, cause?: unknown):
 }
 
 /**
- * The blocks of a file. Text between them, indentation, CRLF, byte-order marks and UTF-16 are
+ * The blocks of a file. Text between them, indentation, CRLF and every Unicode encoding are
  * accepted. A damaged block is an error rather than skipped: it might be a list of revocations.
  * @throws invalid_bundle
  */
@@ -47,11 +47,17 @@ export function parsePem(content: string | Uint8Array, source: string): PemBlock
 
 function textOf(content: string | Uint8Array, source: string): string {
   if (typeof content === "string") return content;
-  const { decoder, rest } = detectEncoding(content);
+  if (content[0] === 0x30 && (content[1] ?? 0) > 0x80) {
+    throw invalidBundle(source, "it is not a PEM file but DER or PKCS#12; convert it with openssl");
+  }
   try {
-    return decoder?.decode(rest) ?? Buffer.from(rest).toString("utf8");
-  } catch (error) {
-    throw invalidBundle(source, "it begins as UTF-16 but is damaged or cut off", error);
+    const text = lenientText(content, source);
+    // Remarks between blocks mean nothing, whatever their encoding; but a block must not be missed.
+    const isSuspect = (line: string) => /-\0+-/.test(line) || /^(?=.*\ufffd).*-----/.test(line);
+    return text.split("\n").some(isSuspect) ? readText(content, source) : text;
+  } catch (cause) {
+    if (!(cause instanceof NotText)) throw cause;
+    throw new LockdConfigError("invalid_bundle", cause.message, { cause });
   }
 }
 

@@ -2,7 +2,7 @@ import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
-import { utf8Text } from "../bytes/utf8-text.ts";
+import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
@@ -86,13 +86,26 @@ function join(parts: readonly Buffer[]): Buffer {
   return whole;
 }
 
-/** The body as text; JSON is UTF-8. */
+/**
+ * The body as text. A release or a nack must not fail for a garbled byte in a remark, so only
+ * `isExact` refuses what is not Unicode: for text that is stored or searched for.
+ */
 export async function collectText(
   exchange: Exchange,
   bytesMax: number,
   code: ErrorCode,
+  { isExact = false } = {},
 ): Promise<string> {
-  return utf8Text(await collect(exchange, bytesMax, code));
+  return bodyText(await collect(exchange, bytesMax, code), code, isExact);
+}
+
+/** See {@link collectText}. @throws `code` */
+export function bodyText(bytes: Uint8Array, code: ErrorCode, isExact: boolean): string {
+  try {
+    return (isExact ? readText : lenientText)(bytes, "the body");
+  } catch (error) {
+    throw error instanceof NotText ? failure(code, error.message) : error;
+  }
 }
 
 /**

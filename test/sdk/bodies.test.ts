@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { PassThrough, Readable } from "node:stream";
 import { describe, expect, it } from "vitest";
 import { isReplayable } from "../../src/api/bodies.ts";
+import { Document, openLockd } from "../../src/index.ts";
 import { oneShotBody, replayableBody } from "../../src/sdk/body-input.ts";
 import { ReadOnceBody } from "../../src/sdk/once-body.ts";
 import type { BodyInput } from "../../src/sdk/types.ts";
@@ -33,6 +34,16 @@ const inputs: [string, () => BodyInput][] = [
   ["a function", () => () => text],
   ["an async function of a stream", () => async () => Readable.from([Buffer.from(text)])],
 ];
+
+it("JSON that was read from a file of Windows is understood", async () => {
+  const saved = Buffer.from(`\ufeff${text}\r\n`, "utf16le");
+  expect(await new ReadOnceBody(saved, -1).json()).toEqual({ ö: 1 });
+  expect(new Document(`\ufeff${text}`).json()).toEqual({ ö: 1 });
+  await using client = await openLockd({ store: "mem://" });
+  await using session = await client.acquire({ key: "k", owner: "w", ttlMs: 60_000 });
+  await session.update(Readable.from([saved]));
+  expect(await session.load()).toEqual({ ö: 1 });
+});
 
 describe("bodies in", () => {
   it.each(inputs)("%s can be sent twice, or once without spooling", async (_name, input) => {

@@ -95,3 +95,18 @@ test("a mistake names the place and the right form", async () => {
   expect(answer.json).toMatchObject({ error: "invalid_mutations" });
   expect(answer.json.detail).toMatch(/expression 2.*at 0.*write/);
 });
+
+test("bodies in any Unicode encoding are read; text to be stored is never garbled", async () => {
+  const headers = await leased("saved");
+  const send = (path: string, body: Buffer) =>
+    call(`${server.url}/v1/${path}?key=saved`, { body, headers });
+  const text = '{"mutations":["/name=Müller"]}';
+  const bytes = Buffer.byteLength('{"name":"Müller"}');
+  for (const encoding of ["utf8", "utf16le"] as const) {
+    const marked = Buffer.from(`\ufeff${text}`, encoding);
+    expect((await send("mutate", marked)).json).toMatchObject({ bytes });
+    expect((await send("update", marked)).json.detail).toMatch(/byte-order mark|UTF-16/);
+  }
+  const refused = await send("mutate", Buffer.from(text, "latin1"));
+  expect([refused.status, refused.json.detail]).toEqual([400, expect.stringMatching(/1252/)]);
+});

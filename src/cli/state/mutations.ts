@@ -8,6 +8,7 @@ import type {
   LockdCall,
   UpdateResult,
 } from "../../api/lockd.ts";
+import { encodeText, encodingOf } from "../../bytes/text-encoding.ts";
 import { applyMutations } from "../../lql/mutation/apply-mutations.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
 import {
@@ -19,6 +20,7 @@ import {
 } from "../../sdk/mutate-local.ts";
 import { Args } from "../flags.ts";
 import { collected, commandInput } from "../input/input.ts";
+import { fileText } from "../input/input-text.ts";
 import { prettyJson } from "../output/output.ts";
 import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 import { compactInput, writeTo } from "./state-format.ts";
@@ -76,7 +78,8 @@ export async function changeLocal(
 }
 
 /**
- * Applies mutations to a file, or to stdin with the result on stdout; the file is replaced whole.
+ * Applies mutations to a file, or to stdin with the result on stdout; the file is replaced whole,
+ * in its own encoding and with its own line ends.
  * @throws UsageError, invalid_document for anything but one JSON object, invalid_body
  */
 export async function editDocument(
@@ -88,8 +91,8 @@ export async function editDocument(
   const raw = isFile ? await fileBytes(file) : await commandInput(file).bytes();
   // An empty or missing file starts as `{}`; empty stdin suggests that its writer failed.
   if (!isFile && raw.length === 0) throw emptyInput(name);
-  const isBlank = Buffer.from(raw).toString("utf8").trim() === "";
-  const document = isBlank ? Buffer.from("{}") : await compactInput(raw, "json", name);
+  const text = fileText(raw, name);
+  const document = text.trim() === "" ? Buffer.from("{}") : await compactInput(raw, "json", name);
   if (document[0] !== 0x7b) throw failure("invalid_document", `${name} is not one JSON object`);
   const changed = await collected(
     applyMutations(document, withAbsoluteFiles(mutations, process.cwd()), {
@@ -97,7 +100,10 @@ export async function editDocument(
       compact: true,
     }),
   );
-  await writeTo(file, prettyJson(Buffer.from(changed).toString("utf8")));
+  const pretty = prettyJson(Buffer.from(changed).toString("utf8"));
+  if (!isFile) return await writeTo(file, pretty);
+  const lines = text.includes("\r\n") ? pretty.replaceAll("\n", "\r\n") : pretty;
+  await writeTo(file, encodeText(lines, encodingOf(raw)));
 }
 
 /** A file that does not exist is empty. */

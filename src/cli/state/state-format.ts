@@ -7,8 +7,9 @@ import type {
   UpdateRequest,
   UpdateResult,
 } from "../../api/lockd.ts";
+import { positionAfter } from "../../bytes/text-encoding.ts";
 import { collected, commandInput } from "../input/input.ts";
-import { utf8Of } from "../input/input-text.ts";
+import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
 import { prettyJson, writeOut } from "../output/output.ts";
 import { type Content, replaceFile } from "../output/replace-file.ts";
@@ -44,19 +45,17 @@ export async function compactInput(
   type: "json" | "yaml",
   name: string,
 ): Promise<Uint8Array> {
-  const bytes = utf8Of(given, name);
-  const text = Buffer.from(bytes).toString("utf8");
+  const text = fileText(given, name);
   if (text.trim() === "") throw emptyInput(name);
   if (type === "yaml") return Buffer.from(await yamlToJson(text, name));
   const { compactJson, JsonSyntaxError } = await import("../../lql/json/compact.ts");
   const { jsonDepthMax } = await import("../../engine/limits.ts");
+  const bytes = Buffer.from(text);
   try {
     return compactJson(bytes, jsonDepthMax);
   } catch (error) {
     if (!(error instanceof JsonSyntaxError)) throw error;
-    const before = Buffer.from(bytes.subarray(0, error.position)).toString("utf8").split("\n");
-    const line = before.length;
-    const column = (before.at(-1)?.length ?? 0) + 1;
+    const { line, column } = positionAfter(bytes.subarray(0, error.position));
     throw new UsageError(`${name} is not JSON: ${error.reason} (line ${line}, column ${column})`);
   }
 }
@@ -92,7 +91,7 @@ export async function writeTo(file: string | undefined, content: Content): Promi
   for await (const chunk of content) await writeOut(chunk);
 }
 
-/** Reads the input and stages it; JSON and YAML are checked here, raw bytes are streamed. */
+/** Reads the input and stages it; JSON and YAML are checked here, raw text is streamed. */
 export async function sendState(
   lockd: Lockd,
   parts: {
@@ -105,6 +104,8 @@ export async function sendState(
   const input = commandInput(parts.input);
   const type = resolvedType(parts.type, parts.input);
   const body =
-    type === "raw" ? input.stream() : await compactInput(await input.bytes(), type, input.name);
+    type === "raw"
+      ? textChunks(input.stream(), input.name)
+      : await compactInput(await input.bytes(), type, input.name);
   return lockd.update(parts.request, body, parts.call);
 }

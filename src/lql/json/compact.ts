@@ -2,6 +2,7 @@
  * Byte-level JSON check and compaction in one pass: the stored bytes are the input minus white
  * space outside strings, and nothing else changes. Chunks may be cut anywhere; nothing is decoded.
  */
+import { encodingName, encodingOf } from "../../bytes/text-encoding.ts";
 import { byteClasses, digit, hexDigit, plainInString, simpleEscape, space } from "./scan-json.ts";
 
 /** States between tokens: white space may come. */
@@ -64,6 +65,7 @@ export class JsonCompactor {
     let runStart = 0;
     let at = 0;
     this.#written = 0;
+    if (this.#before === 0) this.#checkEncoding(chunk);
     while (at < length) {
       if (this.#state === insideString) {
         at = this.#passString(chunk, at);
@@ -294,6 +296,13 @@ export class JsonCompactor {
     const { length } = this.#levels;
     if (length === 0) this.#state = done;
     else this.#state = this.#levels[length - 1] === true ? afterMember : afterElement;
+  }
+
+  /** Such input would fail anyway, but with a reason that nobody can see in an editor. */
+  #checkEncoding(first: Uint8Array): void {
+    const encoding = encodingOf(first);
+    if (encoding.unitBytes === 1 && encoding.markBytes === 0) return;
+    this.#fail(`plain UTF-8 is needed, but ${encodingName(encoding)} begins`, 0);
   }
 
   #fail(reason: string, at: number): never {

@@ -1,5 +1,7 @@
 /** Contents of local files as JSON strings, streamed. */
 import { failure } from "../../api/errors.ts";
+import { type Encoding, encodingOf, NotText, readTextChunks } from "../../bytes/text-encoding.ts";
+import { utf8Text } from "../../bytes/utf8-text.ts";
 import type { FileValue } from "./built-value.ts";
 
 /** Opens a local file; called once or twice for each file value. */
@@ -7,7 +9,7 @@ export type OpenFile = (file: string) => AsyncIterable<Uint8Array>;
 
 const quoteMark = Buffer.from('"');
 
-/** The bytes of one JSON string. @throws invalid_document for text that is not UTF-8 */
+/** The bytes of one JSON string. @throws invalid_document for a text file that is none */
 export async function* fileString(value: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
   const asText = value.mode === "text" || (value.mode === "auto" && (await isText(value, open)));
   yield quoteMark;
@@ -15,46 +17,35 @@ export async function* fileString(value: FileValue, open: OpenFile): AsyncGenera
   yield quoteMark;
 }
 
-/** The content is not UTF-8, or has a NUL. */
-class NotText extends Error {
-  override readonly name = "NotText";
-}
-
-/** Pieces of UTF-8 text. @throws NotText, and what the source throws */
-async function* decoded(source: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-  const decode = (chunk: Uint8Array | undefined): string => {
-    let text: string;
-    try {
-      text = decoder.decode(chunk, { stream: chunk !== undefined });
-    } catch (cause) {
-      throw new NotText("not UTF-8", { cause });
+/** Binary data may happen to be valid UTF-16 or UTF-32; text in these has a mark and some ASCII. */
+async function isText({ file }: FileValue, open: OpenFile): Promise<boolean> {
+  let encoding: Encoding | undefined;
+  async function* watched(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of open(file)) {
+      encoding ??= encodingOf(chunk);
+      yield chunk;
     }
-    if (text.includes("\0")) throw new NotText("a NUL character");
-    return text;
-  };
-  for await (const chunk of source) yield decode(chunk);
-  yield decode(undefined);
-}
-
-async function isText(value: FileValue, open: OpenFile): Promise<boolean> {
+  }
+  let hasAscii = false;
   try {
-    for await (const _ of decoded(open(value.file)));
-    return true;
+    for await (const utf8 of readTextChunks(watched(), file)) {
+      hasAscii ||= /[\n -~]/.test(utf8Text(utf8));
+    }
   } catch (error) {
     if (error instanceof NotText) return false;
     throw error;
   }
+  return encoding === undefined || encoding.unitBytes === 1 || (encoding.markBytes > 0 && hasAscii);
 }
 
-async function* escapedText(value: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
+async function* escapedText({ file }: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
   try {
-    for await (const text of decoded(open(value.file))) {
-      if (text !== "") yield Buffer.from(JSON.stringify(text).slice(1, -1));
+    for await (const utf8 of readTextChunks(open(file), file)) {
+      yield Buffer.from(JSON.stringify(utf8Text(utf8)).slice(1, -1));
     }
   } catch (error) {
     if (!(error instanceof NotText)) throw error;
-    const detail = `${value.file} is not UTF-8 text; use base64file: for it`;
+    const detail = `${error.message} (base64file: takes any bytes)`;
     throw failure("invalid_document", detail, { cause: error });
   }
 }

@@ -23,7 +23,7 @@ const queryBodyBytesMax = 16 * 1024 * 1024;
  */
 export async function askedQuery(exchange: Exchange) {
   const { query } = exchange;
-  const text = await collectText(exchange, queryBodyBytesMax, "invalid_body");
+  const text = await collectText(exchange, queryBodyBytesMax, "invalid_body", { isExact: true });
   const body = bodyOf(text);
   const returnMode = nonBlank(query.get("return"));
   const request: QueryRequest = {

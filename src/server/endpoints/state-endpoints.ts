@@ -44,7 +44,7 @@ async function update(exchange: Exchange): Promise<void> {
 const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
-  const text = await collectText(exchange, mutateBodyBytesMax, "invalid_body");
+  const text = await collectText(exchange, mutateBodyBytesMax, "invalid_body", { isExact: true });
   // A missing key is reported before any error in the body.
   const hasKey = (exchange.query.get("key") ?? "").trim() !== "";
   const { mutations = [], ...rest } = readMutate(hasKey ? text : "{}", exchange);

@@ -4,6 +4,7 @@ import { MultipartDecoder } from "../../multipart/multipart-decoder.ts";
 import { MultipartReader } from "../../multipart/multipart-reader.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../multipart/part-headers.ts";
 import { collectedBodyBytesMax, queueBodyBytesMax } from "../limits.ts";
+import { bodyText } from "../request-body.ts";
 
 /** Limit of parts before the payload; only `meta` is used, but other clients may add a few. */
 const enqueuePartsMax = 100;
@@ -70,7 +71,7 @@ async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
 
 async function metaOf(reader: MultipartReader): Promise<string> {
   const { whole, bytes } = await reader.collect(queueBodyBytesMax);
-  if (whole) return bytes.toString();
+  if (whole) return bodyText(bytes, "invalid_body", true);
   throw failure("invalid_body", `the meta part is larger than ${queueBodyBytesMax} bytes`);
 }
 
