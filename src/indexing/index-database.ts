@@ -10,7 +10,7 @@ import { codeOf } from "../storage/disk/sqlite-failure.ts";
 import { isDamage } from "./index-files.ts";
 
 /** Version of the schema and term encoding; a file of another version is replaced. */
-export const formatVersion = 1;
+export const formatVersion = 2;
 
 /** Page cache sizes of the writer and of each reader. */
 const writerCacheKib = 24 * 1024;

@@ -23,45 +23,43 @@ export const secondsPerDay = 86_400;
 /** Characters of the shortest literal: a day. */
 export const temporalLengthMin = 10;
 
-const hoursAndMinutes = "(?:[01]\\d|2[0-3]):[0-5]\\d";
+const hour = "(?:[01]\\d|2[0-3])";
 const day = "\\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\\d|3[01])";
-const time = `${hoursAndMinutes}:[0-5]\\d(?:\\.\\d{1,9})?`;
-const literal = new RegExp(`^${day}(?:T${time}(?:Z|[+-]${hoursAndMinutes})?)?$`, "i");
+const time = `${hour}:[0-5]\\d(?::(?<second>[0-5]\\d)(?:[.,](?<fraction>\\d{1,30}))?)?`;
+const offset = `(?<sign>[+-])(?<hours>${hour})(?::?(?<minutes>[0-5]\\d))?`;
+/** Java and Go name the zone behind the offset, and Go adds its monotonic clock. */
+const remark = "\\[[\\w/+:-]{1,64}\\]| (?:[a-z]{3,6}|[+-]\\d{2,4})(?: m=[+-][\\d.]{1,30})?";
+const zone = `(?<zone> ?(?:UTC|GMT|(?:Z|(?:UTC|GMT)?${offset})(?:${remark})?))`;
+const literal = new RegExp(`^${day}(?:[T ]${time}${zone}?)?$`, "i");
 
 /**
- * Parses `2025-03-01`, or a date-time with up to nine fraction digits, in UTC unless it ends with
- * an offset. Undefined for anything else, including leap seconds and hour 24.
+ * Parses `2025-03-01`, or a date-time as RFC 3339, databases and languages write it; without a zone
+ * it is in UTC. Undefined for anything else, including leap seconds, hour 24, and zones that are
+ * only named (`CST` has several meanings). What this accepts is part of the index format.
  */
 export function parseTemporal(text: string): Temporal | undefined {
-  if (text.length < temporalLengthMin || !literal.test(text)) return undefined;
+  const parts = text.length < temporalLengthMin ? undefined : literal.exec(text)?.groups;
+  if (parts === undefined) return undefined;
   const [year, month, dayOfMonth] = [digitsAt(text, 0, 4), digitsAt(text, 5), digitsAt(text, 8)];
   if (dayOfMonth > daysOfMonth(year, month)) return undefined;
   const day = daysSinceEpoch(year, month, dayOfMonth);
   if (text.length === temporalLengthMin) return { kind: "date", day };
-  const time = secondsAt(text, 11) + digitsAt(text, 17);
-  const seconds = day * secondsPerDay + time - secondsEastOf(text);
-  // The fraction digits, without the offset.
-  const fraction = text[19] === "." ? text.slice(20, 29).replace(/\D.*/, "") : "";
-  return { kind: "instant", seconds, nanos: Number(fraction.padEnd(9, "0")), day };
+  const { second = 0, fraction = "", sign, hours = 0, minutes = 0 } = parts;
+  const time = digitsAt(text, 11) * 3_600 + digitsAt(text, 14) * 60 + Number(second);
+  const east = (sign === "-" ? -60 : 60) * (Number(hours) * 60 + Number(minutes));
+  const nanos = Number(fraction.slice(0, 9).padEnd(9, "0"));
+  return { kind: "instant", seconds: day * secondsPerDay + time - east, nanos, day };
+}
+
+/** True for a date-time that says which zone it is in. */
+export function hasZone(text: string): boolean {
+  return literal.exec(text)?.groups?.zone !== undefined;
 }
 
 function digitsAt(text: string, at: number, count = 2): number {
   let value = 0;
   for (let i = at; i < at + count; i += 1) value = value * 10 + text.charCodeAt(i) - 0x30;
   return value;
-}
-
-/** Converts the `hh:mm` at `at` to seconds. */
-function secondsAt(text: string, at: number): number {
-  return digitsAt(text, at) * 3_600 + digitsAt(text, at + 3) * 60;
-}
-
-/** The trailing UTC offset (`+hh:mm`) in seconds; 0 when there is none. */
-function secondsEastOf(text: string): number {
-  const sign = text[text.length - 6];
-  if (sign !== "+" && sign !== "-") return 0;
-  const seconds = secondsAt(text, text.length - 5);
-  return sign === "-" ? -seconds : seconds;
 }
 
 function daysOfMonth(year: number, month: number): number {

@@ -1,6 +1,6 @@
 import { LqlSyntaxError } from "../../api/errors.ts";
 import { hasWildcard, type Path, parsePath } from "../path.ts";
-import { parseTemporal } from "../temporal.ts";
+import { hasZone, parseTemporal } from "../temporal.ts";
 import {
   after,
   inferredJson,
@@ -234,7 +234,7 @@ function pathOf(piece: Piece, context: Context): Path {
 
 /** Converts a time with offset to UTC, without trailing fraction zeros; undefined if invalid. */
 function utcTextOf(text: string): string | undefined {
-  const time = hasZone.test(text) ? parseTemporal(text) : undefined;
+  const time = hasZone(text) ? parseTemporal(text) : undefined;
   if (time?.kind !== "instant") return undefined;
   const fraction = String(time.nanos).padStart(9, "0").replace(/0+$/, "");
   const date = new Date(time.seconds * 1000).toISOString();
@@ -242,5 +242,3 @@ function utcTextOf(text: string): string | undefined {
   if (!/^\d{4}-/.test(date)) return undefined;
   return `${date.slice(0, 19)}${fraction === "" ? "" : `.${fraction}`}Z`;
 }
-
-const hasZone = /(?:[Zz]|[+-]\d\d:\d\d)$/;
