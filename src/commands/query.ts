@@ -1,17 +1,20 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { note } from "../cli/output/output.ts";
-import { endText, printDocuments, printKeys, queryFlags, queryInput } from "../cli/query/query.ts";
+import { oddTimeNote } from "../cli/query/odd-times.ts";
+import { noteEnd, printKeys, queryFlags, queryInput } from "../cli/query/query.ts";
+import { QueryPages } from "../cli/query/query-pages.ts";
+import { writeRows } from "../cli/query/query-rows.ts";
 
 export default class Query extends BaseCommand {
   static override summary = "Find keys, or whole documents, by what is in them";
   static override usage = "query SELECTOR... [FLAGS]";
   static override description =
-    'Several selectors must all hold; "" stands for everything. Prints one page of keys; with ' +
-    "--documents the documents, one a line. --print-meta tells the cursor of the next page.";
+    'Several selectors must all hold; "" stands for everything. Prints the first 100 keys; with ' +
+    "--documents the documents, one a line. --all, --file and --directory give all of them.";
   static override examples = [
     "lockd query '/status=open' '/n>=10'",
     "lockd query 'in{field=/env,any=dev|stage}' -o text",
-    "lockd query '' --directory backup --limit 1000",
+    "lockd query '' --directory backup",
     "lockd query 'icontains{field=/.../msg,value=timeout}' -d --rows | jq .key",
   ];
   static override strict = false;
@@ -19,7 +22,7 @@ export default class Query extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Query);
-    const { request, documents } = queryInput(flags, argv);
+    const { request, documents, rowsMax, wantsAll } = queryInput(flags, argv);
     const call = this.interruptibleCall();
     const { file, directory, rows } = flags;
     const type = flags.output === "text" && !flags.json ? "text" : "json";
@@ -27,14 +30,15 @@ export default class Query extends BaseCommand {
       const { lockd, worksInline } = await this.connect();
       // Inline, no server updates the index in the background, so the query has to.
       const refresh = request.refresh ?? (worksInline() ? "wait_for" : undefined);
-      const asked = { request: { ...request, refresh }, call };
-      const end = documents
-        ? await printDocuments(lockd, asked, { file, directory, rows })
-        : await printKeys(lockd, asked, { type, file });
-      const wantsAll = flags.limit === undefined || directory !== undefined;
-      if (flags["print-meta"]) note(endText(end));
-      else if (wantsAll && end?.cursor !== undefined)
-        note("there are more; see --limit and --cursor");
+      const pages = new QueryPages(lockd.queries, { ...request, refresh }, rowsMax, call);
+      if (documents) await writeRows(pages.documents(), { file, directory, rows });
+      else await printKeys(pages, { type, file });
+      const asMeta = flags["print-meta"];
+      noteEnd(pages.end, { asMeta, wantsAll });
+      // With --print-meta, stderr is JSON.
+      if (asMeta || request.cursor !== undefined) return;
+      const odd = await oddTimeNote(lockd.queries, request, call);
+      if (odd !== undefined) note(odd);
     });
   }
 }

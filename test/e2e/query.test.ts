@@ -116,7 +116,7 @@ describe.concurrent("query", () => {
   });
 });
 
-test("an incomplete result is noted, unless --limit was given", async () => {
+test("an incomplete result is noted, unless a few rows were asked for; files get all", async () => {
   const full = new Place();
   try {
     await using client = await openLockd({ store: full.storeUrl });
@@ -124,14 +124,15 @@ test("an incomplete result is noted, unless --limit was given", async () => {
       const session = await client.acquire({ key: `k${n}`, owner: "w", ttlMs: 30_000 });
       await session.saveAndRelease({ n });
     }
-    const more = "there are more; see --limit and --cursor\n";
+    const more = "there are more; see --all, --limit and --cursor\n";
     const out = path.join(full.directory, "out");
     expect(await full.run(["query", ""])).toMatchObject({ code: 0, stderr: more });
     expect(await full.run(["query", "", "-F", out, "--limit", "2"])).toMatchObject({
       stderr: more,
     });
     expect(await full.run(["query", "", "--limit", "2"])).toMatchObject({ code: 0, stderr: "" });
-    expect(await full.run(["query", "", "--limit", "101"])).toMatchObject({ stderr: "" });
+    expect(await full.run(["query", "", "-F", out])).toMatchObject({ code: 0, stderr: "" });
+    expect(readdirSync(out)).toHaveLength(101);
   } finally {
     full.remove();
   }

@@ -1,29 +1,34 @@
-/** `lockd query`: builds the request and prints a page. */
-import type { Lockd, LockdCall } from "../../api/lockd.ts";
+/** `lockd query`: builds the request and prints the result. */
 import type { NamespaceConfig, QueryEnd, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { allIslandsFlag, Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
-import { type FormFlags, writeResult } from "../output/output.ts";
+import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { writeTo } from "../state/state-format.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
-import { type RowsTarget, writeRows } from "./query-rows.ts";
+import type { QueryPages } from "./query-pages.ts";
+
+const rowsDefault = 100;
 
 export const queryFlags = {
   namespace: keyFlags.namespace,
   documents: Flags.boolean({ char: "d", description: "whole documents, one a line" }),
   directory: Flags.string({
     char: "F",
-    description: "write one file per document into this directory",
+    description: "directory for all documents, a file each",
   }),
-  file: Flags.string({ char: "f", description: "file to write, - for stdout" }),
+  file: Flags.string({
+    char: "f",
+    description: "file for all that is found, - for stdout",
+  }),
   output: Flags.string({
     char: "o",
     options: ["json", "text"],
     description: "keys as one JSON array, or one a line; default json",
   }),
-  limit: Flags.string({ description: "rows of the page, at most 1000; default 100" }),
+  limit: Flags.string({ description: "rows at most; default 100, for files all" }),
+  all: Flags.boolean({ description: "all rows, however many" }),
   cursor: Flags.string({ description: "continue after the previous page" }),
   engine: Flags.string({
     options: ["auto", "index", "scan"],
@@ -57,54 +62,50 @@ export function queryInput(flags: Given<typeof queryFlags>, selectors: readonly 
   if (flags["all-islands"] === true && single !== undefined) {
     throw new UsageError(`--all-islands and --${single} cannot be combined`);
   }
-  const limit = firstGiven(flags.limit);
+  const given = firstGiven(flags.limit);
+  if (flags.all === true && given !== undefined) {
+    throw new UsageError("--all and --limit cannot be combined");
+  }
+  // A file passes for a complete copy, and nobody reads the notes of a nightly job.
+  const isKept = flags.directory !== undefined || (flags.file ?? "-") !== "-";
+  const limit = parseWhole(given ?? "0", "--limit", 0);
+  const rowsMax = limit || (isKept || flags.all ? Number.POSITIVE_INFINITY : rowsDefault);
   const request: QueryRequest = {
     namespace: firstGiven(flags.namespace),
     selector: parseSelector(selectors.join("\n")),
-    limit: limit === undefined ? undefined : parseWhole(limit, "--limit", 0),
     cursor: firstGiven(flags.cursor),
     engine: firstGiven(flags.engine),
     refresh: firstGiven(flags.refresh),
   };
-  return { request, documents };
+  // Whoever asks for a few rows knows that there may be more.
+  return { request, documents, rowsMax, wantsAll: isKept || rowsMax >= rowsDefault };
 }
 
-/** Writes a page of keys; returns its cursor and metadata. */
+/** Writes the keys as one JSON array, or one a line. */
 export async function printKeys(
-  lockd: Lockd,
-  { request, call }: { readonly request: QueryRequest; readonly call: LockdCall },
+  pages: QueryPages,
   output: { readonly type: "json" | "text"; readonly file: string | undefined },
-): Promise<QueryEnd> {
-  const result = await lockd.queries.keys(request, call);
-  const { keys } = result;
+): Promise<void> {
+  const keys = (await Array.fromAsync(pages.keys())).flat();
   const text =
     output.type === "json" ? `${JSON.stringify(keys)}\n` : keys.map((key) => `${key}\n`).join("");
   await writeTo(output.file, text);
-  return result;
 }
 
-/** Streams a page of documents; returns its cursor and metadata. */
-export async function printDocuments(
-  lockd: Lockd,
-  { request, call }: { readonly request: QueryRequest; readonly call: LockdCall },
-  target: RowsTarget,
-): Promise<QueryEnd | undefined> {
-  const documents = await lockd.queries.documents(request, call);
-  try {
-    await writeRows(documents, target);
-  } finally {
-    await documents.close();
+/** Says on stderr what the result lacks, or prints the JSON of `--print-meta` there. */
+export function noteEnd(
+  end: QueryEnd | undefined,
+  { asMeta, wantsAll }: { readonly asMeta: boolean; readonly wantsAll: boolean },
+): void {
+  const { cursor, indexSeq, metadata = {} } = end ?? {};
+  if (asMeta) {
+    note(JSON.stringify({ cursor, index_seq: indexSeq, metadata }));
+    return;
   }
-  return documents.end;
-}
-
-/** The JSON that `--print-meta` prints. */
-export function endText(end: QueryEnd | undefined): string {
-  return JSON.stringify({
-    cursor: end?.cursor,
-    index_seq: end?.indexSeq,
-    metadata: end?.metadata ?? {},
-  });
+  if (wantsAll && cursor !== undefined) note("there are more; see --all, --limit and --cursor");
+  if (metadata.query_documents_unreadable !== undefined) {
+    note("damaged documents were left out; see lockd verify store");
+  }
 }
 
 export async function writeNamespaceConfig(

@@ -55,6 +55,7 @@ export class Walk {
   #lastMatch = "";
   #seen = 0;
   #matched = 0;
+  #damaged = 0;
 
   constructor(ports: Pick<EngineOptions, "store" | "clock" | "telemetry">, plan: WalkPlan) {
     this.#ports = ports;
@@ -104,6 +105,7 @@ export class Walk {
       query_bytes_captured: "0",
       query_spill_count: "0",
       query_spill_bytes: "0",
+      ...(this.#damaged === 0 ? {} : { query_documents_unreadable: String(this.#damaged) }),
     };
     if (source.stand === undefined) return { engine, ...counts };
     const { updatedAtMs, pending } = source.stand;
@@ -231,6 +233,7 @@ export class Walk {
   }
 
   #unreadable(name: string, reason: string): void {
+    this.#damaged += 1;
     this.#ports.telemetry.warn("query.scan", "query.document.unreadable", { name, reason });
   }
 }
