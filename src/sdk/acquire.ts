@@ -1,11 +1,12 @@
 /** The library's `acquire`: builds the request and turns the grant into a `HeldLease`. */
 import type { CarrierCall } from "../api/carrier-call.ts";
-import { failure, LockdApiError, LockdTimeoutError } from "../api/errors.ts";
+import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
-import { blockSeconds, checkOwner, wireSeconds } from "./call-options.ts";
+import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
 import { heldSince } from "./lease-keeper.ts";
+import { acquireSlot, type SlotTerms } from "./slots.ts";
 import type { AcquireRequest, CallOptions } from "./types.ts";
 
 /** Milliseconds that a grant is assumed to be in transit at most, however long its wait was. */
@@ -35,11 +36,13 @@ export async function acquireLease(
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
   const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
+  const terms = slotTerms(client, given);
   const startedMs = clock.monotonicMs();
   try {
     const asked = { ...request, txnLocal, blockSeconds: wait, exact: true, returnState };
-    const { state, ...result } = await lockd.acquire(asked, call);
-    const sentAt = Math.max(startedMs, clock.monotonicMs() - answerMsMax);
+    const slot = terms && (await acquireSlot(lockd, asked, terms, call));
+    const { state, ...result } = slot?.lease ?? (await lockd.acquire(asked, call));
+    const sentAt = Math.max(slot?.sentAt ?? startedMs, clock.monotonicMs() - answerMsMax);
     const hold = heldSince(sentAt, ttlSeconds * 1_000);
     await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     const facts = {
@@ -54,6 +57,23 @@ export async function acquireLease(
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }
+}
+
+/** Undefined for a request without slots. @throws LockdConfigError */
+function slotTerms({ options }: ClientBase, given: AcquireRequest): SlotTerms | undefined {
+  const { slots, key, ifNotExists, idempotencyKey, backoff } = given;
+  if (slots === undefined) return undefined;
+  const refused = (why: string) => new LockdConfigError("invalid_option", `slots ${why}`);
+  if (!Number.isInteger(slots) || slots < 1 || slots > slotsMax) {
+    throw refused(`must be a whole number from 1 to ${slotsMax}`);
+  }
+  if (!key?.trim()) throw refused("needs a key");
+  // Both are about one key, and which one it will be is not known.
+  if (ifNotExists === true || idempotencyKey !== undefined) {
+    throw refused("cannot be combined with ifNotExists or idempotencyKey");
+  }
+  const failureRetries = backoff?.failureRetries ?? options.failureRetries;
+  return { slots, clock: options.clock, failureRetries };
 }
 
 /**

@@ -56,6 +56,9 @@ export function isStreamLost(error: unknown): boolean {
   return error.code === "node_passive" || error.code === "shutdown_draining";
 }
 
+/** A waiter looks at every slot, so their number has a limit. */
+export const slotsMax = 10_000;
+
 /** The owner of leases when the caller names none: this process. */
 export function defaultOwner(): string {
   return `${process.getBuiltinModule("node:os").hostname() || "lockd"}-${process.pid}`;

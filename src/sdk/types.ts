@@ -57,6 +57,8 @@ export interface AcquireRequest {
   ttlMs: number;
   /** Wait for a held key: ms, "forever" (default) or "none" (one request; 0 means the same). */
   waitMs?: number | "forever" | "none" | undefined;
+  /** At most so many at a time: takes whichever of the keys `KEY/1` to `KEY/N` is free first. */
+  slots?: number | undefined;
   ifNotExists?: boolean | undefined;
   txnId?: string | undefined;
   /**
