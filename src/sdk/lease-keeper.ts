@@ -26,6 +26,12 @@ const retryRoomMs = 700;
 /** Timeout of one renewal. */
 const tryMsMax = 5_000;
 
+/** A longer time until the answer is taken for a wait or a pause, not for a slow line. */
+const tripMsMax = 1_000;
+
+/** A line is slow if a round trip takes this fraction of the time that a lease can be used. */
+const slowShare = 0.1;
+
 /** Timeout of a renewal after the process was paused, when the lease may already be lost. */
 const lateTryMsMax = 1_000;
 
@@ -90,6 +96,8 @@ export class LeaseKeeper {
   /** The work has to stop then, unless the lease was renewed. */
   #stopAt = 0;
   #renewAt = 0;
+  /** How long the last grant or renewal was on its way. */
+  #tripMs = 0;
   #isRenewing = false;
   /** Consecutive failed renewals. */
   #failures = 0;
@@ -149,7 +157,7 @@ export class LeaseKeeper {
   }
 
   #holdOn(hold: Hold): void {
-    const { renewShare, isEndless } = this.#options;
+    const { clock, renewShare, isEndless } = this.#options;
     const { sentAt, ttlMs, sureUntil } = hold;
     const stopAt = sureUntil - Math.min(stopMsMax, ttlMs * stopShare);
     const usableMs = Math.max(0, stopAt - sentAt);
@@ -159,7 +167,10 @@ export class LeaseKeeper {
         : usableMs * renewShare;
     this.#hold = hold;
     this.#stopAt = isEndless === true ? Number.POSITIVE_INFINITY : stopAt;
-    this.#renewAt = sentAt + afterMs;
+    this.#tripMs = Math.min(tripMsMax, Math.max(0, clock.monotonicMs() - sentAt));
+    // On a slow line the answer should be here by then, not just the request on its way.
+    const isSlow = this.#tripMs > usableMs * slowShare;
+    this.#renewAt = sentAt + afterMs - (isSlow ? this.#tripMs : 0);
     this.#failures = 0;
     this.#starved = false;
   }
@@ -180,7 +191,9 @@ export class LeaseKeeper {
     let next = this.#stopAt;
     if (mayRenew && now < this.#renewAt) next = Math.min(next, this.#renewAt);
     else if (mayRenew) {
-      const limitMs = Math.min(tryMsMax, ttlMs / 3, (this.#stopAt - now) / 2);
+      const usualMs = Math.min(tryMsMax, ttlMs / 3, (this.#stopAt - now) / 2);
+      // A try that is given up before its answer can be here helps nobody.
+      const limitMs = Math.max(usualMs, 2 * this.#tripMs);
       this.#running = this.#renew(Math.ceil(limitMs));
     }
     if (next < Number.POSITIVE_INFINITY) this.#wake(next - now);

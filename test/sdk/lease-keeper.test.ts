@@ -43,6 +43,17 @@ describe("renewals", () => {
     expect(triedAt.length).toBeGreaterThanOrEqual(18);
   });
 
+  test.each([400, 800])("a lease of 3 s is kept where a round trip takes %i ms", async (tripMs) => {
+    const { clock, keeper, losses } = kept(3_000, async (limitMs) => {
+      await new Promise<void>((resolve) => clock.schedule(Math.min(tripMs, limitMs), resolve));
+      if (limitMs < tripMs) throw away;
+    });
+    keeper.renewed(heldSince(clock.monotonicMs() - tripMs, 3_000));
+    keeper.start();
+    await clock.advance(30_000);
+    expect(losses).toEqual([]);
+  });
+
   test("one that fails is tried again, and the lease goes on", async () => {
     let failures = 5;
     const { clock, keeper, losses } = kept(30_000, async () => {
