@@ -108,11 +108,12 @@ export abstract class BaseCommand {
   }
 
   /** Prints the error and sets the exit code. */
-  protected async reportFailure(error: unknown): Promise<void> {
+  protected async reportFailure(error: unknown, exitCode?: number): Promise<void> {
     const report = failureReport(parseFailure(error, this.context.id));
-    const asJson = this.argv.includes("--json");
-    note(asJson ? printJson(report.json) : report.text);
-    process.exitCode = report.exitCode;
+    // What follows `--` belongs to another program.
+    const asJson = this.argv.find((word) => word === "--json" || word === "--") === "--json";
+    process.exitCode = exitCode ?? report.exitCode;
+    note(asJson ? printJson({ ...report.json, exit_code: process.exitCode }) : report.text);
   }
 
   protected async parse<

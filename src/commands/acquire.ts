@@ -5,7 +5,7 @@ import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts"
 import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
-import { note, writeResult } from "../cli/output/output.ts";
+import { note, noteUnless, writeResult } from "../cli/output/output.ts";
 import { parseBlockSeconds, parseTtlSeconds } from "../cli/values.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
@@ -35,6 +35,7 @@ export default class Acquire extends BaseCommand {
     }),
     "if-not-exists": Flags.boolean({ description: "only when the key was never acquired" }),
     output: outputIn("text", "json"),
+    quiet: Flags.boolean({ char: "q", description: "do not say for whom it waits" }),
   };
 
   protected override async run(): Promise<void> {
@@ -54,7 +55,8 @@ export default class Acquire extends BaseCommand {
     const { lockd, mode } = connection;
     const txn = await acquireTxn(flags, env, connection, call);
     const { txnId, txnLocal, island } = txn;
-    const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, call);
+    const terms = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
+    const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, terms);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
     if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);

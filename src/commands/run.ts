@@ -1,9 +1,11 @@
+import { exitCodes } from "../api/error-registry.ts";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Flags, keyArgs, keyFlags } from "../cli/flags.ts";
+import { keyArgs } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
-import { note } from "../cli/output/output.ts";
+import { exitCodeOf } from "../cli/output/failure-report.ts";
+import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
+import { runFlags, runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Run extends BaseCommand {
@@ -12,46 +14,28 @@ export default class Run extends BaseCommand {
     "Waits for the lease, runs the command, keeps the lease alive, and ends with the command's " +
     "exit code. What the command does under $LOCKD_TXN_ID (update, acquire, enqueue --txn-id) is " +
     "one transaction: committed when it ends with 0, else rolled back. The command is killed " +
-    "before anyone else can get a key. Exit code 5: busy; 6: the lease was lost; 126, 127: the " +
-    "command cannot be run. On another island the command adds --island NAME.";
+    "before anyone else can get a key. Exit code 5: busy (see -E); 6: the lease was lost; " +
+    "124: --limit; 126, 127: the command cannot be run. On another island the command adds " +
+    "--island NAME.";
   static override usage = "run KEY [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override examples = [
     "lockd run nightly -- ./backup.sh",
     "lockd run deploy --no-wait --ttl 1m -- make deploy",
+    "lockd run builds --slots 3 --limit 10m -- make",
+    "lockd run backup --at-most-once-per 1d -- ./backup.sh",
     "lockd run accounts/a --also accounts/b -- ./transfer.sh",
     "lockd run accounts/a --also accounts/b@us -- ./transfer.sh",
     "lockd run report -- sh -c 'date | ./report | lockd update --type raw'",
     "lockd run import -- sh -c './load && lockd enqueue done --txn-id $LOCKD_TXN_ID'",
   ];
   static override args = keyArgs;
-  static override flags = {
-    ...keyFlags,
-    also: Flags.string({
-      multiple: true,
-      description: "hold this key too, [NAMESPACE:]KEY[@ISLAND]; all change together; repeatable",
-    }),
-    islands: Flags.boolean({
-      description: "let the transaction reach over islands; --also KEY@ISLAND implies it",
-    }),
-    wait: Flags.string({ description: "how long to wait for the keys; default forever" }),
-    "no-wait": Flags.boolean({ description: "do not wait", exclusive: ["wait"] }),
-    ttl: Flags.string({ description: "lease time, renewed while it runs", default: "30s" }),
-    owner: Flags.string({ description: "who holds it; default <hostname>-<pid>" }),
-    "commit-on": Flags.string({
-      description: "exit codes that commit, any, or never",
-      default: "0",
-    }),
-    "term-grace": Flags.string({
-      description: "time between SIGTERM and SIGKILL; default ttl/4, 5s at most",
-    }),
-    quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
-  };
+  static override flags = runFlags;
 
   protected override async run(): Promise<void> {
     const { own, command } = splitCommand(this.argv);
     const { flags, args } = await this.parse(Run, own);
-    const plan = runPlan({ ...flags, noWait: flags["no-wait"] });
-    const keys = runKeys(keyInput(flags, args.key, process.env), flags.also ?? []);
+    const plan = runPlan(flags);
+    const keys = runKeys(keyInput(flags, args.key, process.env), flags.also ?? [], flags.slots);
     const connection = await this.connect();
     const { runUnderLease } = await import("../cli/run/run-under-lease.ts");
     process.exitCode = await runUnderLease({
@@ -64,7 +48,13 @@ export default class Run extends BaseCommand {
       keys,
       acquire: { ...plan.acquire, owner: flags.owner ?? defaultOwner() },
       overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),
-      say: (text) => (flags.quiet ? undefined : note(`lockd run: ${text}`)),
+      say: noteUnless(flags.quiet, "lockd run"),
+      sayWaiting: noteUnless(flags.quiet || flags.json, "lockd run"),
+    }).catch(async (error: unknown) => {
+      if (exitCodeOf(error) !== exitCodes.wouldBlock) throw error;
+      const exitCode = plan.busyExitCode ?? exitCodes.wouldBlock;
+      if (!flags.quiet || flags.json) await this.reportFailure(error, exitCode);
+      return exitCode;
     });
     // A hung call (a dead network disk) must not keep the process from exiting.
     setTimeout(() => process.exit(), plan.closeTimeoutMs).unref();

@@ -78,6 +78,42 @@ describe.concurrent("ordinary runs", () => {
     expect((await place.run(["status", "busy"])).stdout).toContain("FREE");
   });
 
+  test("slots: busy and waiting name the holders; a waiter gets the one that ends", async () => {
+    await place.acquire(["pool/1", "--owner", "ann", "--ttl", "5m"]);
+    const env = await place.acquire(["pool/2", "--owner", "bob", "--ttl", "5m"]);
+    const pool = ["run", "pool", "--slots", "2"];
+    const waiter = place.start([...pool, "--", "sh", "-c", "echo $LOCKD_KEY $LOCKD_SLOT; exit 5"]);
+    let said = "";
+    waiter.child.stderr?.on("data", (text) => {
+      said += text;
+    });
+    const busy = await place.run([...pool, "--no-wait", "-E", "0", "--", "false", "--json"]);
+    expect(busy.code).toBe(0);
+    expect(busy.stderr).toMatch(/^lockd: busy: all 2 slots of default.pool are held by ann, bob\n/);
+    await until(() => said === "lockd run: waiting for a slot of default/pool, held by ann, bob\n");
+    await place.run(["release"], { env });
+    expect(await waiter.ended).toMatchObject({ code: 5, stdout: "pool/2 2\n" });
+  });
+
+  test("--limit kills what ignores SIGTERM and rolls back; that run has happened", async () => {
+    const daily = ["run", "slow", "--at-most-once-per", "1d", "--commit-on", "any"];
+    const limit = ["--limit", "200ms", "--term-grace", "100ms"];
+    const stopped = await place.run([
+      ...daily,
+      ...limit,
+      "--",
+      "sh",
+      "-c",
+      "trap '' TERM; sleep 600",
+    ]);
+    expect(stopped.code).toBe(124);
+    expect(stopped.stderr).toMatch(
+      /limit of 200ms.*nothing that it changed in lockd is committed/s,
+    );
+    const again = await place.run([...daily, "--no-wait", "--", "false"]);
+    expect([again.code, again.stderr]).toEqual([0, expect.stringContaining("skipped: ")]);
+  });
+
   test("interrupted while waiting: 130, and nothing is held afterwards", async () => {
     const own = new Place();
     // Only a server knows who waits.

@@ -15,6 +15,7 @@ import { runLeasesVariable } from "../run/process-tree.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { firstGiven } from "./lease-input.ts";
+import { explainingWait } from "./waiting.ts";
 
 /**
  * Acquires a key, possibly inside `lockd run` or `lockd work`. If the enclosing transaction already
@@ -25,14 +26,14 @@ export async function acquireLease(
   lockd: Lockd,
   { island, ...request }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,
-  call: LockdCall,
+  { say, ...call }: LockdCall & { readonly say: (text: string) => void },
 ): Promise<AcquireResult> {
   if (env[runLeasesVariable] !== undefined) {
     const own = await ownLease(lockd, { ...request, island }, env, call);
     if (own !== undefined) return own;
     await refuseOwnKeys(lockd, [request], env, call);
   }
-  const lease = await lockd.acquire(request, call);
+  const lease = await explainingWait(lockd.acquire(request, call), lockd, request, say);
   const { txnId } = request;
   // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
   if (txnId !== undefined && txnId === ownTxnId(env)) {

@@ -49,17 +49,19 @@ export function failureReport(error: unknown): FailureReport {
       json: { error: "internal", detail, exit_code: exitCode },
     };
   }
-  const next = nextStep(error);
   const api = error instanceof LockdApiError ? error : undefined;
   // `detail` is the message without its code prefix.
   const detail = withoutSecrets(api === undefined ? error.message : api.detail || "no detail");
   const retryAfter = api?.retryAfterMs;
   // A server's detail is untrusted and kept to one line; local messages may have several.
   const shown = api === undefined ? plainLines(detail) : plainText(detail);
-  const lines = [`lockd: ${plainText(error.code)}: ${shown}`];
+  // The API calls a held key `waiting`, as it does an empty queue; but by now nobody is waiting.
+  const isBusy = error.code === "waiting" && /\bheld by | already held/.test(detail);
+  const lines = [`lockd: ${isBusy ? "busy" : plainText(error.code)}: ${shown}`];
   if (retryAfter !== undefined && retryAfter > 0) {
     lines.push(`retry after ${Math.ceil(retryAfter / 1000)}s`);
   }
+  const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error);
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);
   return {
     exitCode,

@@ -79,6 +79,11 @@ export function note(text: string): void {
   process.stderr.write(text.endsWith("\n") ? text : `${text}\n`);
 }
 
+/** A `note` in the name of a command, or silence. */
+export function noteUnless(isQuiet: boolean | undefined, command: string): (text: string) => void {
+  return (text) => (isQuiet === true ? undefined : note(`${command}: ${text}`));
+}
+
 function isClosedPipe(error: Error): boolean {
   return (error as NodeJS.ErrnoException).code === "EPIPE";
 }

@@ -17,6 +17,7 @@ import {
   roundedMs,
   saysLost,
 } from "../../sdk/lease-keeper.ts";
+import { explainingWait } from "../lease/waiting.ts";
 import type { OnIsland } from "./own-transaction.ts";
 import type { RunAcquire } from "./run-plan.ts";
 import type { TxnIsland } from "./txn-islands.ts";
@@ -25,7 +26,7 @@ import type { TxnIsland } from "./txn-islands.ts";
 const killMarginMs = 250;
 
 /** Milliseconds between SIGTERM and SIGKILL at most, and their share of the lease time. */
-const termGraceMsMax = 5_000;
+export const termGraceMsMax = 5_000;
 const termGraceShare = 0.25;
 
 /** Renew after this fraction of the lease, which leaves room for several failures. */
@@ -36,6 +37,18 @@ const staleShare = 0.1;
 
 /** Seconds. Below this there is no room left for a renewal that fails once. */
 export const runTtlSecondsMin = 3;
+
+/** A lease should have room for so many round trips before its command is asked to stop. */
+const tripsPerLease = 4;
+
+/** Seconds that a renewal adds to the lease time for that, at most. */
+const extraSecondsMax = 3;
+
+/** A command starts with this much time ahead of it, or most of what a shorter lease has. */
+const startRoomMs = 3_000;
+
+/** Renewals before a command starts: one that measures the line, one that suits it, one spare. */
+const startRenewalsMax = 3;
 
 /** The lease clock as a `ClientClock`; its timers keep the process alive. */
 export class RunClock extends LeaseClock implements ClientClock {
@@ -73,6 +86,34 @@ export function killAt(hold: Hold): number {
 /** The child is asked to stop at this time. */
 export function termAt(hold: Hold, timing: LeaseTiming): number {
   return killAt(hold) - timing.termGraceMs;
+}
+
+/**
+ * Seconds that renewals ask for beyond the lease time. Of 3 s less than one is left after the time
+ * to stop the command, which is too little where a round trip takes 300 ms.
+ */
+export function extraSeconds(timing: LeaseTiming, tripMs: number): number {
+  const roomMs = termAt(heldSince(0, timing.ttlSeconds * 1000), timing);
+  return Math.max(
+    0,
+    Math.min(extraSecondsMax, Math.ceil((tripsPerLease * tripMs - roomMs) / 1000)),
+  );
+}
+
+/**
+ * Renews until a command can start with room to spare. The caller checks the deadline afterwards.
+ * @throws when the lease is lost, the signal's reason
+ */
+export async function makeRoom(held: HeldLease, clock: LeaseClock, signal: AbortSignal) {
+  for (let count = 0; count < startRenewalsMax; count += 1) {
+    const { hold, timing } = held;
+    const endsAt = termAt(hold, timing);
+    const wantedMs = Math.min(startRoomMs, (endsAt - hold.sentAt) * (1 - 1 / tripsPerLease));
+    if (endsAt - clock.nowMs() >= wantedMs) return;
+    await held.renew(signal).catch((error: unknown) => {
+      if (signal.aborted || held.isLost(error) || !(error instanceof LockdError)) throw error;
+    });
+  }
 }
 
 /** True when a lease was requested so long ago that it should be renewed before use. */
@@ -119,6 +160,8 @@ class JudgedLease {
   #sentAt: number;
   #answeredAt: number;
   #endsMs: number;
+  /** What the last successful request asked for beyond the lease time. */
+  #extraSeconds = 0;
   /** Our clock's reading when the server's shows 0; errs early, so no hold is too long. */
   #serverZeroAt = Number.POSITIVE_INFINITY;
 
@@ -153,8 +196,9 @@ class JudgedLease {
     return longestMs > asked * 1000 - roundedMs ? asked : Math.max(0, Math.floor(longestMs / 1000));
   }
 
-  async renew(ttlSeconds: number, signal: AbortSignal): Promise<void> {
+  async renew(seconds: number, signal: AbortSignal, extra = 0): Promise<void> {
     const { lockd, clock } = this.#parts;
+    const ttlSeconds = seconds + extra;
     const sentAt = clock.nowMs();
     const { expiresAtUnix } = await lockd.keepAlive({ ...this.address, ttlSeconds }, { signal });
     const movedMs = expiresAtUnix * 1000 - this.#endsMs;
@@ -162,12 +206,14 @@ class JudgedLease {
     this.#sentAt = sentAt;
     this.#answeredAt = clock.nowMs();
     this.#endsMs = expiresAtUnix * 1000;
+    this.#extraSeconds = extra;
     // The expiry moved less than the elapsed time: the lease was capped, or a clock was set.
     if (movedMs < passedMs * (1 - clockRateShare) - roundedMs) await this.#measure();
   }
 
   hold(ttlSeconds: number): Hold {
-    return heldSince(this.#sentAt, ttlSeconds * 1000, this.#serverZeroAt + this.#endsMs);
+    const ttlMs = (ttlSeconds + this.#extraSeconds) * 1000;
+    return heldSince(this.#sentAt, ttlMs, this.#serverZeroAt + this.#endsMs);
   }
 
   /**
@@ -209,6 +255,8 @@ export class LeaseSet implements HeldLease {
   readonly isLost = saysLost;
   readonly #parts: LeaseParts;
   readonly #members: JudgedLease[] = [];
+  /** The slowest renewal so far. */
+  #tripMs = 0;
 
   constructor(parts: LeaseParts, asked: LeaseTiming) {
     this.#parts = parts;
@@ -255,14 +303,18 @@ export class LeaseSet implements HeldLease {
 
   /** Renews all leases. @throws if any fails, preferring a lost lease to a transient error */
   async renew(signal: AbortSignal): Promise<Hold> {
+    const { clock } = this.#parts;
     const { ttlSeconds } = this.timing;
+    const extra = extraSeconds(this.timing, this.#tripMs);
+    const sentAt = clock.nowMs();
     const results = await Promise.allSettled(
-      this.#members.map((member) => member.renew(ttlSeconds, signal)),
+      this.#members.map((member) => member.renew(ttlSeconds, signal, extra)),
     );
     const failures = results.flatMap((result) =>
       result.status === "rejected" ? [result.reason] : [],
     );
     if (failures.length > 0) throw failures.find(saysLost) ?? failures[0];
+    this.#tripMs = Math.max(this.#tripMs, clock.nowMs() - sentAt);
     return this.hold;
   }
 }
@@ -276,6 +328,10 @@ interface TakingParts extends LeaseParts {
   readonly giveUp: (leases: LeaseSet) => Promise<unknown>;
   /** Ends the wait. */
   readonly signal: AbortSignal;
+  /** When the wait began. */
+  readonly startedAt: number;
+  readonly failureRetries: number;
+  readonly sayWaiting: (text: string) => void;
 }
 
 /**
@@ -289,13 +345,16 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
   const calledOff = AbortSignal.any([abortLater(signal), lost.signal]);
   let keeper: LeaseKeeper | undefined;
   try {
-    const startedAt = clock.nowMs();
     for (const { on, islandName, isMain, ...acquire } of parts.acquires) {
-      const sentAt = clock.nowMs();
       // The wait limit applies to all keys together.
-      const blockSeconds = blockSecondsLeft(acquire.blockSeconds ?? 0, sentAt - startedAt);
+      const waitedMs = clock.nowMs() - parts.startedAt;
+      const asked = {
+        ...acquire,
+        blockSeconds: blockSecondsLeft(acquire.blockSeconds ?? 0, waitedMs),
+      };
       const there = on?.lockd ?? lockd;
-      const lease = await there.acquire({ ...acquire, blockSeconds }, { signal: calledOff });
+      const taking = takeOne({ ...parts, lockd: there, signal: calledOff }, asked);
+      const { lease, sentAt } = await explainingWait(taking, there, asked, parts.sayWaiting);
       if (on !== undefined) {
         // An island that finds the id too old grants the key in a transaction of its own.
         const { checkJoined } = await import("../../sdk/acquire.ts");
@@ -327,4 +386,14 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
     if (leases.leases.length > 0) await parts.giveUp(leases);
     throw error;
   }
+}
+
+async function takeOne(
+  { lockd, clock, signal, failureRetries }: TakingParts,
+  { slots, ...request }: Omit<RunAcquire, "isMain">,
+): Promise<GrantedLease> {
+  const sentAt = clock.nowMs();
+  if (slots === undefined) return { lease: await lockd.acquire(request, { signal }), sentAt };
+  const { acquireSlot } = await import("../../sdk/slots.ts");
+  return await acquireSlot(lockd, request, { slots, clock, failureRetries }, { signal });
 }

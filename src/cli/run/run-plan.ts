@@ -1,19 +1,53 @@
 import type { AcquireRequest, KeyAddress } from "../../api/lockd.ts";
 import { closeTimeoutMsDefault } from "../../host/common-options.ts";
+import { slotsMax } from "../../sdk/call-options.ts";
+import { Flags, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseBlockSeconds, parseTimeLimit, parseTtlSeconds } from "../values.ts";
-import { leaseTiming, runTtlSecondsMin } from "./leases.ts";
+import { parseDuration, parseTimeLimit, parseTtlSeconds, parseWhole } from "../values.ts";
+import { type WaitFlags, waitFlags, waitSecondsOf } from "../wait-flags.ts";
+import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
 import type { TxnIsland } from "./txn-islands.ts";
 
-interface RunFlags {
-  readonly wait?: string | undefined;
-  readonly noWait: boolean;
+export const runFlags = {
+  ...keyFlags,
+  ...waitFlags("for the keys", "forever"),
+  "conflict-exit-code": Flags.string({
+    char: "E",
+    description: "exit code when busy (default 5) or skipped (default 0)",
+  }),
+  slots: Flags.string({ description: "at most N at a time: hold one of KEY/1 to KEY/N" }),
+  limit: Flags.string({ description: "stop the command after this time; exit code 124" }),
+  "at-most-once-per": Flags.string({ description: "skip if one started within this time, as 1d" }),
+  also: Flags.string({
+    multiple: true,
+    description: "hold this key too, [NAMESPACE:]KEY[@ISLAND]; all change together; repeatable",
+  }),
+  islands: Flags.boolean({
+    description: "let the transaction reach over islands; --also KEY@ISLAND implies it",
+  }),
+  ttl: Flags.string({ description: "lease time, renewed while it runs", default: "30s" }),
+  owner: Flags.string({ description: "who holds it; default <hostname>-<pid>" }),
+  "commit-on": Flags.string({
+    description: "exit codes that commit, any, or never",
+    default: "0",
+  }),
+  "term-grace": Flags.string({
+    description: "time between SIGTERM and SIGKILL; default ttl/4, 5s at most",
+  }),
+  quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
+};
+
+interface RunFlags extends WaitFlags {
   readonly ttl: string;
   readonly "commit-on": string;
   readonly "term-grace"?: string | undefined;
   readonly "close-timeout"?: string | undefined;
+  readonly "conflict-exit-code"?: string | undefined;
+  readonly "at-most-once-per"?: string | undefined;
+  readonly limit?: string | undefined;
+  readonly retries?: string | undefined;
 }
 
 /** @throws UsageError */
@@ -25,27 +59,33 @@ export function runPlan(flags: RunFlags) {
         `${runTtlSecondsMin}s or more`,
     );
   }
-  const grace = flags["term-grace"];
+  const { "term-grace": grace, "conflict-exit-code": busy } = flags;
   const graceMs = grace === undefined ? undefined : parseTimeLimit(grace, "--term-grace");
+  const limit = positiveTime(flags.limit, "--limit", parseTimeLimit);
   return {
-    acquire: { ttlSeconds, blockSeconds: blockSeconds(flags) },
+    acquire: { ttlSeconds, blockSeconds: waitSecondsOf(flags, "forever") },
     timing: leaseTiming(ttlSeconds, graceMs),
     commits: parseCommitOn(flags["commit-on"]),
     closeTimeoutMs: closeTimeoutOf(flags["close-timeout"]),
+    // The lease is renewed during this grace, so the lease time does not shorten it.
+    limit: limit && { ...limit, graceMs: graceMs ?? termGraceMsMax },
+    period: positiveTime(flags["at-most-once-per"], "--at-most-once-per", parseDuration),
+    busyExitCode: busy === undefined ? undefined : wholeWithin(busy, "-E", 0, 255),
+    failureRetries: Math.max(0, parseWhole(flags.retries || "5", "--retries", -1)),
   };
 }
 
-/** `--wait 0` means "do not wait", unlike `--block 0`, which existing scripts use for "forever". */
-function blockSeconds(flags: RunFlags): number {
-  if (flags.noWait) return -1;
-  if (flags.wait === undefined) return 0;
-  if (/^0\D*$/.test(flags.wait.trim())) return -1;
-  try {
-    return parseBlockSeconds(flags.wait);
-  } catch (error) {
-    if (!(error instanceof UsageError)) throw error;
-    throw new UsageError(`--wait "${flags.wait}" must be a duration such as 30s, or forever`);
-  }
+function positiveTime(text: string | undefined, flag: string, parse: typeof parseDuration) {
+  if (text === undefined) return undefined;
+  const ms = parse(text, flag);
+  if (ms <= 0) throw new UsageError(`${flag} must be more than 0`);
+  return { ms, text: text.trim() };
+}
+
+function wholeWithin(text: string, flag: string, min: number, max: number): number {
+  const value = /^\d+$/.test(text.trim()) ? Number(text) : Number.NaN;
+  if (value >= min && value <= max) return value;
+  throw new UsageError(`${flag} "${text}" must be a whole number from ${min} to ${max}`);
 }
 
 /**
@@ -88,11 +128,25 @@ export interface RunKey extends KeyAddress {
   readonly islandName?: string | undefined;
   /** Set for all keys of a run over islands. */
   readonly on?: TxnIsland | undefined;
+  /** Take one of `KEY/1` to `KEY/N` in its place. */
+  readonly slots?: number | undefined;
 }
 
 /** The main key, then those of `--also`. @throws UsageError */
-export function runKeys(main: KeyAddress, also: readonly string[]): readonly RunKey[] {
-  return [main, ...also.map((text) => alsoKey(text, main.namespace))];
+export function runKeys(
+  main: KeyAddress,
+  also: readonly string[],
+  slotsText?: string,
+): readonly RunKey[] {
+  const others = also.map((text) => alsoKey(text, main.namespace));
+  if (slotsText === undefined) return [main, ...others];
+  const slots = wholeWithin(slotsText, "--slots", 1, slotsMax);
+  for (const other of others) {
+    const [, name, slot] = /^(.*)\/([1-9]\d*)$/s.exec(keyName(other)) ?? [];
+    if (other.islandName !== undefined || name !== keyName(main) || Number(slot) > slots) continue;
+    throw new UsageError(`--also ${other.key} is one of the slots of ${main.key}`);
+  }
+  return [{ ...main, slots }, ...others];
 }
 
 export type RunAcquire = AcquireRequest & RunKey & { readonly isMain: boolean };
@@ -107,7 +161,9 @@ export function runAcquires(
 ): readonly RunAcquire[] {
   const byName = new Map<string, RunAcquire>();
   for (const [index, key] of keys.entries()) {
-    const name = keys.length === 1 ? "" : `${key.on?.member.backendHash}\n${keyName(key)}`;
+    // Slots are taken where their keys come in the order.
+    const place = (): string => keyName(key) + (key.slots === undefined ? "" : "/");
+    const name = keys.length === 1 ? "" : `${key.on?.member.backendHash}\n${place()}`;
     if (byName.has(name)) throw new UsageError(`the key ${key.key} is named twice`);
     byName.set(name, { ...terms, ...key, isMain: index === 0 });
   }

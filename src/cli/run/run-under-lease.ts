@@ -9,19 +9,30 @@ import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { closeTimeoutMsDefault } from "../../host/common-options.ts";
+import { abortLater } from "../../host/pause.ts";
 import { islandsCommitMsMax } from "../../sdk/txn/own-txn.ts";
 import type { ConnectInput, Connection, Mode } from "../connection/connect.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
 import { CommandTransaction } from "./command-transaction.ts";
-import { killAt, type LeaseSet, type LeaseTiming, RunClock, takeLeases, termAt } from "./leases.ts";
+import type { LastRun, Period } from "./last-run.ts";
+import {
+  killAt,
+  type LeaseSet,
+  type LeaseTiming,
+  makeRoom,
+  RunClock,
+  takeLeases,
+  termAt,
+} from "./leases.ts";
 import { refuseOwnKeys, runKeysVariable } from "./own-transaction.ts";
 import { survivorText } from "./process-tree.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { type RunAcquire, type RunKey, runAcquires } from "./run-plan.ts";
 import { SignalRelay } from "./signals.ts";
 import { type HaltReason, type Supervised, supervise } from "./supervise.ts";
+import type { TimeLimit } from "./time-limit.ts";
 import type { TxnIslands } from "./txn-islands.ts";
 import { type Guard, keepingPlan, Watchdog } from "./watchdog.ts";
 
@@ -40,7 +51,15 @@ export interface RunParts {
   readonly env: NodeJS.ProcessEnv;
   readonly commits: (exitCode: number) => boolean;
   readonly closeTimeoutMs: number;
+  readonly limit: TimeLimit | undefined;
+  /** The run is skipped if the last one started less than this ago. */
+  readonly period: Period | undefined;
+  /** The exit code of a run that is skipped, if not 0. */
+  readonly busyExitCode: number | undefined;
+  readonly failureRetries: number;
   readonly say: (text: string) => void;
+  /** For notes before the command starts, which must not precede a failure in JSON. */
+  readonly sayWaiting: (text: string) => void;
 }
 
 interface Run extends RunParts, Pick<Connection, "mode" | "mayFailOver"> {
@@ -51,7 +70,11 @@ interface Run extends RunParts, Pick<Connection, "mode" | "mayFailOver"> {
   readonly relay: SignalRelay;
   /** Covers all the leases, and what the command does under them. */
   readonly transaction: CommandTransaction;
+  readonly lastRun: LastRun | undefined;
 }
+
+/** The exit code of a command that reached its limit, as with timeout(1). */
+const overLimitExitCode = 124;
 
 /** @returns the exit code @throws when an acquire fails or the command cannot be started */
 export async function runUnderLease(parts: RunParts): Promise<number> {
@@ -69,9 +92,7 @@ export async function runUnderLease(parts: RunParts): Promise<number> {
 async function takeAndRun(parts: RunParts, islands: TxnIslands | undefined): Promise<number> {
   const { lockd } = parts.connection;
   const sorted = runAcquires(parts.keys, parts.acquire);
-  for (const one of sorted) {
-    await refuseOwnKeys(one.on?.lockd ?? lockd, [one], parts.input.env, parts.call);
-  }
+  for (const one of sorted) await refuseOwn(parts, one);
   const relay = new SignalRelay();
   // Created by the first nested command that writes a note; the name cannot be guessed before.
   const directory = path.join(tmpdir(), `lockd-run-${randomUUID()}`);
@@ -79,20 +100,47 @@ async function takeAndRun(parts: RunParts, islands: TxnIslands | undefined): Pro
   const transaction = new CommandTransaction({ lockd, clock, directory, islands });
   const { txnId, txnLocal } = transaction;
   const acquires = sorted.map((request) => ({ ...request, txnId, txnLocal }));
-  const run: Run = { ...parts, ...parts.connection, clock, acquires, relay, transaction };
+  const lastRun = await lastRunOf(parts, clock);
+  const run: Run = { ...parts, ...parts.connection, clock, acquires, relay, transaction, lastRun };
   const giveUp = ({ addresses }: LeaseSet): Promise<unknown> =>
     transaction.rollBack({ leases: addresses, msMax: parts.closeTimeoutMs });
   try {
-    const leases = await takeLeases({ ...run, giveUp, signal: relay.waiting });
+    const startedAt = clock.nowMs();
+    if ((await lastRun?.isDue({ signal: abortLater(relay.waiting) })) === false) {
+      return parts.busyExitCode ?? exitCodes.ok;
+    }
+    const leases = await takeLeases({ ...run, giveUp, startedAt, signal: relay.waiting });
     const { ttlSeconds } = leases.timing;
     if (ttlSeconds < parts.timing.ttlSeconds) {
       parts.say(`the server grants no more than ${ttlSeconds}s`);
     }
     return await runCommand(run, leases);
   } finally {
+    await lastRun?.callOff();
     relay.stop();
     await rm(directory, { recursive: true, force: true });
   }
+}
+
+/** Of slots, one that no run around this one holds is enough. @throws already_held */
+async function refuseOwn({ connection, input, call }: RunParts, one: RunAcquire): Promise<void> {
+  const { on, slots } = one;
+  for (let slot = 1; ; slot += 1) {
+    const key = slots === undefined ? one.key : `${one.key}/${slot}`;
+    try {
+      return await refuseOwnKeys(on?.lockd ?? connection.lockd, [{ ...one, key }], input.env, call);
+    } catch (error) {
+      if (slot >= (slots ?? 1)) throw error;
+    }
+  }
+}
+
+async function lastRunOf(parts: RunParts, clock: RunClock): Promise<LastRun | undefined> {
+  const { connection, keys, acquire, period, say, sayWaiting } = parts;
+  if (period === undefined) return undefined;
+  const { LastRun } = await import("./last-run.ts");
+  const request = { ...acquire, ...keys[0] };
+  return new LastRun({ lockd: connection.lockd, clock, request, period, say, sayWaiting });
 }
 
 /** @throws UsageError */
@@ -104,11 +152,14 @@ export function refuseMemoryStore(mode: Mode): void {
 /** Runs the command under the granted leases, then commits or rolls back. */
 async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
   const { clock, relay, transaction, command, say } = run;
+  const limiting = run.limit && (await import("./time-limit.ts"));
   const halt = new AbortController();
   let watchdog: Watchdog | undefined;
   let guard: Guard | undefined;
   let child: RunningChild;
   try {
+    await run.lastRun?.starting();
+    await makeRoom(leases, clock, relay.waiting);
     const { hold, timing } = leases;
     const main = mainOf(run, leases);
     const marked = { leaseId: main.leaseId, scope: childScope() };
@@ -124,6 +175,8 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     }
     const env = runEnvironment(main, leases.leases, run);
     env[runKeysVariable] = transaction.keysFile;
+    if (run.keys[0]?.slots === undefined) delete env.LOCKD_SLOT;
+    else env.LOCKD_SLOT = path.posix.basename(main.key);
     guard.tell({ keeping: keepingPlan(leases.addresses, timing.ttlSeconds, env) });
     child = await RunningChild.start({
       ...marked,
@@ -137,6 +190,7 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     await transaction.rollBack({ leases: leases.addresses, msMax: run.closeTimeoutMs });
     throw error;
   }
+  run.lastRun?.started();
   relay.relayTo((name) => {
     if (child.forward(name)) return;
     say(`${name} cannot be passed on: ${survivorText(child.survivors())}`);
@@ -148,12 +202,13 @@ async function runCommand(run: Run, leases: LeaseSet): Promise<number> {
     say(`${message}; stopping the command`);
     halt.abort("key_lost" satisfies HaltReason);
   });
-  const parts = { held: leases, clock, child, guard, halted: halt.signal, say };
+  const limited = limiting && run.limit && new limiting.LimitedChild(child, run.limit, say);
+  const parts = { held: leases, clock, child: limited ?? child, guard, halted: halt.signal, say };
   const supervised = await supervise(parts);
   guard.done();
   watchdog.close();
   await transaction.keys.stop();
-  const concluded = concludeRun({ ...run, leases }, supervised);
+  const concluded = concludeRun({ ...run, leases }, supervised, limited?.isOver);
   return await (run.overIslands ? unlessInterrupted(run, concluded) : concluded);
 }
 
@@ -197,21 +252,34 @@ type EndedRun = Pick<
 };
 
 /** Commits or rolls back, and returns the exit code of the run. */
-export async function concludeRun(run: EndedRun, supervised: Supervised): Promise<number> {
+export async function concludeRun(
+  run: EndedRun,
+  supervised: Supervised,
+  isOverLimit = false,
+): Promise<number> {
   const { exitCode, stopped } = supervised;
+  if (isOverLimit) {
+    await rollBack(run, "the command was stopped", stopped === undefined ? "stopped" : "lost");
+    return overLimitExitCode;
+  }
   if (stopped !== undefined) {
-    await rollBack(run, "the command was stopped", true);
+    await rollBack(run, "the command was stopped", "lost");
     return exitCodes.leaseLost;
   }
   const ended = `the command ended with ${exitCode}`;
   if (run.commits(exitCode)) return await commit(run, supervised, ended);
-  await rollBack(run, ended, false);
+  await rollBack(run, ended, "failed");
   return exitCode;
 }
 
 /** Rolls back. Prints the outcome, except for a plain rollback after an ordinary failure. */
-async function rollBack(run: EndedRun, ended: string, isLost: boolean): Promise<void> {
+async function rollBack(
+  run: EndedRun,
+  ended: string,
+  why: "failed" | "stopped" | "lost",
+): Promise<void> {
   const { transaction, leases, closeTimeoutMs } = run;
+  const isLost = why === "lost";
   // A lease that is still ours would keep others out, so its release outlasts a takeover.
   const msMax = run.mayFailOver && !isLost ? closeTimeoutMs * commitShare : closeTimeoutMs;
   const terms = { leases: leases.addresses, msMax };
@@ -225,7 +293,7 @@ async function rollBack(run: EndedRun, ended: string, isLost: boolean): Promise<
         : "stays held until its lease ends";
     const until = isLost ? "" : `; ${leases.names} ${held}`;
     run.say(`${ended}; what it changed in lockd is not committed${until}`);
-  } else if (isLost) run.say(`${ended}; nothing that it changed in lockd is committed`);
+  } else if (why !== "failed") run.say(`${ended}; nothing that it changed in lockd is committed`);
 }
 
 async function commit(run: EndedRun, supervised: Supervised, ended: string): Promise<number> {

@@ -7,10 +7,12 @@ import { Message } from "../../sdk/queue/message.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
 import type { CommandTransaction } from "../run/command-transaction.ts";
 import {
+  extraSeconds,
   type HeldLease,
   isStale,
   type LeaseTiming,
   leaseTiming,
+  makeRoom,
   type RunClock,
   runTtlSecondsMin,
 } from "../run/leases.ts";
@@ -34,6 +36,9 @@ export class HeldMessage implements HeldLease {
   readonly isLost = isNotOurs;
   /** The transaction in which the message was dequeued, if any. */
   readonly transaction: CommandTransaction | undefined;
+  readonly #clock: RunClock;
+  /** The slowest extension so far. */
+  #tripMs = 0;
 
   /**
    * `sentAt` is the time just before the dequeue was sent. If that is too long ago, or the lease is
@@ -59,14 +64,19 @@ export class HeldMessage implements HeldLease {
     };
     const message = new Message(host, { delivery, endpoint: "", sentAt });
     const timing = leaseTiming(seconds, parts.termGraceMs);
-    const held = new HeldMessage({ delivery, message, timing, transaction });
+    const held = new HeldMessage({ delivery, message, timing, transaction }, clock);
     if (isStale(sentAt, seconds, clock) || delivery.visibilityTimeoutSeconds < seconds) {
       await held.renew(AbortSignal.timeout(firstExtendMsMax));
     }
+    await makeRoom(held, clock, AbortSignal.timeout(firstExtendMsMax));
     return held;
   }
 
-  private constructor(held: Pick<HeldMessage, "delivery" | "message" | "timing" | "transaction">) {
+  private constructor(
+    held: Pick<HeldMessage, "delivery" | "message" | "timing" | "transaction">,
+    clock: RunClock,
+  ) {
+    this.#clock = clock;
     this.delivery = held.delivery;
     this.message = held.message;
     this.timing = held.timing;
@@ -78,7 +88,10 @@ export class HeldMessage implements HeldLease {
   }
 
   async renew(signal: AbortSignal): Promise<Hold> {
-    await this.message.extendNow({ byMs: this.timing.ttlSeconds * 1000, signal });
+    const seconds = this.timing.ttlSeconds + extraSeconds(this.timing, this.#tripMs);
+    const sentAt = this.#clock.nowMs();
+    await this.message.extendNow({ byMs: seconds * 1000, signal });
+    this.#tripMs = Math.max(this.#tripMs, this.#clock.nowMs() - sentAt);
     return this.hold;
   }
 

@@ -1,6 +1,6 @@
 /** How long a lease is relied on, over a slow connection and when the server caps its time. */
 import { expect, test, vi } from "vitest";
-import { LeaseSet, leaseTiming, RunClock } from "../../../src/cli/run/leases.ts";
+import { LeaseSet, leaseTiming, makeRoom, RunClock, termAt } from "../../../src/cli/run/leases.ts";
 import { ProbedLockd, type Verb } from "../../support/probed-lockd.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -35,20 +35,23 @@ async function over({ offsetMs, delayMs, maxTtlSeconds = 1800 }: Line, ttlSecond
   leases.add({ lease, sentAt });
   const { signal } = new AbortController();
   slow("status");
-  slow("keepAlive");
+  for (let time = 0; time < 5; time += 1) slow("keepAlive");
   await leases.judge(signal);
   const tooLongMs = async (): Promise<number> => {
     const { remainingMs = 0 } = await engine.status({ key: "k" });
     return leases.hold.sureUntil - (runClock.nowMs() + remainingMs);
   };
   const excess = [await tooLongMs()];
+  await makeRoom(leases, runClock, signal);
+  const roomMs = termAt(leases.hold, leases.timing) - runClock.nowMs();
+  excess.push(await tooLongMs());
   for (let time = 0; time < 3; time += 1) {
     await clock.advance(500);
     slow("keepAlive");
     await leases.renew(signal);
     excess.push(await tooLongMs());
   }
-  return { timing: leases.timing, tooLongMs: Math.max(...excess) };
+  return { timing: leases.timing, roomMs, tooLongMs: Math.max(...excess) };
 }
 
 const offsets = Array.from({ length: 20 }, (_, at) => at * 50 + 7);
@@ -62,6 +65,19 @@ test.each([3, 30])("a grant of %is counts in full, however slow the connection i
     }
   }
 });
+
+test.each([1, 150, 400])(
+  "at %i ms each way a command starts with room to renew",
+  async (delayMs) => {
+    for (const offsetMs of offsets) {
+      const { roomMs } = await over({ offsetMs, delayMs }, 3);
+      expect(roomMs).toBeGreaterThanOrEqual(Math.max(700, 6 * delayMs));
+      // The longer renewals of a slow line are not relied on where the server cuts them.
+      const capped = await over({ offsetMs, delayMs, maxTtlSeconds: 3 }, 3);
+      expect(capped.tooLongMs).toBeLessThanOrEqual(0);
+    }
+  },
+);
 
 test("a server that grants less is noticed, and never relied on for longer", async () => {
   for (const offsetMs of offsets) {

@@ -2,16 +2,18 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { Delivery, ExtendRequest, MessageAddress } from "../../../src/api/queues.ts";
-import { RunClock } from "../../../src/cli/run/leases.ts";
+import { RunClock, termAt } from "../../../src/cli/run/leases.ts";
 import { HeldMessage, type MessageParts } from "../../../src/cli/work/held-message.ts";
 
 let nowMs: number;
 let wallMs: number;
+let tripMs: number;
 let sent: MessageAddress[];
 
 beforeEach(() => {
   nowMs = 1_000_000;
   wallMs = 5_000_000;
+  tripMs = 100;
   sent = [];
 });
 
@@ -26,14 +28,14 @@ function deliveryOf(seconds: number): Delivery {
   };
 }
 
-/** Each extension is answered 100 ms later with the next etag. */
+/** Each extension is answered `tripMs` later with the next etag. */
 function partsOf(given: Partial<MessageParts> = {}): MessageParts {
   const note = (request: MessageAddress): void => void sent.push(request);
   return {
     queues: {
       extend: async (request: ExtendRequest) => {
         note(request);
-        nowMs += 100;
+        nowMs += tripMs;
         const seconds = request.extendBySeconds ?? 0;
         return {
           leaseExpiresAtUnix: Math.floor(wallMs / 1000) + seconds,
@@ -72,6 +74,13 @@ describe("taking", () => {
     const held = await HeldMessage.taken(partsOf(), deliveryOf(30), nowMs - 20_000);
     expect(sent).toMatchObject([{ extendBySeconds: 30, metaEtag: "e1", leaseId: "l" }]);
     expect(held.hold.sentAt).toBe(before);
+  });
+
+  test("on a slow line a short lease is extended by more, so that renewals fit in", async () => {
+    tripMs = 600;
+    const held = await HeldMessage.taken(partsOf(), deliveryOf(3), nowMs - tripMs);
+    expect(sent).toMatchObject([{ extendBySeconds: 3 }, { extendBySeconds: 5 }]);
+    expect(termAt(held.hold, held.timing) - nowMs).toBeGreaterThan(3 * tripMs);
   });
 
   test("a lease too short to stop a command in time is extended", async () => {
