@@ -18,3 +18,16 @@ export async function* chunksOf(body: BodyOut): AsyncGenerator<Uint8Array> {
   if (!(body instanceof Uint8Array)) yield* body;
   else if (body.length > 0) yield body;
 }
+
+/** The first `bytesMax` bytes of a body, which is closed; the rest is never read. */
+export async function beginningOfBody(body: BodyOut, bytesMax: number): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of chunksOf(body)) {
+    chunks.push(Buffer.from(chunk.subarray(0, bytesMax - bytes)));
+    bytes += chunk.length;
+    if (bytes >= bytesMax) break;
+  }
+  if (!(body instanceof Uint8Array)) await body.close();
+  return Buffer.concat(chunks);
+}

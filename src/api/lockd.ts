@@ -245,7 +245,13 @@ export interface DescribeResult {
   readonly metadata: KeyMetadata;
 }
 
-/** Who holds a key and how many callers wait for it. */
+/** A caller that waits for a key. */
+export interface KeyWaiter {
+  readonly owner: string;
+  readonly sinceUnixMs: number;
+}
+
+/** Who holds a key and who waits for it. */
 export interface StatusResult extends DescribeResult {
   readonly held: boolean;
   readonly acquiredAtUnix: number | undefined;
@@ -254,8 +260,10 @@ export interface StatusResult extends DescribeResult {
   readonly txnId: string | undefined;
   /** Milliseconds until the lease expires, by the engine's clock; undefined if the key is free. */
   readonly remainingMs: number | undefined;
-  /** Callers waiting in the process that answers; undefined if unknown. */
+  /** Callers waiting at the server, or in any process on a directory; undefined if unknown. */
   readonly waiters: number | undefined;
+  /** The 20 of them who have waited longest, in that order; absent if there are none. */
+  readonly waiting?: readonly KeyWaiter[] | undefined;
   /** True when uncommitted changes are staged. */
   readonly staged: boolean;
   /** The lease has expired, and keeps the key until the outcome of its transaction is known. */

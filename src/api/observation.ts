@@ -1,11 +1,11 @@
 /**
- * Read-only monitoring: a bounded overview, name listings and a stream of changes
- * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/events`). Used by the dashboard, `lockd top` and `lockd
- * watch`.
+ * Read-only monitoring: a bounded overview, names, queued messages and a stream of changes
+ * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/messages`, `/v1/x/events`). Used by the dashboard,
+ * `lockd top` and `lockd watch`.
  */
 import type { IslandsStatus } from "./islands.ts";
-import type { Decimal, LockdCall } from "./lockd.ts";
-import type { QueueSummary } from "./queues.ts";
+import type { Decimal, LockdCall, StatusResult } from "./lockd.ts";
+import type { DeadLetter, QueueAddress, QueueSummary } from "./queues.ts";
 import type { TxnSummary } from "./transactions.ts";
 
 /** Maximum number of leases in one page of the overview. */
@@ -42,7 +42,7 @@ export interface OverviewLease {
   readonly ttlMs?: number | undefined;
   /** Milliseconds until expiry, by the engine's clock. */
   readonly remainingMs: number;
-  /** Callers waiting in the process that answers; undefined if unknown. */
+  /** Callers waiting for the key; undefined if unknown. */
   readonly waiters: number | undefined;
   /** Committed version. */
   readonly version: number;
@@ -59,7 +59,7 @@ export interface OverviewCounts {
   readonly staged: number;
   /** Leases of keys and queue messages that a drain would wait for. */
   readonly liveLeases: number;
-  /** Callers waiting for keys in the process that answers; undefined if unknown. */
+  /** Callers waiting for keys in `namespaces`; undefined if unknown. */
   readonly waiters: number | undefined;
 }
 
@@ -115,6 +115,11 @@ export interface Overview {
   readonly leases: readonly OverviewLease[];
   /** Cursor of the next page; undefined on the last one. */
   readonly cursor: string | undefined;
+  /**
+   * The 50 keys that have been waited for longest, in that order, whatever the filter and the page.
+   * Absent if there are none, with a limit of 0, and from older servers.
+   */
+  readonly awaited?: readonly StatusResult[] | undefined;
   readonly queues: readonly QueueSummary[];
   /** True when there are more queues than shown. */
   readonly moreQueues: boolean;
@@ -228,7 +233,38 @@ export interface NamesAnswer {
   readonly more: boolean;
 }
 
+/** Bytes of a payload or state that are shown; nobody scrolls further. */
+export const shownBytesMax = 256 * 1024;
+
+export interface MessagesRequest extends QueueAddress {
+  /** Only this message, with its payload. */
+  readonly messageId?: string | undefined;
+  /** 1 to 1000; default 100. */
+  readonly limit?: number | undefined;
+}
+
+export const messageStates = ["ready", "delayed", "in_flight"] as const;
+
+/** A message in its queue. `lastError` is what its last nack gave, until the next delivery. */
+export interface QueuedMessage extends Omit<DeadLetter, "diedAtUnix"> {
+  readonly state: (typeof messageStates)[number];
+  /** The consumer that has it. */
+  readonly owner: string | undefined;
+  /** The end of its delay, or of its delivery. */
+  readonly notVisibleUntilUnix: number;
+  /** With `messageId`: the first 256 KiB of the payload. */
+  readonly payloadBase64?: string | undefined;
+}
+
+export interface MessagesAnswer {
+  /** Oldest first. */
+  readonly messages: readonly QueuedMessage[];
+  readonly more: boolean;
+}
+
 export interface Observation {
+  /** Shows messages without delivering them. @throws invalid_queue, invalid_namespace */
+  messages(request: MessagesRequest, call?: LockdCall): Promise<MessagesAnswer>;
   /**
    * Lists names that start with a prefix. Meant for shell completion: the number of look-ups is
    * bounded, however many names there are.

@@ -1,8 +1,12 @@
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../api/lockd.ts";
 import type { EngineParts } from "./engine-parts.ts";
 import { isUndecided, leaseEndMs, runningLease } from "./lease/lease-rules.ts";
+import type { WaitingLines } from "./lease/waiting-room.ts";
 import { absentRecord, recordName } from "./record/key-record.ts";
 import { requireKey } from "./requests/checked.ts";
+
+/** Waiters that a status names; all are counted. */
+const namedWaitersMax = 20;
 
 /** A key's metadata for responses; default values are left out. */
 export function metadataOf(queryHidden: boolean | undefined): KeyMetadata {
@@ -17,10 +21,19 @@ export async function describeKey(
   return (await look(parts, request)).description;
 }
 
-/** The description of a key plus the status of its lease. */
-export async function keyStatus(parts: EngineParts, request: KeyAddress): Promise<StatusResult> {
-  const { clock, store } = parts.options;
+/** The description of a key plus the status of its lease. Pass `known` if it was just read. */
+export async function keyStatus(
+  parts: EngineParts,
+  request: KeyAddress,
+  known?: WaitingLines,
+): Promise<StatusResult> {
+  const { clock } = parts.options;
   const { name, record, running, description, isInDoubt } = await look(parts, request);
+  const lines = known ?? (await parts.room().everybody(name));
+  const line = lines?.get(name) ?? [];
+  const waiting = line
+    .slice(0, namedWaitersMax)
+    .map(({ owner, sinceUnixMs }) => ({ owner, sinceUnixMs }));
   return {
     ...description,
     held: running !== undefined,
@@ -28,7 +41,8 @@ export async function keyStatus(parts: EngineParts, request: KeyAddress): Promis
     fencingToken: record.fencingToken,
     txnId: running?.txnId,
     remainingMs: running && Math.max(0, leaseEndMs(running) - clock.wallMs()),
-    waiters: store.capabilities.exclusive ? parts.room().waiting(name) : undefined,
+    waiters: lines && line.length,
+    ...(waiting.length > 0 && { waiting }),
     staged: record.staged !== undefined && running !== undefined,
     ...(isInDoubt && { inDoubt: true }),
   };

@@ -331,6 +331,7 @@ export class Engine implements api.ServedLockd {
   async #close(): Promise<void> {
     this.beginDrain(0);
     this.#watch?.close();
+    await this.#room.made?.close();
     // First, since calls to other islands would keep the queues from closing.
     await this.#transactions.made?.across.stop();
     this.#observation.made?.close();

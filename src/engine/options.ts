@@ -5,6 +5,7 @@ import type { IslandOptions } from "./ports/peers.ts";
 import type { Random } from "./ports/random.ts";
 import type { Store } from "./ports/store.ts";
 import type { Telemetry } from "./ports/telemetry.ts";
+import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
 import type { QueueSettings } from "./queue/live-queue.ts";
 import type { TxnSettings } from "./txn/txn-parts.ts";
@@ -33,6 +34,8 @@ export interface EngineOptions {
   readonly queues?: Partial<QueueSettings> | undefined;
   /** Opens the query index; called once. Without it queries scan. */
   readonly index?: (() => NamespaceIndex) | undefined;
+  /** Opens the board of a shared store; called once. Without it, waiters there are unknown. */
+  readonly waitBoard?: (() => Promise<WaitBoard>) | undefined;
   /** Replaces the store's content from a backup; absent if restoring is not possible here. */
   readonly restore?: RestoreStore | undefined;
   /** Query engine of unconfigured namespaces; defaults to the index if there is one. */

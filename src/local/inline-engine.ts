@@ -1,11 +1,14 @@
 import { type LockdApiError, LockdError } from "../api/errors.ts";
 import type { Engine } from "../engine/engine.ts";
+import type { EngineOptions } from "../engine/options.ts";
+import type { Clock } from "../engine/ports/clock.ts";
 import type { SharedLog } from "../engine/ports/shared-log.ts";
 import type { Store, StoreFailure } from "../engine/ports/store.ts";
 import { silentTelemetry } from "../engine/ports/telemetry.ts";
 import { SystemClock } from "../host/clock.ts";
 import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../storage/lasting-store.ts";
+import type { StoreUrl } from "../storage/store-url.ts";
 
 /** Settings of an in-process engine; all have defaults. */
 export interface InlineOptions {
@@ -55,6 +58,7 @@ export async function openInlineEngine(
 
 /** Loaded before the store is opened: what was read of a shared log is fresh only briefly. */
 async function engineCode() {
+  const urls = await import("../storage/store-url.ts");
   const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
     import("../engine/engine.ts"),
     import("../engine/time/store-clock.ts"),
@@ -65,7 +69,7 @@ async function engineCode() {
     import("../engine/backup/restore-mark.ts"),
     import("../engine/store-failure.ts"),
   ]);
-  return { engine, clocks, limits, stores, random, indexing, marks, failures };
+  return { engine, clocks, limits, stores, random, indexing, marks, failures, urls };
 }
 
 async function engineOver(
@@ -100,6 +104,7 @@ async function engineOver(
     defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
     maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
     acquireBlockSeconds: limits.acquireBlockSecondsDefault,
+    waitBoard: boardOf(code.urls.parseStoreUrl(store), opened, clock),
     async restore(source, call) {
       const { restoreInline } = await import("./restore-inline.ts");
       try {
@@ -117,6 +122,13 @@ async function engineOver(
   return onlyRestorable(made, () =>
     mark?.isWhole === false ? unfinished(opened.label, mark) : undefined,
   );
+}
+
+/** Only a directory has one: in a bucket each post would cost a request. */
+function boardOf(url: StoreUrl, opened: Store, clock: Clock): EngineOptions["waitBoard"] {
+  if (url.kind !== "disk") return undefined;
+  const options = { root: url.directory, clock, hidesOwners: opened.encryption !== undefined };
+  return async () => new (await import("./wait-files.ts")).WaitFiles(options);
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Names as completions ask for them: the same on every carrier and store. */
+/** Names as completions ask for them, and queued messages: the same on every carrier and store. */
 import { addressOf, expect, freshKey, json, refusal, type Story, test } from "./lockd-suite.ts";
 
 export function namesCases(story: Story): void {
@@ -45,6 +45,24 @@ export function namesCases(story: Story): void {
     expect((await names({ kind: "queue", namespace })).names).toEqual(["mail", "mails", "print"]);
     expect((await names({ kind: "queue", namespace, prefix: "ma" })).names).toHaveLength(2);
     expect((await names({ kind: "namespace", prefix: namespace })).names).toEqual([namespace]);
+  });
+
+  test("messages are shown with their state and payload, and are not delivered by it", async () => {
+    const { queues, observation } = story.lockd;
+    const at = { namespace: freshKey("ns").replace("/", "-"), queue: "mail" };
+    await queues.enqueue(at, json("taken"));
+    await queues.dequeue({ ...at, owner: "w", waitSeconds: -1, visibilityTimeoutSeconds: 600 });
+    const { messageId } = await queues.enqueue(at, Buffer.alloc(300_000, "x"));
+    await queues.enqueue({ ...at, delaySeconds: 600 }, json("later"));
+    expect((await observation.messages(at)).messages).toMatchObject([
+      { state: "in_flight", owner: "w" },
+      { state: "ready", messageId, attempts: 0, payloadBytes: 300_000 },
+      { state: "delayed" },
+    ]);
+    expect((await observation.messages({ ...at, limit: 2 })).more).toBe(true);
+    const [one] = (await observation.messages({ ...at, messageId })).messages;
+    expect(atob(one?.payloadBase64 ?? "")).toBe("x".repeat(256 * 1024));
+    expect((await observation.messages({ ...at, queue: "other", messageId })).messages).toEqual([]);
   });
 
   test("names: transactions that are recorded", async () => {

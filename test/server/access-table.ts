@@ -60,6 +60,7 @@ export const rules: readonly [route: string, needs: string, asking?: Call & { se
     ["GET /v1/x/names", "read in n", { search: "&kind=key" }],
     ["GET /v1/x/names", "read in all", { search: "&kind=namespace" }],
     ["GET /v1/x/names", "read in all", { search: "&kind=txn" }],
+    ["GET /v1/x/messages", "read in n"],
     ["GET /v1/x/events", "read in n"],
     ["POST /v1/txn/decide", "read and write somewhere"],
     ["POST /v1/txn/decide", "coordinator, read and write somewhere", { body: '{"tc_term":3}' }],

@@ -138,7 +138,7 @@ const answeringAtOnce = [
   ...["/v1/x/queue/dlq/redrive", "/v1/x/queue/dlq/purge"],
   ...["/v1/txn/decide", "/v1/txn/commit", "/v1/txn/rollback", "/v1/txn/replay"],
   ...["/v1/x/txn/list", "/v1/x/txn/explain", "/v1/x/status", "/v1/x/overview", "/v1/x/names"],
-  ...["/v1/x/restore", "/healthz", "/readyz", "/v1/txn/resolve"],
+  ...["/v1/x/messages", "/v1/x/restore", "/healthz", "/readyz", "/v1/txn/resolve"],
   ...Object.values({ ...clusterCalls, ...islandCalls }).map(({ path }) => path),
 ];
 

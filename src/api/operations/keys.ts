@@ -104,6 +104,10 @@ const plainCalls = {
       staged: is.flag,
       inDoubt: { ...is.optionalYes, optional: true },
       waiters: is.optionalInteger,
+      waiting: is.optionalListOf<api.KeyWaiter>({
+        owner: is.textOr(""),
+        sinceUnixMs: is.milliseconds,
+      }),
     },
     run: (lockd, request, call) => lockd.status(request, call),
   }),

@@ -1,10 +1,11 @@
-/** The monitoring calls: overview, names and the stream of changes. */
+/** The monitoring calls: overview, names, messages and the stream of changes. */
 
 import type * as api from "../observation.ts";
-import { changeKinds, haModes } from "../observation.ts";
+import { changeKinds, haModes, messageStates } from "../observation.ts";
 import type { TxnParticipantStatus, TxnSummary } from "../transactions.ts";
 import * as is from "./fields.ts";
 import { islandsStatus } from "./islands.ts";
+import { keyCalls } from "./keys.ts";
 import {
   type AnyOperation,
   carried,
@@ -13,7 +14,7 @@ import {
   type Permission,
   plain,
 } from "./operation.ts";
-import { queueSummary } from "./queues.ts";
+import { deadLetter, queueSummary } from "./queues.ts";
 import { txnSummary } from "./transactions.ts";
 
 const counts: is.Fields<api.OverviewCounts> = {
@@ -74,6 +75,8 @@ export const haStatus: is.Fields<api.HaStatus> = {
   changes: is.count,
 };
 
+const { diedAtUnix: _, ...keptMessage } = deadLetter;
+
 const plainCalls = {
   overview: plain<api.OverviewRequest, api.Overview>({
     name: "x.overview",
@@ -102,6 +105,7 @@ const plainCalls = {
       complete: { kind: "boolean", absent: true },
       leases: { ...is.listOf(lease), must: true },
       cursor: is.optionalText,
+      awaited: is.optionalListOf(keyCalls.status.answer),
       queues: { ...is.listOf(queueSummary), must: true },
       moreQueues: is.flag,
       transactions: { ...is.listOf(transaction), must: true, wire: "txns" },
@@ -141,6 +145,35 @@ const plainCalls = {
     },
     answer: { names: is.texts, more: is.flag },
     run: ({ observation }, request, call) => observation.names(request, call),
+  }),
+
+  messages: plain<api.MessagesRequest, api.MessagesAnswer>({
+    name: "x.messages",
+    verb: "messages",
+    path: "/v1/x/messages",
+    method: "GET",
+    // The same right takes the messages, and shows dead letters.
+    access: "read",
+    changes: false,
+    bare: true,
+    answerBytesMax,
+    request: {
+      namespace: is.optionalText,
+      queue: is.optionalText,
+      messageId: is.optionalText,
+      limit: is.optionalInteger,
+    },
+    answer: {
+      messages: is.listOf<api.QueuedMessage>({
+        ...keptMessage,
+        state: is.oneOf(messageStates, "ready"),
+        owner: is.optionalText,
+        notVisibleUntilUnix: is.count,
+        payloadBase64: is.optionalText,
+      }),
+      more: is.flag,
+    },
+    run: ({ observation }, request, call) => observation.messages(request, call),
   }),
 };
 

@@ -81,6 +81,7 @@ const onlyByHttp = new Set<AnyOperation>([
   queryCalls.keys,
   queryCalls.documents,
   queueCalls.deadLetter,
+  observationCalls.messages,
 ]);
 
 /** The calls that frames carry. */

@@ -126,9 +126,25 @@ export function statusText(status: StatusResult): string {
   rows.push([held ? "fencing token" : "last token", token]);
   if (held) rows.push(["lease", status.leaseId ?? "-"], ["transaction", status.txnId ?? "-"]);
   rows.push(["waiters", waiters === undefined ? "known to a server only" : String(waiters)]);
+  rows.push(...waiterLines(status).map((text) => ["", text]));
   rows.push(["state", stateText(status)]);
   const head = `${status.namespace}/${status.key}  ${headline(status)}\n`;
   return head + columns(rows.map((row) => ["", ...row]));
+}
+
+/** The time of a status by the server's clock, if a lease reveals it. */
+function statusTimeMs({ expiresAtUnix, remainingMs }: StatusResult): number {
+  return expiresAtUnix && remainingMs ? expiresAtUnix * 1000 - remainingMs : Date.now();
+}
+
+function waiterLines(status: StatusResult): readonly string[] {
+  const { waiting = [], waiters = 0 } = status;
+  const lines = waiting.map(({ owner, sinceUnixMs }) => {
+    const ago = spanText(statusTimeMs(status) - sinceUnixMs);
+    return `${owner}, since ${isoTime(Math.floor(sinceUnixMs / 1000))} (${ago} ago)`;
+  });
+  const unnamed = waiters - lines.length;
+  return lines.length > 0 && unnamed > 0 ? [...lines, `and ${unnamed} more`] : lines;
 }
 
 function headline(status: StatusResult): string {
@@ -157,6 +173,10 @@ export function statusJson(status: StatusResult) {
     expires_at_unix: status.held ? status.expiresAtUnix : undefined,
     remaining_ms: status.remainingMs === undefined ? undefined : Math.round(status.remainingMs),
     waiters: status.waiters,
+    waiting: status.waiting?.map(({ owner, sinceUnixMs }) => ({
+      owner,
+      since_unix_ms: Math.round(sinceUnixMs),
+    })),
     version: status.version,
     state_etag: status.stateEtag,
     staged: status.staged,

@@ -172,6 +172,8 @@ async function wait(
   const { promise, resolve, reject } = Promise.withResolvers<Granted>();
   const waiter: Waiter = {
     gone: false,
+    owner: request.owner,
+    sinceUnixMs: options.clock.wallMs(),
     attempt: () => attempt(parts, request),
     withdraw: (granted) => withdraw(parts, request, granted),
     resolve,

@@ -7,8 +7,10 @@
  * tries, so a caller that has gone never ends up holding the key.
  */
 import { failure, type LockdError } from "../../api/errors.ts";
+import type { KeyWaiter } from "../../api/lockd.ts";
 import type { EngineOptions } from "../options.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
+import { type PostedWaiter, repostMs, type WaitBoard } from "../ports/wait-board.ts";
 import type { Granted, Held } from "./grant.ts";
 import { leaseEndMs } from "./lease-rules.ts";
 
@@ -32,7 +34,10 @@ const waitLookMsMin = 2;
 /** A waiter checks the key at least this often, even if nothing wakes it. */
 const waitRecheckMs = 5_000;
 
-export interface Waiter {
+/** A shorter wait is not posted for other processes: it would only slow a busy key down. */
+const postAfterMs = 250;
+
+export interface Waiter extends KeyWaiter {
   attempt(): Promise<Granted | Held>;
   /** Takes a grant back that came too late. */
   withdraw(granted: Granted): Promise<void>;
@@ -52,13 +57,20 @@ interface Line {
   lastHeld: Held;
 }
 
-type RoomPorts = Pick<EngineOptions, "clock" | "random" | "store">;
+type RoomPorts = Pick<EngineOptions, "clock" | "random" | "store" | "waitBoard">;
+
+/** By record name; in each line the longest wait comes first. */
+export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;
 
 export class WaitingRoom {
   /** Callers waiting for any key. */
   total = 0;
   readonly #ports: RoomPorts;
   readonly #lines = new Map<string, Line>();
+  #board: Promise<WaitBoard> | undefined;
+  #nextPost: ScheduledCall | undefined;
+  /** The last post; undefined while there has been none. */
+  #posted: Promise<void> | undefined;
 
   constructor(ports: RoomPorts) {
     this.#ports = ports;
@@ -66,6 +78,26 @@ export class WaitingRoom {
 
   waiting(name: string): number {
     return this.#lines.get(name)?.waiters.length ?? 0;
+  }
+
+  /** Who waits, here and in other processes, for one key or for any; undefined if unknown. */
+  async everybody(only?: string): Promise<WaitingLines | undefined> {
+    const { exclusive } = this.#ports.store.capabilities;
+    const others = exclusive ? [] : await (await this.#openBoard())?.others();
+    if (others === undefined) return undefined;
+    const all = new Map<string, KeyWaiter[]>();
+    const own = only === undefined ? this.#lines.values() : [this.#lines.get(only)];
+    for (const line of own) if (line !== undefined) all.set(line.name, [...line.waiters]);
+    for (const other of others) all.set(other.name, [...(all.get(other.name) ?? []), other]);
+    if (others.length === 0) return all;
+    for (const line of all.values()) line.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
+    return all;
+  }
+
+  /** Takes this process's post down; call `failAll` first. */
+  async close(): Promise<void> {
+    this.#nextPost?.cancel();
+    if (this.#posted !== undefined) await this.#post(() => []);
   }
 
   /** Who held the key at the line's last attempt; undefined without a line. */
@@ -83,6 +115,7 @@ export class WaitingRoom {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
     }
     this.total += 1;
+    if (this.#ports.waitBoard !== undefined) this.#nextPost ??= this.#postAfter(postAfterMs);
     if (line !== undefined) {
       line.waiters.push(waiter);
       return;
@@ -131,6 +164,29 @@ export class WaitingRoom {
     }
   }
 
+  #openBoard(): Promise<WaitBoard> | undefined {
+    this.#board ??= this.#ports.waitBoard?.();
+    return this.#board;
+  }
+
+  #postAfter(delayMs: number): ScheduledCall {
+    return this.#ports.clock.schedule(delayMs, () => {
+      this.#nextPost = this.#postAfter(repostMs);
+      void this.#post(() =>
+        [...this.#lines.values()].flatMap(({ name, waiters }) =>
+          waiters.map(({ owner, sinceUnixMs }) => ({ name, owner, sinceUnixMs })),
+        ),
+      );
+    });
+  }
+
+  /** After the posts before it, so that none is left standing. Never rejects. */
+  #post(waiters: () => readonly PostedWaiter[]): Promise<void> {
+    const post = async (): Promise<void> => (await this.#openBoard())?.post(waiters());
+    this.#posted = (this.#posted ?? Promise.resolve()).then(post).catch(() => {});
+    return this.#posted;
+  }
+
   #wakeLine(line: Line): void {
     if (line.trying) {
       line.wokenAgain = true;
@@ -142,6 +198,11 @@ export class WaitingRoom {
   #removeAt(line: Line, at: number): void {
     line.waiters.splice(at, 1);
     this.total -= 1;
+    if (this.total === 0 && this.#nextPost !== undefined) {
+      this.#nextPost.cancel();
+      this.#nextPost = undefined;
+      if (this.#posted !== undefined) void this.#post(() => []);
+    }
     if (line.waiters.length > 0 || line.trying) return;
     line.timer?.cancel();
     this.#lines.delete(line.name);

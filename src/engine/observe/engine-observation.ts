@@ -9,6 +9,7 @@ import { checkChanges } from "./change-filter.ts";
 import type { KnownLeases } from "./known-leases.ts";
 import { makeOverview } from "./overview.ts";
 import { PollStream } from "./poll-stream.ts";
+import { queuedMessages } from "./queued-messages.ts";
 import {
   type ChangeDraft,
   leaseChange,
@@ -57,6 +58,10 @@ export class EngineObservation implements api.Observation {
 
   names(request: api.NamesRequest, call?: LockdCall): Promise<api.NamesAnswer> {
     return storedNames(this.#parts.options, request, call?.signal);
+  }
+
+  messages(request: api.MessagesRequest): Promise<api.MessagesAnswer> {
+    return queuedMessages(this.#parts.options, request);
   }
 
   async changes(request: api.ChangesRequest, call?: LockdCall): Promise<api.ChangeStream> {

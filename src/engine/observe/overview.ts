@@ -10,7 +10,9 @@ import {
   overviewLeasesDefault,
   overviewLeasesMax,
 } from "../../api/observation.ts";
+import { keyStatus } from "../describe-key.ts";
 import type { EngineParts } from "../engine-parts.ts";
+import type { WaitingLines } from "../lease/waiting-room.ts";
 import { recordName } from "../record/key-record.ts";
 import type { ObservedEngine } from "./engine-observation.ts";
 import type { HeldKey } from "./known-leases.ts";
@@ -18,6 +20,9 @@ import { placeOf } from "./record-changes.ts";
 
 /** Max queues, and most transactions, in one overview. */
 const overviewRowsMax = 100;
+
+/** Keys with waiters in one overview. */
+const awaitedKeysMax = 50;
 
 /** Characters of an overview's filter. */
 const overviewFilterLengthMax = 256;
@@ -44,7 +49,10 @@ export async function makeOverview(
       trouble.push({ part, code: error.code, detail: error.message });
       return otherwise;
     };
-  const [complete, queues, transactions] = await Promise.all([
+  const lines = await parts.room().everybody();
+  const ownLines = [...(lines ?? [])].filter(([name]) => isWithin(window.prefixes, name));
+  const [awaited, complete, queues, transactions] = await Promise.all([
+    awaitedRows(parts, new Map(window.limit === 0 ? [] : ownLines)).catch(without("leases", [])),
     engine.known.visit((key) => selection.offer(key)).catch(without("leases", false)),
     queueRows(parts, namespaces).catch(without("queues", { queues: [], moreQueues: false })),
     txnRows(parts, call?.caller === undefined ? [] : namespaces, trouble).catch(
@@ -65,11 +73,12 @@ export async function makeOverview(
       keysMatching: selection.keysMatching,
       staged: selection.staged,
       liveLeases: engine.liveLeases(),
-      waiters: store.capabilities.exclusive ? parts.room().total : undefined,
+      waiters: lines && ownLines.reduce((sum, [, line]) => sum + line.length, 0),
     },
     complete,
-    leases: keys.map((key) => leaseRow(parts, key)),
+    leases: keys.map((key) => leaseRow(parts, key, lines)),
     cursor,
+    ...(awaited.length > 0 && { awaited }),
     ...queues,
     ...transactions,
     tc: { mode: islands === undefined ? "local" : "islands" },
@@ -79,9 +88,20 @@ export async function makeOverview(
   };
 }
 
-function leaseRow({ options, room }: EngineParts, held: HeldKey): OverviewLease {
+function awaitedRows(parts: EngineParts, lines: WaitingLines) {
+  const longest = [...lines]
+    .sort(([, [one]], [, [other]]) => (one?.sinceUnixMs ?? 0) - (other?.sinceUnixMs ?? 0))
+    .slice(0, awaitedKeysMax);
+  return Promise.all(longest.map(([name]) => keyStatus(parts, placeOf(name, 0), lines)));
+}
+
+function isWithin(prefixes: readonly string[], name: string): boolean {
+  return prefixes.length === 0 || prefixes.some((prefix) => name.startsWith(prefix));
+}
+
+function leaseRow({ options }: EngineParts, held: HeldKey, lines?: WaitingLines): OverviewLease {
   const { name, lease, version, staged, ttlSeconds } = held;
-  const { clock, store } = options;
+  const { clock } = options;
   const { namespace, key } = placeOf(name, 0);
   return {
     namespace,
@@ -94,7 +114,7 @@ function leaseRow({ options, room }: EngineParts, held: HeldKey): OverviewLease 
     expiresAtUnix: lease.expiresAtUnix,
     ttlMs: ttlSeconds === undefined ? undefined : ttlSeconds * 1000,
     remainingMs: Math.max(0, lease.expiresAtUnix * 1000 - clock.wallMs()),
-    waiters: store.capabilities.exclusive ? room().waiting(name) : undefined,
+    waiters: lines && (lines.get(name)?.length ?? 0),
     version,
     staged,
   };
@@ -191,7 +211,7 @@ class LeaseWindow {
     const { name, lease, expiresAtUnix } = key;
     const { prefixes, filter, order, limit } = this.#request;
     if (expiresAtUnix <= this.#nowUnix) return;
-    if (prefixes.length > 0 && !prefixes.some((prefix) => name.startsWith(prefix))) return;
+    if (!isWithin(prefixes, name)) return;
     this.keysHeld += 1;
     if (key.staged) this.staged += 1;
     if (filter !== "" && !name.includes(filter, 2) && !lease.owner.toLowerCase().includes(filter))

@@ -55,5 +55,6 @@ async function changes(exchange: Exchange): Promise<void> {
 export const observationRoutes = routesOf(observationCalls, [
   { operation: observationCalls.overview, run: overview },
   plainRoute(observationCalls.names, { first: checkLimit }),
+  plainRoute(observationCalls.messages, { first: checkLimit }),
   { operation: observationCalls.changes, run: changes },
 ]);

@@ -1,0 +1,114 @@
+/**
+ * The wait board of a directory store: `waiting/` has a file for each process in which somebody
+ * waits. A file that is not rewritten belongs to a process that was killed or stopped.
+ */
+import { randomUUID } from "node:crypto";
+import * as fs from "node:fs/promises";
+import path from "node:path";
+import type { Clock } from "../engine/ports/clock.ts";
+import { type PostedWaiter, repostMs, type WaitBoard } from "../engine/ports/wait-board.ts";
+
+/** An older post is not shown. */
+const freshMs = 5 * repostMs;
+
+/** An older post is deleted by whoever reads it. */
+const leftoverMs = 60_000;
+
+/** Nothing else in the directory is read or deleted. */
+const postName = /^[0-9a-f-]{36}\.json$/;
+
+interface Post {
+  readonly atMs: number;
+  readonly waiters: readonly PostedWaiter[];
+}
+
+interface WaitFilesOptions {
+  /** The store's directory. */
+  readonly root: string;
+  readonly clock: Pick<Clock, "wallMs">;
+  /** An encrypted store hides owners, so its waiters go by their process id. */
+  readonly hidesOwners: boolean;
+}
+
+export class WaitFiles implements WaitBoard {
+  readonly #options: WaitFilesOptions;
+  readonly #directory: string;
+  readonly #file: string;
+
+  constructor(options: WaitFilesOptions) {
+    this.#options = options;
+    this.#directory = path.join(options.root, "waiting");
+    this.#file = path.join(this.#directory, `${randomUUID()}.json`);
+  }
+
+  async post(waiters: readonly PostedWaiter[]): Promise<void> {
+    // After a failure the next post tries again.
+    await (waiters.length === 0 ? this.#remove(this.#file) : this.#write(waiters)).catch(() => {});
+  }
+
+  async others(): Promise<readonly PostedWaiter[] | undefined> {
+    try {
+      const names = (await fs.readdir(this.#directory)).filter((name) => postName.test(name));
+      const files = names.map((name) => path.join(this.#directory, name));
+      const waiters: PostedWaiter[] = [];
+      for (const file of files) if (file !== this.#file) waiters.push(...(await this.#read(file)));
+      return waiters;
+    } catch (error) {
+      return (error as NodeJS.ErrnoException).code === "ENOENT" ? [] : undefined;
+    }
+  }
+
+  async #write(given: readonly PostedWaiter[]): Promise<void> {
+    const { root, clock, hidesOwners } = this.#options;
+    const owner = `process ${process.pid}`;
+    const waiters = hidesOwners ? given.map((one) => ({ ...one, owner })) : given;
+    const store = await fs.stat(root);
+    // Whoever may use the store may use the board, whichever user made it and with whatever umask.
+    const likeStore = async (made: fs.FileHandle, mode: number): Promise<void> => {
+      await made.chown(process.getuid?.() === 0 ? store.uid : -1, store.gid).catch(() => {});
+      await made.chmod(store.mode & mode).catch(() => {});
+    };
+    const isNew = await fs.mkdir(this.#directory, 0o700).then(
+      () => true,
+      () => false,
+    );
+    if (isNew) {
+      const flags = fs.constants.O_DIRECTORY | fs.constants.O_NOFOLLOW;
+      const directory = await fs.open(this.#directory, flags);
+      await likeStore(directory, 0o7777).finally(() => directory.close());
+    }
+    const draft = `${this.#file}.new`;
+    const file = await fs.open(draft, "wx", 0o600);
+    try {
+      await likeStore(file, 0o666);
+      await file.writeFile(JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Post));
+      await file.close();
+      await fs.rename(draft, this.#file);
+    } catch (error) {
+      await Promise.allSettled([file.close(), fs.rm(draft)]);
+      throw error;
+    }
+  }
+
+  async #read(file: string): Promise<readonly PostedWaiter[]> {
+    try {
+      const { atMs, waiters } = JSON.parse(await fs.readFile(file, "utf8")) as Post;
+      const ageMs = Math.abs(this.#options.clock.wallMs() - atMs);
+      if (ageMs > leftoverMs) await this.#remove(file);
+      return ageMs <= freshMs ? waiters.filter(isWaiter) : [];
+    } catch {
+      // It was taken down meanwhile, or a crash has left it empty.
+      return [];
+    }
+  }
+
+  /** The last one to leave removes the directory. */
+  async #remove(file: string): Promise<void> {
+    await fs.rm(file, { force: true });
+    await fs.rmdir(this.#directory);
+  }
+}
+
+function isWaiter({ name, owner, sinceUnixMs }: PostedWaiter): boolean {
+  return typeof name === "string" && typeof owner === "string" && Number.isFinite(sinceUnixMs);
+}
