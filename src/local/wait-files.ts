@@ -3,6 +3,7 @@
  * waits. A file that is not rewritten belongs to a process that was killed or stopped.
  */
 import { randomUUID } from "node:crypto";
+import { constants } from "node:fs";
 import * as fs from "node:fs/promises";
 import path from "node:path";
 import type { Clock } from "../engine/ports/clock.ts";
@@ -73,7 +74,7 @@ export class WaitFiles implements WaitBoard {
       () => false,
     );
     if (isNew) {
-      const flags = fs.constants.O_DIRECTORY | fs.constants.O_NOFOLLOW;
+      const flags = constants.O_DIRECTORY | constants.O_NOFOLLOW;
       const directory = await fs.open(this.#directory, flags);
       await likeStore(directory, 0o7777).finally(() => directory.close());
     }
