@@ -95,10 +95,18 @@ function readText(file: string, mustExist: boolean): string | undefined {
 }
 
 async function parseConfig(file: string, text: string): Promise<Record<string, unknown>> {
-  const { parse } = await import("yaml");
+  const { parseYaml } = await import("../input/yaml-json.ts");
+  const { yaml, document } = await parseYaml(text, `the config file ${file}`);
+  yaml.visit(document, {
+    // `namespace: 2024.10` is a name, and another one than 2024.1.
+    Pair: (_, { key, value }) => {
+      const isNumber = yaml.isScalar(value) && typeof value.value === "number";
+      if (isNumber && String(key).endsWith("namespace")) value.value = value.source;
+    },
+  });
   let parsed: unknown;
   try {
-    parsed = parse(text);
+    parsed = document.toJS();
   } catch (error) {
     throw new UsageError(`the config file ${file} is not YAML: ${reasonOf(error)}`, error);
   }

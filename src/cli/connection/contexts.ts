@@ -38,6 +38,8 @@ export type Context = Readonly<Partial<Record<ContextSetting, string>>>;
 export interface ContextFile {
   readonly current: string | undefined;
   readonly contexts: ReadonlyMap<string, Context>;
+  /** The file's JSON, so that members unknown to this version are written back. */
+  readonly json?: Readonly<Record<string, unknown>>;
 }
 
 function contextFilePath(env: NodeJS.ProcessEnv): string {
@@ -66,18 +68,20 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
 }
 
 function parseContexts(value: unknown): ContextFile {
-  const { current, contexts } = asObject(value, "the file");
+  const json = asObject(value, "the file");
+  const { current, contexts } = json;
   const parsed = new Map<string, Context>();
   for (const [name, entry] of Object.entries(asObject(contexts ?? {}, "contexts"))) {
     const settings: Partial<Record<ContextSetting, string>> = {};
     const given = asObject(entry, `context "${name}"`);
     for (const setting of contextSettings) {
-      const text = given[setting];
-      if (typeof text === "string" && text !== "") settings[setting] = text;
+      // Written by hand, a value may be a number, a boolean or a list.
+      const text = String(given[setting] ?? "");
+      if (text !== "") settings[setting] = text;
     }
     parsed.set(name, settings);
   }
-  return { current: typeof current === "string" ? current : undefined, contexts: parsed };
+  return { current: typeof current === "string" ? current : undefined, contexts: parsed, json };
 }
 
 function asObject(value: unknown, what: string): Record<string, unknown> {
@@ -103,11 +107,12 @@ export async function changeContexts(
   try {
     makeDirectory(path.dirname(file), 0o700);
     return await withFileLock(`${file}.lock`, async () => {
-      const next = change(readContexts(env));
+      const before = readContexts(env);
+      const next = change(before);
       if (next.contexts.size > contextsMax) {
         throw new UsageError(`${contextsMax} contexts are enough; remove one first`);
       }
-      await replaceFile(file, textOf(next), { mode: 0o600 });
+      await replaceFile(file, textOf(next, before), { mode: 0o600 });
       return next;
     });
   } catch (error) {
@@ -116,9 +121,13 @@ export async function changeContexts(
   }
 }
 
-function textOf({ current, contexts }: ContextFile): string {
-  const sorted = [...contexts].sort(([a], [b]) => (a < b ? -1 : 1));
-  const document = { current, contexts: Object.fromEntries(sorted) };
+/** A context that did not change is written as it was read. */
+function textOf({ current, contexts }: ContextFile, before: ContextFile): string {
+  const written = asObject(before.json?.contexts ?? {}, "contexts");
+  const sorted = [...contexts]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, now]) => [name, now === before.contexts.get(name) ? written[name] : now]);
+  const document = { ...before.json, current, contexts: Object.fromEntries(sorted) };
   return `${JSON.stringify(document, undefined, 2)}\n`;
 }
 

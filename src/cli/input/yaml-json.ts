@@ -1,18 +1,53 @@
 /** Converts states between YAML and JSON, preserving number literals, names and their order. */
 import type { Document, Node, Pair, ScalarTag, Tags, YAMLMap } from "yaml";
-import { UsageError } from "../usage-error.ts";
+import { emptyInput, reasonOf, UsageError } from "../usage-error.ts";
 
-const jsonNumber = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
+/** A decimal number, without what YAML allows and JSON does not: `+1`, `01`, `1.` */
+const decimal = /^(?:\+|(-))?0*(?=\.?\d)(\d*)(?:(\.\d+)|\.)?([eE][+-]?\d+)?$/;
 
 /** Limit on alias expansions: nested aliases can grow a document exponentially. */
 const aliasesMax = 10_000;
 
+/** Parses a state or a config file. @throws UsageError */
+export async function parseYaml(
+  given: string,
+  name: string,
+  { intAsBigInt = false } = {},
+): Promise<{ yaml: typeof import("yaml"); document: Document.Parsed }> {
+  const yaml = await import("yaml");
+  // The parser takes a lone CR for text, so that a first comment would swallow the whole file.
+  const text = given.replace(/\r(?!\n)/g, "\n");
+  const document = yaml.parseDocument(text, { intAsBigInt });
+  const problem = document.errors[0];
+  // Pasted from a web page, they look like indentation but become part of a name or a value.
+  let hardSpaceAt = problem === undefined ? -1 : text.search(/(?<=^ *|:)\u00a0/m);
+  yaml.visit(document, {
+    Scalar: (role, { type, source = "", range }) => {
+      const pattern = role === "key" ? /^\u00a0/ : /^\u00a0*(-|[\w-]+:)\u00a0/;
+      if (hardSpaceAt === -1 && type === "PLAIN" && pattern.test(source)) {
+        hardSpaceAt = range?.[0] ?? 0;
+      }
+    },
+  });
+  if (hardSpaceAt !== -1) {
+    const line = text.slice(0, hardSpaceAt).split("\n").length;
+    throw new UsageError(
+      `${name} is not YAML: line ${line} has a no-break space; type a plain one`,
+    );
+  }
+  if (problem !== undefined)
+    throw new UsageError(`${name} is not YAML: ${reasonOf(problem).replace(/:$/, "")}`);
+  return { yaml, document };
+}
+
 /** Returns compact JSON. @throws UsageError */
 export async function yamlToJson(text: string, name: string): Promise<string> {
-  const yaml = await import("yaml");
-  const document = yaml.parseDocument(text, { intAsBigInt: true });
-  const problem = document.errors[0];
-  if (problem !== undefined) throw new UsageError(`${name} is not YAML: ${problem.message}`);
+  const { yaml, document } = await parseYaml(text, name, { intAsBigInt: true });
+  // Only comments or `---`, as a template that gave nothing leaves them, are not a wish for null.
+  const { contents } = document;
+  if (contents === null || (yaml.isScalar(contents) && contents.range[0] === contents.range[1])) {
+    throw emptyInput(name);
+  }
   try {
     return new YamlReader(yaml, document).json(document.contents);
   } catch (error) {
@@ -112,7 +147,10 @@ class YamlReader {
 }
 
 function numberText(value: number | bigint, source: string | undefined): string {
-  if (source !== undefined && jsonNumber.test(source)) return source;
+  const [, sign = "", whole, fraction = "", exponent = ""] = decimal.exec(source ?? "") ?? [];
+  const text = `${sign}${whole || "0"}${fraction}${exponent}`;
+  // In a document that declares YAML 1.1, 010 is octal.
+  if (whole !== undefined && Number(text) === Number(value)) return text;
   if (typeof value === "bigint" || Number.isFinite(value)) return String(value);
   throw new NoJson(`it has no number ${source}`);
 }
@@ -130,8 +168,8 @@ export async function jsonToYaml(json: string): Promise<string> {
       node.flow = node.items.length === 0;
     },
     Scalar: (_key, node) => {
-      // Quoted only where YAML needs it.
-      if (typeof node.value === "string") delete node.type;
+      // Quoted only where YAML needs it; a plain `<<` would be read back as a merge.
+      if (typeof node.value === "string" && node.value !== "<<") delete node.type;
     },
   });
   return document.toString();

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
-import { readContexts } from "../../../src/cli/connection/contexts.ts";
+import { changeContexts, readContexts } from "../../../src/cli/connection/contexts.ts";
 import { collected } from "../../../src/cli/input/input.ts";
 import { fileText, textChunks } from "../../../src/cli/input/input-text.ts";
 import { bulkEnqueue } from "../../../src/cli/queue/bulk-enqueue.ts";
@@ -124,6 +124,14 @@ test("the config file and the contexts are read the same way", async () => {
     expect((await loadConfig(undefined, env)).values).toEqual({ store: "disk:///srv/Köln" });
     write("config.yaml", old("a: 1\nstore: disk:///srv/Köln\n"));
     await expect(loadConfig(undefined, env)).rejects.toThrow(/config.yaml, line 2,.*Windows-1252/);
+    write("config.yaml", old("# old Mac\rclient:\r  namespace: 2024.10\r  retries: 3\r"));
+    const client = { namespace: "2024.10", retries: 3 };
+    expect((await loadConfig(undefined, env)).values).toEqual({ client });
+    write("contexts.json", old('{"contexts":{"a":{"retries":3,"disable-mtls":true,"x":1}},"y":2}'));
+    await changeContexts(env, ({ contexts }) => ({ contexts, current: "a" }));
+    const rewritten = JSON.parse(readFileSync(path.join(directory, "contexts.json"), "utf8"));
+    expect(rewritten).toMatchObject({ current: "a", contexts: { a: { x: 1 } }, y: 2 });
+    expect(readContexts(env).contexts.get("a")).toEqual({ retries: "3", "disable-mtls": "true" });
     write("contexts.json", Buffer.from('\ufeff{"current":"a","contexts":{"a":{}}}'));
     expect(readContexts(env).current).toBe("a");
   } finally {

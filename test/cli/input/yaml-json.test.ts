@@ -22,6 +22,21 @@ test("numbers, names and their order survive both ways", async () => {
   expect(await yaml('{"a":{},"b":[],"c":"true"}')).toBe('a: {}\nb: []\nc: "true"\n');
 });
 
+test("numbers in spellings that JSON lacks keep their digits", async () => {
+  expect(await json("[+12345678901234567890.10, -.10000000000000000001, 1.e3, 00, 0x1f]")).toBe(
+    "[12345678901234567890.10,-0.10000000000000000001,1e3,0,31]",
+  );
+  expect(await json("%YAML 1.1\n---\n010")).toBe("8");
+});
+
+test("a member named << is no merge; CR ends a line; hard spaces inside text stay", async () => {
+  expect(await json(await yaml('{"<<":{"a":1}}'))).toBe('{"<<":{"a":1}}');
+  expect(await json("# note\ra: 5\u00a0kg\rb: |\r  \u00a0c:\u00a0d\r")).toBe(
+    '{"a":"5\u00a0kg","b":"\u00a0c:\u00a0d\\n"}',
+  );
+  expect(await json("null")).toBe("null");
+});
+
 describe("aliases", () => {
   test("expand to their anchor's value", async () => {
     const shared = "base: &b {x: 1, y: [2]}\nother: *b\n*b2 : 1\n";
@@ -50,6 +65,11 @@ test.each([
   ["a: &a [*a]", /&a contains itself/],
   [bomb, /more than 10000 aliases/],
   ["? {a: 1}\n: 2", /name must be a text/],
+  ["# nothing\n", /f is empty/],
+  ["---\n", /f is empty/],
+  ["a:\n\u00a0\u00a0b: 1", /line 2 has a no-break space/],
+  ["a:\n  b:\u00a01", /line 2 has a no-break space/],
+  ["a:\u00a01\nb: 2", /line 1 has a no-break space/],
   ["<<: 1", /merges maps only/],
   ["a: 1\na: 2", /not YAML: Map keys must be unique/],
 ])("%j is refused", async (text, message) => {
