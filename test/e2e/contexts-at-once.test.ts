@@ -1,9 +1,11 @@
 /** Concurrent changes to the contexts file, and lock files left by killed processes. */
+
 import {
   existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
   utimesSync,
   writeFileSync,
 } from "node:fs";
@@ -11,6 +13,7 @@ import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
 import { withFileLock } from "../../src/cli/output/file-lock.ts";
+import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
 
 let place: Place;
@@ -75,4 +78,23 @@ test("dry runs and lists do not wait for the lock", async () => {
   expect([code, stdout]).toEqual([0, "would remove context one\n"]);
   expect((await place.run(["context", "list"])).stdout).toContain("one");
   expect(existsSync(path.join(directory, "contexts.json.lock"))).toBe(true);
+});
+
+test("of two that find a lock stale, the slower leaves the new lock of the faster", async () => {
+  leaveLock(-60);
+  const lock = path.join(directory, "contexts.json.lock");
+  writeFileSync(`${lock}.stale`, "");
+  // One random number is drawn for each pause between attempts.
+  const pauses = vi.spyOn(Math, "random");
+  onTestFinished(() => pauses.mockRestore());
+  const change = vi.fn();
+  const slower = withFileLock(lock, change);
+  expect(existsSync(lock)).toBe(true);
+  leaveLock(3_600);
+  rmSync(`${lock}.stale`);
+  await until(() => pauses.mock.calls.length > 3 || change.mock.calls.length > 0);
+  expect(change).not.toHaveBeenCalled();
+  rmSync(lock);
+  await slower;
+  expect(change).toHaveBeenCalledOnce();
 });

@@ -30,9 +30,23 @@ async function makeLock(lock: string): Promise<void> {
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw unwritable(lock, error);
     }
-    const madeMs = statSync(lock, { throwIfNoEntry: false })?.mtimeMs ?? Number.POSITIVE_INFINITY;
-    if (Date.now() - madeMs > lockAgeMsMax) rmSync(lock, { force: true });
+    if (isStale(lock)) await removeStale(lock);
     await setTimeout(lockRetryMs * (0.5 + Math.random()));
   }
   throw failure("file_busy", `${lock} was there for ${lockWaitMsMax / 1_000} s`);
+}
+
+function isStale(lock: string): boolean {
+  const found = statSync(lock, { throwIfNoEntry: false });
+  return found !== undefined && Date.now() - found.mtimeMs > lockAgeMsMax;
+}
+
+/**
+ * Several processes may find a lock stale, and the slower one must not remove the lock that the
+ * faster one has made since. So they take turns under a second lock, and look again.
+ */
+function removeStale(lock: string): Promise<void> {
+  return withFileLock(`${lock}.stale`, async () => {
+    if (isStale(lock)) rmSync(lock, { force: true });
+  });
 }
