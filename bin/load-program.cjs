@@ -62,7 +62,7 @@ function readCache(file) {
 function isThere(directory) {
   if (isDirectory(directory)) return true;
   const parent = path.dirname(directory);
-  if (parent === directory || !isThere(parent)) return false;
+  if (parent === directory || !isThere(parent) || isIntruding(parent)) return false;
   try {
     fs.mkdirSync(directory, { mode: 0o700 });
     return true;
@@ -70,6 +70,11 @@ function isThere(directory) {
     // Another process created it first, or it cannot be created.
     return isDirectory(directory);
   }
+}
+
+/** True for root in a user's directory, as after `sudo -E`: what it made would lock them out. */
+function isIntruding(directory) {
+  return process.getuid() === 0 && fs.statSync(directory).uid !== 0;
 }
 
 function isDirectory(name) {
@@ -156,7 +161,8 @@ exports.loadProgram = (root, words) => {
   const directory = cacheDirectory();
   // Node's own compile cache covers the packages that are not bundled.
   const ofPackages = directory === undefined ? undefined : path.join(directory, "node");
-  if (ofPackages !== undefined && isThere(ofPackages)) module_.enableCompileCache?.(ofPackages);
+  if (ofPackages !== undefined && isThere(ofPackages) && !isIntruding(ofPackages))
+    module_.enableCompileCache?.(ofPackages);
   const filename = path.join(root, "dist", "launch.cjs");
   const source = readWrapped(filename);
   const file = cacheFile(directory, source, words);

@@ -236,6 +236,11 @@ export const errorRegistry = {
     "check the disk, then restart lockd",
     { retryable: false },
   ),
+  store_replaced: unavailable(
+    "the store's directory was deleted, moved or replaced while in use; its leases are lost",
+    "restart what used it; fencing tokens may repeat unless you restore a backup",
+    { retryable: false },
+  ),
   store_corrupt: failed(
     "a stored record is damaged, or from a newer lockd",
     "use a newer lockd, or restore this key from a backup",

@@ -16,6 +16,7 @@ const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   owned: "store_owned",
   unavailable: "store_unavailable",
   failed: "store_failed",
+  replaced: "store_replaced",
   corrupt: "store_corrupt",
   rekeyed: "store_unavailable",
   outdated: "store_unavailable",

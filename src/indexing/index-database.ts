@@ -2,10 +2,12 @@
  * The SQLite file of an index. It can be rebuilt from the records, so it is synced only at
  * checkpoints: after a power failure it is at an earlier cursor and catches up from there.
  */
+
 import { statSync } from "node:fs";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { copiesOnWrite } from "../storage/disk/file-systems.ts";
+import { openPrivate } from "../storage/disk/private-database.ts";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
 import { isDamage } from "./index-files.ts";
 
@@ -89,7 +91,8 @@ export function placeOfStore(directory: string): string {
  * another writer holds the lock. @throws UnusableIndex
  */
 export function openForWriting(file: string, place: string, busyMs = 0): Database.Database {
-  return opened(file, { timeout: busyMs }, isDamage, (db) => {
+  const open = () => openPrivate(file, { timeout: busyMs });
+  return opened(file, open, isDamage, (db) => {
     useJournal(db, copiesOnWrite(path.dirname(file)) ? "truncate" : "wal");
     db.pragma("synchronous = NORMAL");
     db.pragma(`cache_size = -${writerCacheKib}`);
@@ -113,7 +116,8 @@ export function openForWriting(file: string, place: string, busyMs = 0): Databas
  */
 export function openForReading(file: string, place: string): Database.Database {
   const isUnusable = (error: unknown): boolean => codeOf(error).startsWith("SQLITE_");
-  return opened(file, { fileMustExist: true, timeout: 0 }, isUnusable, (db) => {
+  const open = () => new Database(file, { fileMustExist: true, timeout: 0 });
+  return opened(file, open, isUnusable, (db) => {
     db.pragma("query_only = ON");
     const isMapped = db.pragma("journal_mode", { simple: true }) === "wal";
     if (isMapped && copiesOnWrite(path.dirname(file))) {
@@ -144,13 +148,13 @@ function createTables(db: Database.Database): void {
 
 function opened(
   file: string,
-  options: Database.Options,
+  open: () => Database.Database,
   isUnusable: (error: unknown) => boolean,
   prepare: (db: Database.Database) => void,
 ): Database.Database {
   let db: Database.Database | undefined;
   try {
-    db = new Database(file, options);
+    db = open();
     prepare(db);
     return db;
   } catch (error) {

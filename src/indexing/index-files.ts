@@ -4,9 +4,11 @@
  * files are deleted once it is complete. So no file is rewritten under a process that has it open.
  * An encrypted store has snapshots there instead (`index-snapshots.ts`).
  */
-import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+
+import { existsSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
+import { makeStorePart } from "../storage/make-directory.ts";
 
 /** A SQLite file, or the snapshot of an encrypted store's index. */
 type FileKind = "db" | "sealed";
@@ -40,7 +42,7 @@ function namesIn(directory: string): string[] {
 }
 
 export function makeIndexDirectory(directory: string): void {
-  mkdirSync(indexDirectory(directory), { recursive: true, mode: 0o700 });
+  makeStorePart(indexDirectory(directory));
 }
 
 /** Deletes the files with lower numbers. A later writer deletes any that remain. */

@@ -6,7 +6,8 @@
  * The plaintext is a series of frames, each a length (u32 LE) and that many bytes: a header in
  * JSON, then the image of each part.
  */
-import { mkdirSync, statSync } from "node:fs";
+
+import { statSync } from "node:fs";
 import path from "node:path";
 import { ExactReads } from "../bytes/exact-reads.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
@@ -16,6 +17,7 @@ import { fileSystemOf } from "../storage/disk/file-systems.ts";
 import { openBody } from "../storage/disk/kept-bodies.ts";
 import { removeAbandoned, writeWhole } from "../storage/disk/whole-file.ts";
 import { BodyCipher } from "../storage/encryption/body-cipher.ts";
+import { makeStorePart } from "../storage/make-directory.ts";
 import { formatVersion, placeOfStore } from "./index-database.ts";
 import {
   deleteOlder,
@@ -122,7 +124,7 @@ export class IndexSnapshots {
   async write(number: number, index: MemoryIndex): Promise<void> {
     const { directory, keys, bytesMax } = this.#parts;
     const temporaries = this.#temporaries;
-    mkdirSync(temporaries, { recursive: true, mode: 0o700 });
+    makeStorePart(temporaries);
     await this.tidy();
     const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
     if ((await fileSystemOf(directory)).freeBytes < needed) {

@@ -38,8 +38,12 @@ export async function openInlineEngine(
   store: string,
   options: InlineOptions,
 ): Promise<InlineEngine> {
-  const [{ openStore }, parts] = await Promise.all([import("../storage/open.ts"), engineCode()]);
+  const parts = await engineCode();
+  const { openStore, networkNotice } = parts.stores;
   const { onNotice } = options;
+  const notice = await networkNotice(store);
+  if (notice !== undefined && onNotice !== undefined) onNotice(notice.message);
+  else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
   const opened = await openStore(store, {
     gear: "shared",
     encryption: options.encryption,
@@ -82,6 +86,7 @@ async function engineOver(
   const { encryption } = options;
   const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
   const random = code.random.systemRandom();
+  const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
   const island = await code.stores.backendHash({ store: opened, storeUrl: store, random });
   // The index is updated only on demand, as most inline processes are short-lived.
   const index = {
@@ -108,7 +113,8 @@ async function engineOver(
     async restore(source, call) {
       const { restoreInline } = await import("./restore-inline.ts");
       try {
-        return await restoreInline({ storeUrl: store, encryption, log: options.log }, source, call);
+        const place = { storeUrl: store, encryption, log: options.log, isNew };
+        return await restoreInline(place, source, call);
       } finally {
         // If the restore has encrypted the store, this engine's next call gets it replaced.
         mark = await readRestoreMark(opened).catch((error: unknown) => {

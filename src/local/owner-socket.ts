@@ -7,7 +7,10 @@ import { HttpLockd } from "../http/http-lockd.ts";
 import type { OwnerFailure, OwnerLink, OwnerOptions } from "./owner-link.ts";
 
 /** Name of the socket that a server keeps inside the store directory it owns. */
-const socketName = "lockd.sock";
+export const socketName = "lockd.sock";
+
+/** The limit of macOS; Linux allows four more. */
+export const socketPathBytesMax = 104;
 
 /** Milliseconds that a write waits for an owner that has no socket, as it starts or stops. */
 const ownerAppearsMs = 3_000;
@@ -66,8 +69,12 @@ export class OwnerSocket implements OwnerLink {
 
   refused(error: LockdError, elapsedMs: number): number | LockdError {
     if (!(error instanceof LockdApiError) || error.code !== "store_owned") return error;
+    // A new socket is closed to other users for a moment.
+    this.#dead = undefined;
     if (elapsedMs <= ownerAppearsMs) return ownerPollMs;
-    const where = `its socket ${this.path} cannot be reached`;
+    const isLong = Buffer.byteLength(this.path) >= socketPathBytesMax;
+    const why = isLong ? ` (a socket's path must be shorter than ${socketPathBytesMax} bytes)` : "";
+    const where = `its socket ${this.path} cannot be reached${why}`;
     return withDetails(error, { detail: `${error.detail} and ${where}; use its address instead` });
   }
 

@@ -1,8 +1,10 @@
 /** Restores into a store that no server owns, holding it exclusively so that others are refused. */
+
 import type { RestoreResult } from "../api/backups.ts";
 import { failure } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
-import type { Cipher } from "../engine/ports/store.ts";
+import type { BackupHeader } from "../engine/backup/backup-format.ts";
+import type { Cipher, Store } from "../engine/ports/store.ts";
 import { SystemClock } from "../host/clock.ts";
 import { systemRandom } from "../host/random.ts";
 import type { EncryptionOptions } from "../storage/encryption/encryption-options.ts";
@@ -12,6 +14,8 @@ interface RestorePlace {
   readonly storeUrl: string;
   readonly encryption: EncryptionOptions | undefined;
   readonly log?: LogOptions | undefined;
+  /** True if the caller's own opening has made the store. */
+  readonly isNew?: boolean;
 }
 
 /** @throws invalid_store, store_owned, store_not_empty, backup_damaged, store_encrypted */
@@ -39,7 +43,12 @@ export async function restoreInline(
     await restore.refuseFilled(store);
     frames = new format.FrameReader(source);
     const header = await format.readHeader(frames);
-    if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
+    try {
+      if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
+    } catch (error) {
+      if (place.isNew === true && store.encryption === undefined) await keepUnused(store, header);
+      throw error;
+    }
     const staysPlain = header.keyId === undefined || encryption.decryptsBackups === true;
     if (store.encryption === undefined && !staysPlain) {
       // The store is empty, and was probably created by this very command.
@@ -55,6 +64,17 @@ export async function restoreInline(
     await frames?.close();
     await store.close();
   }
+}
+
+/**
+ * A plaintext store that was made only for an encrypted backup would be served as it is: empty and
+ * in plaintext. Marked as unfinished, it accepts nothing but another restore.
+ */
+async function keepUnused(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
+  const { markStep } = await import("../engine/backup/restore-mark.ts");
+  const mark = { isWhole: false, tokenFloor: 0, createdAtMs, restoredAtMs: Date.now() };
+  // The missing key is the error to report.
+  await store.apply([markStep(mark)]).catch(() => {});
 }
 
 /** @throws store_encrypted, also if encryption is turned off; invalid_bundle */

@@ -58,7 +58,13 @@ export function heldSince(sentAt: number, ttlMs: number, endsAt = Number.POSITIV
   return { sentAt, ttlMs, sureUntil };
 }
 
-const lostCodes = new Set(["lease_required", "lease_expired", "fencing_mismatch", "txn_mismatch"]);
+const lostCodes = new Set([
+  "lease_required",
+  "lease_expired",
+  "fencing_mismatch",
+  "txn_mismatch",
+  "store_replaced",
+]);
 
 /** True when the error means that the lease is gone, not just that a request failed. */
 export function saysLost(error: unknown): boolean {

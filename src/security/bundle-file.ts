@@ -1,9 +1,9 @@
 /** Reads bundles from files. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
-import { homedir } from "node:os";
 import path from "node:path";
 import { LockdConfigError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
+import { homeDirectory } from "./home-directory.ts";
 import { invalidBundle } from "./pem.ts";
 
 /** Room for half a million revoked serials; a larger file was named by mistake. */
@@ -17,7 +17,11 @@ const caElsewhere =
 /** The absolute path, with a leading `~`, `$VAR` and `${VAR}` expanded. @throws invalid_bundle */
 export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
   const expanded = text
-    .replace(/^~(?=\/|$)/, () => env.HOME || homedir())
+    .replace(/^~(?=\/|$)/, () => {
+      const home = homeDirectory(env);
+      if (home === undefined) throw invalidBundle(text, "this user has no home directory");
+      return home;
+    })
     .replace(/\$(?:\{(\w+)\}|([A-Za-z_]\w*))/g, (whole, braced?: string, bare?: string) => {
       const value = env[braced ?? bare ?? ""];
       if (value === undefined) throw invalidBundle(text, `${whole} is not set`);

@@ -1,7 +1,9 @@
 /** One listening socket, and the connections that it has accepted. */
-import { chmodSync, lstatSync, unlinkSync } from "node:fs";
+
+import { chmodSync, lchownSync, lstatSync, unlinkSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
 
 const backlogMax = 1024;
 
@@ -18,7 +20,13 @@ export type ListenerAddress =
       readonly host: string;
       readonly port: number;
     }
-  | { readonly proto: "unix"; readonly path: string };
+  | {
+      readonly proto: "unix";
+      readonly path: string;
+      /** Who may connect besides this process's user; nobody by default. */
+      readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
+      readonly isForGroup?: boolean;
+    };
 
 /** Serves the connections of one listener. */
 export interface Connections {
@@ -85,7 +93,9 @@ export async function listen(
     }
   });
   if (address.proto === "unix") {
-    chmodSync(address.path, 0o600);
+    chmodSync(address.path, address.isForGroup === true ? 0o660 : 0o600);
+    const { owner } = address;
+    if (owner !== undefined) orUndefined(() => lchownSync(address.path, owner.uid, owner.gid));
     return `unix://${address.path}`;
   }
   const { address: host, port, family } = server.address() as AddressInfo;

@@ -1,28 +1,69 @@
-import { mkdirSync, statSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmdirSync,
+  statSync,
+} from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../api/or-undefined.ts";
+import { type Access, accessIn, grant, groupDirectoryMode } from "./inherited-access.ts";
+
+/** What a new directory takes from its parent: see `inherited-access.ts`. */
+type Inherits = "nothing" | "owner" | "access";
 
 /**
  * Creates a directory and its missing parents. Avoids Node's `recursive` option, which loops
  * forever below a directory that exists but answers mkdir with ENOENT, as /proc does.
+ * @returns the topmost directory that was missing, if any
  * @throws file system errors
  */
-export function makeDirectory(directory: string, mode: number): void {
-  if (makeOne(directory, mode)) return;
-  makeDirectory(path.dirname(directory), mode);
-  if (!makeOne(directory, mode)) mkdirSync(directory, { mode });
+export function makeDirectory(
+  directory: string,
+  mode: number,
+  inherits: Inherits = "nothing",
+): string | undefined {
+  if (isThere(directory)) return undefined;
+  const parent = path.dirname(directory);
+  const above =
+    parent === directory || existsSync(parent) ? undefined : makeDirectory(parent, mode, inherits);
+  const access = inherits === "nothing" ? undefined : accessIn(parent);
+  try {
+    if (access === undefined) mkdirSync(directory, { mode });
+    else
+      makeWith(directory, mode, inherits === "owner" ? { ...access, isForGroup: false } : access);
+  } catch (error) {
+    // Another process may have been faster.
+    if (!isThere(directory)) throw error;
+  }
+  return above ?? directory;
 }
 
-/** False when a parent seems to be missing. */
-function makeOne(directory: string, mode: number): boolean {
+/** For a directory inside a store. */
+export function makeStorePart(directory: string): string | undefined {
+  return makeDirectory(directory, 0o700, "access");
+}
+
+function isThere(directory: string): boolean {
+  const found = statSync(directory, { throwIfNoEntry: false });
+  if (found !== undefined && !found.isDirectory()) throw new Error("not a directory");
+  return found !== undefined;
+}
+
+/** Under a temporary name first, so that other users never find it closed to them. */
+function makeWith(directory: string, mode: number, access: Access): void {
+  const fresh = `${directory}.new-${crypto.randomUUID().slice(0, 8)}`;
+  mkdirSync(fresh, { mode });
   try {
-    mkdirSync(directory, { mode });
-    return true;
+    const fd = openSync(fresh, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    grant(fd, access, groupDirectoryMode);
+    closeSync(fd);
+    renameSync(fresh, directory);
   } catch (error) {
-    const found = statSync(directory, { throwIfNoEntry: false });
-    if (found?.isDirectory() === true) return true;
-    if (found !== undefined) throw new Error("not a directory", { cause: error });
-    const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    if (isMissing && path.dirname(directory) !== directory) return false;
+    orUndefined(() => rmdirSync(fresh));
     throw error;
   }
 }

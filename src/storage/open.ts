@@ -9,6 +9,7 @@ import { kindHeldIn, placeOf, type StorePlace, wantsLog } from "./store-place.ts
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
 export type { Gear } from "./lasting-store.ts";
+export { networkNotice } from "./store-place.ts";
 
 export interface OpenStoreOptions
   extends Pick<OpenLastingOptions, "gear" | "log" | "onNotice" | "cas" | "node"> {

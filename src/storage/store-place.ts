@@ -1,7 +1,8 @@
 import { existsSync, statSync } from "node:fs";
 import path from "node:path";
+import { failure } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
-import { type DiskUrl, type LogUrl, parseStoreUrl } from "./store-url.ts";
+import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
 
 /** What kind of store a URL stands for. */
 export type StorePlace =
@@ -17,11 +18,20 @@ export async function placeOf(text: string): Promise<StorePlace> {
   const url = parseStoreUrl(text);
   if (url.kind === "memory") return url;
   if (url.kind !== "disk") return { kind: "log", url };
+  refuseMisreadPercent(text, url.directory);
   if (existsSync(convertingDirectoryOf(url.directory))) {
     await (await import("./disk/convert-to-log.ts")).finishConversion(url.directory);
   }
   const kind = kindHeldIn(url.directory) ?? ((await wantsLog(url)) ? "log" : "sqlite");
   return kind === "log" ? { kind, url } : { kind, directory: url.directory };
+}
+
+/** Build servers name directories like `feature%2Fx`; decoded, that is another one. */
+function refuseMisreadPercent(text: string, directory: string): void {
+  const [, written] = /^disk:\/\/\/*(.*%[^/]*)/is.exec(storeLabel(text)) ?? [];
+  if (written === undefined || existsSync(directory) || !existsSync(`/${written}`)) return;
+  const detail = `"${storeLabel(text)}" means ${directory}; for /${written}, write % as %25`;
+  throw failure("invalid_store", detail);
 }
 
 export function logDirectoryOf(directory: string): string {
@@ -47,4 +57,25 @@ export async function wantsLog({ directory, isShared }: DiskUrl): Promise<boolea
   if (isShared !== undefined) return isShared;
   const { suitsLog } = await import("./disk/file-systems.ts");
   return orUndefined(() => suitsLog(directory)) ?? false;
+}
+
+/**
+ * What to tell a command's user about a directory on a network file system, unless the URL shows
+ * that they know: once when it becomes a shared log, and always while it holds a database.
+ */
+export async function networkNotice(text: string) {
+  const url = parseStoreUrl(text);
+  if (url.kind !== "disk" || url.isShared !== undefined) return undefined;
+  const { directory } = url;
+  const { kindAt, whyNoDatabase } = await import("./disk/file-systems.ts");
+  const system = orUndefined(() => kindAt(directory));
+  if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
+  if ((await placeOf(text)).kind === "log") {
+    const made = "so it becomes a shared log, which works across machines but is slower";
+    const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;
+    return { message, isUnsafe: false };
+  }
+  const wayOut = "see lockd doctor, or add ?shared=0 to the URL if only this machine uses it";
+  const risk = "a key may be held twice";
+  return { message: `${whyNoDatabase(directory, system)}; ${risk}: ${wayOut}`, isUnsafe: true };
 }

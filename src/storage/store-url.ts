@@ -71,8 +71,11 @@ export function parseStoreUrl(text: string): StoreUrl {
   if (query !== undefined && known.length === 0) throw refuse(`${scheme}:// takes no options`);
   const options = new URLSearchParams(query);
   if (scheme === "azure") return azureUrl(rest, query ?? "", refuse);
+  const escapes = scheme === "disk" ? "; in a path, write ? as %3F and # as %23" : "";
+  if (scheme === "disk" && query === "?") throw refuse(`no option follows the ?${escapes}`);
   for (const name of options.keys()) {
-    if (!known.includes(name)) throw refuse(`it has no option "${name}", only ${known.join(", ")}`);
+    if (known.includes(name)) continue;
+    throw refuse(`it has no option "${name}", only ${known.join(", ")}${escapes}`);
   }
   if (scheme === "s3" || scheme === "aws") return s3Url(scheme, { rest, options }, refuse);
   if (scheme === "disk") {
@@ -155,7 +158,7 @@ function decoded(rest: string, refuse: Refuse): string {
   try {
     text = decodeURIComponent(rest);
   } catch {
-    throw refuse("the path has a broken percent escape");
+    throw refuse("the path has a broken percent escape; write % as %25");
   }
   if (/^(~|\$[A-Za-z_{])/.test(text)) {
     throw refuse(`no shell has expanded ${text.split("/")[0]}; write the whole path`);
@@ -169,7 +172,7 @@ function diskDirectory(rest: string, refuse: Refuse): string {
   const path = `/${text.replace(/^\/+/, "").replace(/\/+$/, "")}`;
   if (path === "/" || text.includes("\0")) throw refuse(`name a directory, ${examples}`);
   if (path.split("/").some((part) => part === "." || part === "..")) {
-    throw refuse("the path must not contain . or ..");
+    throw refuse('the path must not contain . or ..; write it whole, such as "disk://$PWD/store"');
   }
   return path;
 }

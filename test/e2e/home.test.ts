@@ -1,7 +1,9 @@
-/** Users without a usable home directory. */
-import { chmodSync, chownSync, mkdirSync } from "node:fs";
+/** Users without a usable home directory, and several users on one store. */
+
+import { chmodSync, chownSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
+import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
 
 const place = new Place();
@@ -25,4 +27,35 @@ test("a user without a passwd entry and without HOME needs only a store", async 
   expect([sent.code, sent.stderr]).toEqual([0, ""]);
   const without = await place.startAs([...as, ...user], enqueue, { env }).ended;
   expect([without.code, without.stderr]).toEqual([2, expect.stringContaining("set HOME")]);
+});
+
+test("root with a user's HOME leaves nothing of its own, and others are told whose it is", async ({
+  skip,
+}) => {
+  skip(process.getuid?.() !== 0 || process.platform !== "linux", "needs root on Linux");
+  const home = path.join(place.directory, "home");
+  mkdirSync(home);
+  chownSync(home, nobody, nobody);
+  chmodSync(place.directory, 0o755);
+  const env = { HOME: home, LOCKD_CONFIG_DIR: "", XDG_CACHE_HOME: "" };
+  expect((await place.run(["query", "/a=1"], { env })).code).toBe(0);
+  const other = ["setpriv", "--clear-groups", "--reuid", "54322", "--regid", "54322"];
+  const refused = await place.startAs(other, ["status", "k"], { env }).ended;
+  expect(refused.stderr).toMatch(/belongs to user id 54321 .* you are 54322/);
+  const add = ["context", "add", "x", "--store", "disk://~/x"];
+  expect((await place.run(add, { env })).code).toBe(0);
+  const names = readdirSync(home, { recursive: true, encoding: "utf8" });
+  expect(names).toContain(".lockd/store/index/1.db");
+  expect(names.filter((name) => statSync(path.join(home, name)).uid !== nobody)).toEqual([]);
+});
+
+test("the socket of a server is open to the group of its store", async () => {
+  const store = path.join(place.directory, "shared");
+  mkdirSync(store);
+  chmodSync(store, 0o2770);
+  const words = ["serve", "--store", `disk://${store}`, "--listen", "127.0.0.1:0"];
+  const server = place.start(words);
+  await until(() => (statSync(path.join(store, "lockd.sock")).mode & 0o777) === 0o660);
+  server.child.kill("SIGKILL");
+  await server.ended;
 });

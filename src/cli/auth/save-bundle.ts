@@ -19,7 +19,7 @@ const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
 /** Makes the directory if need be, and keeps other commands from changing its bundles. */
 export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
   const { makeDirectory } = await import("../../storage/make-directory.ts");
-  await writing(directory, () => makeDirectory(directory, 0o700));
+  await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
   return await withFileLock(path.join(directory, ".bundles.lock"), async () => {
     // Left by a killed command: keys that nothing uses, and that nobody would think of.
     const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));

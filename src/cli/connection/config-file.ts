@@ -1,23 +1,15 @@
 /** Finds and reads the optional configuration file. */
 
-import { readFileSync, statSync } from "node:fs";
-import { userInfo } from "node:os";
+import { existsSync, lstatSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { homeDirectory } from "../../security/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
 
-/**
- * `HOME`, or the user's passwd entry when that is unset, empty or relative, as in containers and
- * CI. Undefined for a user id without such an entry.
- */
-export function homeDirectory(env: NodeJS.ProcessEnv): string | undefined {
-  if (path.isAbsolute(env.HOME ?? "")) return env.HOME;
-  const homedir = orUndefined(() => userInfo().homedir) ?? "";
-  return path.isAbsolute(homedir) ? homedir : undefined;
-}
+export { homeDirectory };
 
 /** Directory of configuration, certificates and the default store; undefined without a home. */
 export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined {
@@ -45,16 +37,26 @@ function needed(directory: string | undefined): string {
   );
 }
 
-/** Expands a leading `~`. @throws UsageError when the user has no home directory */
+/** The home directory at the start of a path, as config files and systemd units leave it. */
+const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
+
+/**
+ * Expands a leading `~` or `$HOME`.
+ * @throws UsageError when the user has no home directory, and for `~user` or another variable
+ */
 export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
-  return /^~(?=\/|$)/.test(text) ? needed(homeDirectory(env)) + text.slice(1) : text;
+  if (homeWord.test(text)) return text.replace(homeWord, () => needed(homeDirectory(env)));
+  // Taken as it is, it would be another place in each working directory.
+  const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
+  if (word === undefined || existsSync(word)) return text;
+  throw new UsageError(`no shell has expanded ${word} in ${text}; write the whole path`);
 }
 
-/** Expands the `~` in `disk://~/store`, which shells leave alone. */
+/** Expands the `~` in `disk://~/store`, which shells leave alone, and `$HOME` there. */
 export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
-  const [, scheme, rest] = /^\s*(disk:\/\/)(~(?:\/.*)?)$/is.exec(url) ?? [];
-  if (scheme === undefined || rest === undefined) return url;
-  return scheme + pathToFileURL(needed(homeDirectory(env))).pathname + rest.slice(1);
+  const [, scheme = "", rest = ""] = /^\s*(disk:\/\/)(.*)$/is.exec(url) ?? [];
+  if (!homeWord.test(rest)) return url;
+  return scheme + rest.replace(homeWord, () => pathToFileURL(needed(homeDirectory(env))).pathname);
 }
 
 export interface LoadedConfig {
@@ -83,7 +85,9 @@ export async function loadConfig(
 }
 
 function readText(file: string, mustExist: boolean): string | undefined {
-  if (!mustExist && orUndefined(() => statSync(file).isFile()) !== true) return undefined;
+  // A link that leads nowhere counts: its target may be on a disk that is not mounted.
+  const found = orUndefined(() => statSync(file)) ?? orUndefined(() => lstatSync(file));
+  if (!mustExist && !found?.isFile() && !found?.isSymbolicLink()) return undefined;
   let bytes: Uint8Array;
   try {
     bytes = readFileSync(file);

@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
+import { isClosed } from "../../security/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
 import { nearest } from "../suggestion.ts";
@@ -57,7 +58,10 @@ export function readContexts(env: NodeJS.ProcessEnv): ContextFile {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return none;
-    throw new UsageError(`the contexts in ${file} cannot be read: ${message}`, error);
+    // Another user's home, as after `su -m`; a store or server that is named needs nothing of it.
+    if (isClosed(path.dirname(path.dirname(file)))) return none;
+    const wayOut = code === "EACCES" ? "; if they are another user's, set HOME to your own" : "";
+    throw new UsageError(`the contexts in ${file} cannot be read: ${message}${wayOut}`, error);
   }
   const text = fileText(bytes, file);
   try {
@@ -105,7 +109,7 @@ export async function changeContexts(
   const { replaceFile } = await import("../output/replace-file.ts");
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   try {
-    makeDirectory(path.dirname(file), 0o700);
+    makeDirectory(path.dirname(file), 0o700, "owner");
     return await withFileLock(`${file}.lock`, async () => {
       const before = readContexts(env);
       const next = change(before);

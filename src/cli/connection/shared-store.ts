@@ -1,12 +1,11 @@
 /** What a command needs for a store that is a shared log: the way to it, and to its owner. */
 import type { LocalLockdOptions } from "../../local/local-options.ts";
-import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
 import type { Variables } from "./hand-off.ts";
 import { routeTo } from "./server-route.ts";
+import { noteOnce } from "./store-notes.ts";
 
 interface SharedStore {
   readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess" | "onNotice">;
@@ -25,7 +24,6 @@ export function sharedStore(
   const { mode, client } = given;
   // A server bundle was named for the store's key, and is not presented to anybody.
   const asClient = { ...input, flags: { ...input.flags, bundle: client } };
-  const noted = new Set<string>();
   const options: SharedStore["options"] = {
     log: { settings: commandBlobSettings(config, input.env) },
     // A command under a lease goes first: that runs out meanwhile.
@@ -35,10 +33,7 @@ export function sharedStore(
       const { credentials, bundleAdvice } = await routeTo(asClient, config, server);
       return { credentials, bundleAdvice };
     },
-    onNotice(text) {
-      if (!noted.has(text)) note(`note: ${plainText(text)}`);
-      noted.add(text);
-    },
+    onNotice: noteOnce,
   };
   return { options, variables: client === undefined ? {} : { LOCKD_CLIENT_BUNDLE: client } };
 }

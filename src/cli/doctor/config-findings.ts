@@ -143,5 +143,5 @@ export function namesIn(directory: string): readonly string[] | undefined {
 }
 
 export function modeText({ mode }: Stats): string {
-  return `mode ${(mode & 0o777).toString(8).padStart(4, "0")}`;
+  return `mode ${(mode & 0o7777).toString(8).padStart(4, "0")}`;
 }

@@ -20,6 +20,7 @@ import {
   selectMode,
 } from "../connection/connect.ts";
 import { inlineKeys } from "../connection/inline-keys.ts";
+import { doubtAboutHome } from "../connection/store-notes.ts";
 import { shellWord } from "../output/eval-output.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
 import { haPlan } from "../serve/ha-plan.ts";
@@ -94,6 +95,7 @@ async function placeFindings(input: ConnectInput, version: string): Promise<Find
       findings.push(...(await encryptionFindings(served, encryptionPlan(settings, env), shared)));
     }
     if (mode.kind === "server") return [...findings, ...(await serversFindings(input, version))];
+    findings.push(...homeFindings(mode.storeUrl, env));
     const { encryption, ignored: bundle } = await inlineKeys(input, config);
     // A wrong URL is reported by `storeFindings`.
     const log = await logOptionsOf(mode.storeUrl, config, env).catch((error: unknown) => {
@@ -110,6 +112,12 @@ async function placeFindings(input: ConnectInput, version: string): Promise<Find
   } catch (error) {
     return [...findings, failed("server", reasonOf(error), "see lockd config show")];
   }
+}
+
+function homeFindings(storeUrl: string, env: NodeJS.ProcessEnv): Finding[] {
+  const doubt = doubtAboutHome(env);
+  if (doubt === undefined || !storeUrl.endsWith("/.lockd/store")) return [];
+  return [warned("home", doubt, "export LOCKD_STORE=disk:///path, for all who share keys")];
 }
 
 /** @param bundle a client's; a server bundle that was named is for the store's key alone */
@@ -147,6 +155,10 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
 async function ownerFindings(storeUrl: string, version: string): Promise<Finding[]> {
   const found = await storeSocket(storeUrl);
   if (found === undefined) return [];
+  if (found.isTooLong) {
+    const text = `${found.socketPath} is too long for a socket, so commands find no server there`;
+    return [warned("socket", text, "name the store by a shorter path, such as a symbolic link")];
+  }
   const { socketPath, listens } = found;
   if (!listens) {
     const text = `nobody listens on ${socketPath}; harmless, the next server replaces it`;

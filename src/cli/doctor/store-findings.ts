@@ -1,6 +1,6 @@
 /** Checks the store directory: file system, permissions, integrity and speed. */
 
-import { accessSync, constants, type Stats } from "node:fs";
+import { accessSync, constants } from "node:fs";
 import path from "node:path";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
@@ -9,11 +9,12 @@ import { shellWord } from "../output/eval-output.ts";
 import { withoutSecrets } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import type { StorePlace } from "../store/store-place.ts";
-import { existingAbove, verifiedStore } from "../store/verified-store.ts";
+import { verifiedStore } from "../store/verified-store.ts";
 import { reasonOf } from "../usage-error.ts";
-import { modeText, namesIn, statOf } from "./config-findings.ts";
+import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
+import { deniedFinding, permissionFindings } from "./permission-findings.ts";
 
 /** Free space that triggers a warning, and that below which writes are about to fail. */
 export const freeBytesWarn = 1024 ** 3;
@@ -58,14 +59,17 @@ export async function storeFindings(
   }
   const { fileSystemOf } = await import("../../storage/disk/file-systems.ts");
   const system = await fileSystemOf(directory);
+  const ofDisk = [fileSystemFinding(directory, system), spaceFinding(directory, system)];
+  const denied = await deniedFinding(directory);
+  // Every other check would only repeat it.
+  if (denied !== undefined) return [...ofDisk, denied];
   const keys = await encryptionFindings(storeUrl, encryption);
   // Without its keys, every check of what is stored would only repeat that.
   const opens = !keys.some(isLockedOut);
   const place = { store: storeUrl, encryption };
   return [
-    fileSystemFinding(directory, system),
-    spaceFinding(directory, system),
-    ...permissionFindings(directory, found),
+    ...ofDisk,
+    ...(await permissionFindings(directory, found)),
     ...keys,
     ...(opens ? checkFindings(storeUrl, (await verifiedStore(place)).checks) : []),
     ...(opens ? await payloadFindings(place) : []),
@@ -83,11 +87,16 @@ export async function logDirectoryFindings(directory: string): Promise<Finding[]
       ? fine("file system", `${system.name}, shared`)
       : fileSystemFinding(directory, system),
     spaceFinding(directory, system),
+    ...[await deniedFinding(directory)].filter((finding) => finding !== undefined),
     ...leftoverProbes(directory),
   ];
 }
 
 export async function notThereYet(directory: string): Promise<Finding> {
+  const { existingAbove, mistakeInName } = await import("../../storage/disk/store-directory.ts");
+  const mistake = mistakeInName(directory);
+  if (mistake !== undefined)
+    return failed("store", `${directory}: ${mistake}`, "write the real path");
   const parent = existingAbove(directory);
   try {
     accessSync(parent, constants.W_OK | constants.X_OK);
@@ -131,33 +140,6 @@ export function spaceFinding(directory: string, system: FileSystem): Finding {
     return warned("disk space", `only ${freeFiles} files can still be made`, fix);
   }
   return fine("disk space", free);
-}
-
-function permissionFindings(directory: string, found: Stats): Finding[] {
-  const findings: Finding[] = [];
-  const uid = process.getuid?.();
-  if (uid !== undefined && found.uid !== uid) {
-    const text = `${directory} belongs to user id ${found.uid}, and you are ${uid}`;
-    findings.push(
-      warned("permissions", text, `run lockd as the owner: sudo -u '#${found.uid}' lockd …`),
-    );
-  }
-  if ((found.mode & 0o022) !== 0) {
-    const text = `others may change ${directory} (${modeText(found)})`;
-    findings.push(failed("permissions", text, `chmod go-w ${shellWord(directory)}`));
-  }
-  for (const [name, what] of [
-    ["lockd.db", "everything stored"],
-    ["lockd.sock", "the server, without any authentication"],
-  ] as const) {
-    const file = path.join(directory, name);
-    const own = statOf(file);
-    // File modes do not matter in a directory that others cannot enter.
-    if (own === undefined || (own.mode & 0o077) === 0 || (found.mode & 0o077) === 0) continue;
-    const text = `${file} gives others ${what} (${modeText(own)})`;
-    findings.push(failed("permissions", text, `chmod 600 ${shellWord(file)}`));
-  }
-  return findings.length > 0 ? findings : [fine("permissions", `${directory}, ${modeText(found)}`)];
 }
 
 /** The checks of `verify store`, as one line when all pass. */

@@ -1,6 +1,8 @@
 /** The socket of the server that owns a store directory. */
+
 import net from "node:net";
 import path from "node:path";
+import { socketName, socketPathBytesMax } from "../../local/owner-socket.ts";
 import { statOf } from "./config-findings.ts";
 
 const connectMsMax = 2_000;
@@ -10,9 +12,11 @@ export async function storeSocket(storeUrl: string) {
   const { parseStoreUrl } = await import("../../storage/store-url.ts");
   const parsed = parseStoreUrl(storeUrl);
   if (parsed.kind !== "disk") return undefined;
-  const socketPath = path.join(parsed.directory, "lockd.sock");
+  const socketPath = path.join(parsed.directory, socketName);
+  const isTooLong = Buffer.byteLength(socketPath) >= socketPathBytesMax;
+  if (isTooLong) return { socketPath, isTooLong, listens: false };
   if (statOf(socketPath)?.isSocket() !== true) return undefined;
-  return { socketPath, listens: await listens(socketPath) };
+  return { socketPath, isTooLong, listens: await listens(socketPath) };
 }
 
 function listens(socketPath: string): Promise<boolean> {

@@ -1,8 +1,11 @@
 /** Atomic replacement of the files that commands write. */
+
 import { randomUUID } from "node:crypto";
 import { open, realpath, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { knownConfigDirectory } from "../connection/config-file.ts";
 
 export type Content = Uint8Array | string | AsyncIterable<Uint8Array | string>;
 
@@ -60,7 +63,8 @@ export async function openReplacement(file: string, given?: number) {
     async commit(): Promise<void> {
       await writing(file, async () => {
         // After `sudo lockd …` the owner must still be able to read the file. Only root may.
-        if (isFile && found !== undefined) await handle.chown(found.uid, found.gid).catch(() => {});
+        const owner = found ?? (await settingsOwner(file));
+        if (isFile && owner) await handle.chown(owner.uid, owner.gid).catch(() => {});
         if (isFile) await handle.chmod(mode);
         await handle.close();
         if (isFile) await rename(temporary, place);
@@ -78,6 +82,14 @@ export async function openReplacement(file: string, given?: number) {
       if (isFile) await rm(temporary, { force: true });
     },
   };
+}
+
+/** What root adds to a user's config directory is that user's: their commands will read it. */
+async function settingsOwner(file: string) {
+  if (process.geteuid?.() !== 0) return undefined;
+  const directory = orUndefined(() => knownConfigDirectory(process.env));
+  if (directory !== path.resolve(file, "..")) return undefined;
+  return await stat(directory).catch(() => undefined);
 }
 
 /** The error for a failed write; it names the requested file, not the temporary one. */

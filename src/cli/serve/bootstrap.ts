@@ -152,7 +152,7 @@ async function makersOf(files: BootstrapFiles, { given, nowMs }: BootstrapInput)
     tcClient: (file: string) => writeClient(file, ca(), terms("lockd-tc-client", 1)),
     denylist: (file: string) => replaceFile(file, "", { durable: true }),
     async config(file: string) {
-      await writing(file, () => makeDirectory(path.dirname(file), 0o700));
+      await writing(file, () => makeDirectory(path.dirname(file), 0o700, "owner"));
       await replaceFile(file, configText(settings), { durable: true });
     },
   };

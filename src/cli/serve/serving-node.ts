@@ -1,10 +1,12 @@
 /** One server without its process: observers, listeners, and its turns at the store. */
+
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
+import { socketName, socketPathBytesMax } from "../../local/owner-socket.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
@@ -24,12 +26,6 @@ import {
 } from "./served-engine.ts";
 import type { ServedIsland } from "./served-island.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
-
-/** Name of the socket inside the store directory which inline commands look for. */
-const ownerSocketName = "lockd.sock";
-
-/** Longest unix socket path, including the terminating zero: 104 on macOS, 108 on Linux. */
-const socketPathBytesMax = 104;
 
 /** How long a handover waits for the other islands to hear that this server leaves. */
 const leaveBeforeHandOverMs = 250;
@@ -104,7 +100,7 @@ class Node {
       openEngine: (store) => openServedEngine({ ...parts, island }, store),
       onChange: (isActive) => {
         measures?.count("lockd.ha.changes", 1, { lockd_ha_state: isActive ? "active" : "passive" });
-        if (isActive) this.#listenInside(place);
+        if (isActive) void this.#listenInside(place);
       },
     });
     this.#ownership = ownership;
@@ -162,7 +158,7 @@ class Node {
       certificates: certificates && (() => certificates.summary()),
       encryption: () => ownership.served?.keys,
     });
-    const inside = ownership.served === undefined ? [] : ownerSocket(place, telemetry);
+    const inside = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
     const { startServer } = await import("../../server/server.ts");
     const { noCluster } = await import("../../engine/island/no-island.ts");
     return await startServer({
@@ -186,11 +182,11 @@ class Node {
   }
 
   /** After a takeover: the socket in the store directory is the owner's alone. */
-  #listenInside(place: StorePlace): void {
+  async #listenInside(place: StorePlace): Promise<void> {
     const { telemetry } = this.#parts.observers;
     const server = this.#server;
     if (server === undefined) return;
-    for (const address of ownerSocket(place, telemetry)) {
+    for (const address of await ownerSocket(place, telemetry)) {
       server.listenOn(address).catch((error: unknown) => {
         telemetry.warn("server.lifecycle.core", "owner_socket.failed", { error: reasonOf(error) });
       });
@@ -206,10 +202,12 @@ function haOn(place: StorePlace, { ha }: ServePlan, telemetry: Telemetry): Serve
   return { ...ha, mode: "failover" };
 }
 
-function ownerSocket(place: StorePlace, telemetry: Telemetry): ListenPlan[] {
+async function ownerSocket(place: StorePlace, telemetry: Telemetry): Promise<ListenPlan[]> {
   if (place.kind !== "sqlite") return [];
-  const path = `${place.directory}/${ownerSocketName}`;
-  if (Buffer.byteLength(path) < socketPathBytesMax) return [{ proto: "unix", path }];
+  const { accessIn } = await import("../../storage/inherited-access.ts");
+  const path = `${place.directory}/${socketName}`;
+  const access = accessIn(place.directory);
+  if (Buffer.byteLength(path) < socketPathBytesMax) return [{ proto: "unix", path, ...access }];
   telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
   return [];
 }

@@ -1,7 +1,5 @@
 /** `verify store`: the storage checks, plus a check of transaction records that needs an engine. */
 
-import { existsSync } from "node:fs";
-import path from "node:path";
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
@@ -106,13 +104,6 @@ function headLines(report: StoreReport): string[] {
   return Object.entries(facts).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
 }
 
-/** The directory itself, or its nearest existing ancestor. */
-export function existingAbove(directory: string): string {
-  let found = directory;
-  while (!existsSync(found) && found !== path.dirname(found)) found = path.dirname(found);
-  return found;
-}
-
 /**
  * Why the store's leases cannot exclude other machines; undefined when they can. `look` replaces
  * the file system check in tests, and is called with an existing directory.
@@ -125,6 +116,7 @@ export async function whyUnreliable(
   const parsed = await placeOf(storeUrl);
   if (parsed.kind !== "sqlite") return undefined;
   const { fileSystemOf, whyNoDatabase } = await import("../../storage/disk/file-systems.ts");
+  const { existingAbove } = await import("../../storage/disk/store-directory.ts");
   const system = await (look ?? fileSystemOf)(existingAbove(parsed.directory));
   return whyNoDatabase(parsed.directory, system);
 }

@@ -53,7 +53,7 @@ export default class ConfigGen extends BaseCommand {
       return;
     }
     const { makeDirectory } = await import("../../storage/make-directory.ts");
-    await writing(file, () => makeDirectory(path.dirname(file), 0o755));
+    await writing(file, () => makeDirectory(path.dirname(file), 0o755, "owner"));
     await replaceFile(file, configText(here));
     await writeResult(flags, { wrote: file }, `wrote default config to ${file}\n`);
   }

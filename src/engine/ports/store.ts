@@ -325,6 +325,8 @@ export type StoreFailureKind =
   | "unavailable"
   /** The device failed (EIO, failed fsync): this store instance refuses all further writes. */
   | "failed"
+  /** The store's files were deleted, moved or replaced after this instance opened them. */
+  | "replaced"
   /** Stored bytes are damaged or of an unknown version; the message names the object. */
   | "corrupt"
   /** The store was encrypted, or got other keys, after this instance opened it: open it again. */

@@ -5,24 +5,17 @@
  * A file's time is its ctime, which `link` sets. Its mtime would date a blob from before its writer
  * stalled, and clean-up would take it for older than it is.
  */
+
 import { randomUUID } from "node:crypto";
 import type { Stats } from "node:fs";
-import {
-  type FileHandle,
-  link,
-  mkdir,
-  open,
-  readdir,
-  rm,
-  rmdir,
-  stat,
-  writeFile,
-} from "node:fs/promises";
+import { type FileHandle, link, mkdir, open, readdir, rm, rmdir, stat } from "node:fs/promises";
 import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { syncDirectory } from "../disk/content-files.ts";
 import { lacksLinks } from "../disk/file-systems.ts";
 import { codeOf, storeFailureOf } from "../disk/sqlite-failure.ts";
+import { writeNewFile } from "../inherited-access.ts";
+import { makeStorePart } from "../make-directory.ts";
 import type {
   Blob,
   BlobBody,
@@ -145,7 +138,7 @@ export class FileBlobs implements Blobs {
     await this.#makeDirectory(this.#temporaries);
     try {
       const source = body instanceof Uint8Array ? body : body.open();
-      await writeFile(temporary, source, { flag: "wx", mode: 0o600, flush: true, signal });
+      await writeNewFile(temporary, source, signal);
       await this.#link(temporary, target);
     } catch (error) {
       // NFS repeats a request whose answer was lost, and then finds the name taken by the first.
@@ -189,7 +182,10 @@ export class FileBlobs implements Blobs {
   async #makeDirectory(directory: string): Promise<void> {
     if (directory === this.#options.root || this.#synced.has(directory)) return;
     await this.#makeDirectory(path.dirname(directory));
-    await mkdir(directory, { mode: 0o700 }).catch(unless("EEXIST"));
+    // Not synchronous unless it must be: a mount may hang. Nor may it make a lost root again.
+    const { uid, mode } = await stat(path.dirname(directory));
+    if (uid !== process.geteuid?.() || (mode & 0o020) !== 0) makeStorePart(directory);
+    else await mkdir(directory, { mode: 0o700 }).catch(unless("EEXIST"));
     await syncDirectory(path.dirname(directory));
     if (this.#synced.size === syncedDirectoriesMax) this.#synced.clear();
     this.#synced.add(directory);

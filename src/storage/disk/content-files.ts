@@ -2,11 +2,13 @@
  * Large bodies of a disk store, a file each: written under a temporary name, synced, renamed, and
  * the directory synced, before anything may point at them.
  */
-import { chmod, mkdir, open, rm, stat } from "node:fs/promises";
+
+import { chmod, open, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { byBytes } from "../../bytes/byte-order.ts";
 import type { ObjectStream, PageOptions, StreamPage } from "../../engine/ports/store.ts";
+import { makeStorePart } from "../make-directory.ts";
 import {
   entriesOf,
   type KeptBodies,
@@ -21,9 +23,6 @@ import { removeAbandoned, writeWhole } from "./whole-file.ts";
 const componentMax = 200;
 
 const shards = 256;
-
-/** Private: file names reveal key names, and write access would allow swapping files. */
-const directoryMode = 0o700;
 
 export class ContentFiles {
   readonly #root: string;
@@ -43,7 +42,7 @@ export class ContentFiles {
     signal?: AbortSignal,
   ): Promise<{ readonly size: number }> {
     const target = this.#pathOf(name);
-    await this.#call(() => mkdir(this.#temporary, { recursive: true, mode: directoryMode }));
+    await this.#call(async () => makeStorePart(this.#temporary));
     await this.#ensureDirectory(path.dirname(target));
     const size = await writeWhole({ target, temporaries: this.#temporary }, source, signal);
     await this.#call(() => syncDirectory(path.dirname(target)));
@@ -97,16 +96,13 @@ export class ContentFiles {
   /** Removes leftovers of crashed uploads, and makes a world-writable root private. */
   async clean(nowMs: number): Promise<void> {
     const root = await stat(this.#root).catch(() => undefined);
-    if (((root?.mode ?? 0) & 0o002) !== 0) {
-      await chmod(this.#root, directoryMode).catch(() => undefined);
-    }
+    // File names reveal key names, and write access would allow swapping files.
+    if (((root?.mode ?? 0) & 0o002) !== 0) await chmod(this.#root, 0o700).catch(() => undefined);
     await removeAbandoned(this.#temporary, nowMs);
   }
 
   async #ensureDirectory(directory: string): Promise<void> {
-    const created = await this.#call(() =>
-      mkdir(directory, { recursive: true, mode: directoryMode }),
-    );
+    const created = await this.#call(async () => makeStorePart(directory));
     if (created === undefined) return;
     // A new directory entry is durable only when its parent is synced, up to what existed before.
     for (let at = directory; at !== path.dirname(created); at = path.dirname(at)) {

@@ -5,17 +5,19 @@
  * log. Before it the database is the store, and the copy is rubbish. After it nobody can use the
  * database, and whoever comes next moves the log into place.
  */
+
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import { rename, rm, rmdir, writeFile } from "node:fs/promises";
+import { rename, rm, rmdir } from "node:fs/promises";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { BulkWriter } from "../../engine/ports/bulk-writer.ts";
 import { listLimitMax, type Store, StoreFailure } from "../../engine/ports/store.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
+import { writeNewFile } from "../inherited-access.ts";
 import type { OpenLastingOptions } from "../lasting-store.ts";
 import { openLogStore, unopened } from "../log/open-log.ts";
-import { makeDirectory } from "../make-directory.ts";
+import { makeStorePart } from "../make-directory.ts";
 import { convertingDirectoryOf, logDirectoryOf } from "../store-place.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { entriesOf } from "./kept-bodies.ts";
@@ -67,7 +69,7 @@ async function writeLog(
 ) {
   const root = path.join(convertingDirectoryOf(directory), name);
   async function makeRoot(): Promise<void> {
-    makeDirectory(root, 0o700);
+    makeStorePart(root);
     await syncDirectory(path.dirname(root));
     await syncDirectory(directory);
   }
@@ -136,7 +138,7 @@ export async function finishConversion(directory: string): Promise<void> {
     await syncDirectory(directory);
     // A new file, since a process on another machine may not notice a change within the old one.
     const fresh = path.join(converting, randomUUID());
-    await writeFile(fresh, retiredDatabase(), { mode: 0o600, flush: true });
+    await writeNewFile(fresh, retiredDatabase());
     await rename(fresh, file);
     for (const place of [...leftovers.map((name) => path.join(directory, name)), converting]) {
       await rm(place, { recursive: true, force: true });

@@ -2,6 +2,7 @@
  * What a directory's file system means for locks and durability: by its `statfs` type on Linux, and
  * where that is FUSE, by the name of the program behind it.
  */
+
 import {
   existsSync,
   linkSync,
@@ -16,6 +17,7 @@ import path from "node:path";
 import { promisify } from "node:util";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { codeOf } from "./sqlite-failure.ts";
+import { existingAbove } from "./store-directory.ts";
 
 export type FileSystemTrait =
   /** Others may write it from another machine: locks and shared memory cannot carry SQLite. */
@@ -124,6 +126,12 @@ export function fuseMounted(mounts: string, device: number): Kind {
   return { name: program === "" ? "FUSE" : `${program} (FUSE)`, trait, fault };
 }
 
+/** The directory need not exist yet. @throws file system errors */
+export function kindAt(directory: string): Kind {
+  const found = existingAbove(directory);
+  return kindOf(found, statfsSync(found).type);
+}
+
 const noLinks = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EINVAL", "EMLINK"]);
 
 /** True for the error of `link` on a file system without hard links. */
@@ -136,9 +144,8 @@ export function lacksLinks(error: unknown): boolean {
  * that a shared log needs.
  */
 export function suitsLog(directory: string): boolean {
-  if (!existsSync(directory)) return suitsLog(path.dirname(directory));
-  if (kindOf(directory, statfsSync(directory).type).trait !== "network") return false;
-  const probe = path.join(directory, `.lockd-link-${crypto.randomUUID()}`);
+  if (kindAt(directory).trait !== "network") return false;
+  const probe = path.join(existingAbove(directory), `.lockd-link-${crypto.randomUUID()}`);
   try {
     writeFileSync(probe, "");
     linkSync(probe, `${probe}-2`);

@@ -2,19 +2,12 @@
  * Keeps bodies that are deleted while a snapshot is open. Each snapshot has a directory, and any
  * process that deletes a body first links it there.
  */
+
 import { hash, randomUUID } from "node:crypto";
-import {
-  copyFile,
-  type FileHandle,
-  link,
-  mkdir,
-  open,
-  readdir,
-  rename,
-  rm,
-} from "node:fs/promises";
+import { copyFile, type FileHandle, link, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import { makeStorePart } from "../make-directory.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
 /** Suffix of the directory of a closed snapshot. */
@@ -28,7 +21,7 @@ export interface KeptBodies {
 /** Keeps bodies deleted from now on in a directory below `root`, until the result is closed. */
 export async function keepDeleted(root: string): Promise<KeptBodies> {
   const directory = path.join(root, `${process.pid}-${randomUUID()}`);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  makeStorePart(directory);
   return {
     read: (name) => openBody(path.join(directory, hash("sha256", name))),
     // Rename first: a concurrent link into the directory would make its removal fail.

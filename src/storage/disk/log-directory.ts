@@ -4,13 +4,16 @@
  * create that name, so it decides between the founder of a log and that of a database. It also
  * stops a lockd that knows no logs.
  */
-import { existsSync, statSync, writeFileSync } from "node:fs";
+
+import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import { FileBlobs } from "../blobs/file-blobs.ts";
-import { makeDirectory } from "../make-directory.ts";
+import { writeNewFile } from "../inherited-access.ts";
+import { makeDirectory, makeStorePart } from "../make-directory.ts";
 import { logDirectoryOf } from "../store-place.ts";
 import { syncDirectory } from "./content-files.ts";
+import { makeStoreDirectory } from "./store-directory.ts";
 
 const notice =
   "This store is a shared log, kept in ../shared-log.\n" +
@@ -29,17 +32,18 @@ async function makeLogDirectory(directory: string): Promise<void> {
   const root = logDirectoryOf(directory);
   if (existsSync(root)) return;
   const blocker = path.join(directory, "lockd.db");
-  makeDirectory(directory, 0o755);
+  makeStoreDirectory(directory);
   try {
-    makeDirectory(blocker, 0o755);
+    makeDirectory(blocker, 0o755, "access");
   } catch (error) {
     if (statSync(blocker, { throwIfNoEntry: false })?.isFile() !== true) throw error;
     const detail = "another process has just made it a SQLite store; try again";
     throw new StoreFailure("failed", `disk://${directory}: ${detail}`);
   }
-  writeFileSync(path.join(blocker, "README"), notice);
+  // Only a notice, which another founder may have written.
+  await writeNewFile(path.join(blocker, "README"), notice).catch(() => {});
   await syncDirectory(directory);
-  makeDirectory(root, 0o700);
+  makeStorePart(root);
   await syncDirectory(directory);
   // It may be one that can be entered but not read.
   await syncDirectory(path.dirname(directory)).catch(() => {});

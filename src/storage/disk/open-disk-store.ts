@@ -1,9 +1,9 @@
-import { existsSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
+import { writeNewFile } from "../inherited-access.ts";
 import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
-import { makeDirectory } from "../make-directory.ts";
 import { ContentFiles, syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
 import { segmentsIn } from "./journal/segment-format.ts";
@@ -18,6 +18,7 @@ import {
 import { SharedRows, SharedStore } from "./shared-store.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
+import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
 
 type OpenDiskOptions = OpenLastingOptions & { readonly directory: string };
 
@@ -37,7 +38,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<LastingSt
       return await sharedStore(directory, new SharedRows(file, undefined));
     }
     // Others may be creating, closing or recovering it at this very moment.
-    const rows = await whenFree(() => SqliteRows.open({ path: file, keyNote }));
+    const rows = await openRows({ path: file, keyNote });
     try {
       await markDatabaseMade(directory);
       const copied = await whenFree(() => noteWhereabouts(rows));
@@ -54,9 +55,22 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<LastingSt
   }
 }
 
+/** How long the side files that another user's SQLite has just made may stay closed to us. */
+const closedMsMax = 1_000;
+
+/** SQLite makes `-wal` and `-shm` first, and then gives them the database's mode and owner. */
+function openRows(options: Parameters<typeof SqliteRows.open>[0]): Promise<SqliteRows> {
+  return whenFree(
+    () => SqliteRows.open(options),
+    ({ kind, cause }, elapsedMs) =>
+      kind === "read_only" && codeOf(cause).startsWith("SQLITE_") && elapsedMs < closedMsMax,
+  );
+}
+
 function unusable(directory: string, error: unknown): unknown {
   if (!(error instanceof StoreFailure)) return error;
-  const detail = `${directory} cannot be used: ${error.message}`;
+  const reason = (error.kind === "read_only" && whyDenied(directory)) || error.message;
+  const detail = `${directory} cannot be used: ${reason}`;
   return failure("store_unusable", detail, { cause: error });
 }
 
@@ -66,7 +80,7 @@ export async function readKeyNote(directory: string): Promise<string | undefined
   try {
     if (!sizeOf(file)) return undefined;
     const alone = !hasRoom(file, smallRoom);
-    const rows = await whenFree(() => SqliteRows.open({ path: file, alone }));
+    const rows = await openRows({ path: file, alone });
     try {
       return await whenFree(() => rows.keyNote());
     } finally {
@@ -74,14 +88,6 @@ export async function readKeyNote(directory: string): Promise<string | undefined
     }
   } catch (error) {
     throw unusable(directory, error);
-  }
-}
-
-function makeStoreDirectory(directory: string): void {
-  try {
-    makeDirectory(directory, 0o755);
-  } catch (error) {
-    throw storeFailureOf(error, directory);
   }
 }
 
@@ -145,7 +151,7 @@ export async function whileOwning(
   let lock: OwnerLock | undefined;
   try {
     refuseLostDatabase(directory);
-    rows = await whenFree(() => SqliteRows.open({ path: path.join(directory, "lockd.db") }));
+    rows = await openRows({ path: path.join(directory, "lockd.db") });
     await markDatabaseMade(directory);
     lock = OwnerLock.tryTake(directory);
     if (lock === undefined) throw ownedElsewhere(directory, readClaim(rows));
@@ -225,7 +231,7 @@ async function markDatabaseMade(directory: string): Promise<void> {
   const file = path.join(directory, markName);
   if (sizeOf(file) !== undefined) return;
   try {
-    writeFileSync(file, markText, { flag: "wx", mode: 0o600, flush: true });
+    await writeNewFile(file, markText);
     await syncDirectory(directory);
   } catch (error) {
     // Another process was faster, or the disk is full and the next opener writes it.

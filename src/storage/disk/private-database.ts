@@ -4,6 +4,7 @@
  * other threads. The next process to open the database would then consider it unused and delete its
  * log, with every write acknowledged since.
  */
+
 import { randomUUID } from "node:crypto";
 import {
   accessSync,
@@ -16,21 +17,21 @@ import {
   statSync,
 } from "node:fs";
 import Database from "better-sqlite3";
+import { inherit } from "../inherited-access.ts";
 import { lacksLinks } from "./file-systems.ts";
 import { codeOf } from "./sqlite-failure.ts";
 
 /**
- * Opens a database for reading and writing. A new file is readable only by its owner, and SQLite's
- * side files inherit that mode. @throws file system and SQLite errors
+ * Opens a database for reading and writing. A new file is private unless its directory says
+ * otherwise, and SQLite's side files get its owner and mode. @throws file system and SQLite errors
  */
 export function openPrivate(
   file: string,
   options: { readonly timeout: number },
 ): Database.Database {
-  const isNew = !isThere(file);
-  if (isNew) makeEmpty(file);
+  const isLeftToSqlite = !isThere(file) && !makeEmpty(file);
   const db = new Database(file, options);
-  if (isNew) chmodSync(file, 0o600);
+  if (isLeftToSqlite) chmodSync(file, 0o600);
   return db;
 }
 
@@ -54,6 +55,19 @@ export function openPrivateLock(
   return db;
 }
 
+/**
+ * SQLite silently opens side files for reading if another user has made them a moment ago, and
+ * would report that only at the first write. @throws SQLITE_READONLY
+ */
+export function refuseReadOnly(db: Database.Database): void {
+  if ((statSync(db.name).mode & 0o066) === 0) return;
+  try {
+    db.exec("BEGIN IMMEDIATE; ROLLBACK");
+  } catch (error) {
+    if (codeOf(error).startsWith("SQLITE_READONLY")) throw error;
+  }
+}
+
 /** @throws if the file is not writable, which SQLite would report only at the first write */
 function isThere(file: string): boolean {
   try {
@@ -65,16 +79,22 @@ function isThere(file: string): boolean {
   }
 }
 
-/** Creates and closes a temporary file, then links it into place unless `file` exists by now. */
-function makeEmpty(file: string): void {
+/**
+ * Creates and closes a temporary file, then links it into place unless `file` exists by now.
+ * @returns false where there are no hard links
+ */
+function makeEmpty(file: string): boolean {
   const fresh = `${file}.new-${randomUUID()}`;
-  closeSync(openSync(fresh, "wx", 0o600));
+  const fd = openSync(fresh, "wx", 0o600);
+  inherit(fd, file);
+  closeSync(fd);
   try {
     linkSync(fresh, file);
   } catch (error) {
-    // Without hard links, SQLite creates the file itself.
-    if (codeOf(error) !== "EEXIST" && !lacksLinks(error)) throw error;
+    if (lacksLinks(error)) return false;
+    if (codeOf(error) !== "EEXIST") throw error;
   } finally {
     rmSync(fresh, { force: true });
   }
+  return true;
 }

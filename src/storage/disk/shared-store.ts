@@ -96,6 +96,11 @@ export class SharedStore extends DiskStore {
     yield* source;
   }
 
+  override async deleteStream(name: string): Promise<void> {
+    this.#parts.rows.refuseIfReplaced();
+    await super.deleteStream(name);
+  }
+
   get keyNote(): string | undefined {
     return this.#keyNote;
   }
@@ -231,18 +236,23 @@ export class SharedRows {
   /** For writing. @throws StoreFailure "full" while there is no room */
   open(): SqliteRows {
     this.#rows ??= SqliteRows.open({ path: this.path });
+    this.#rows.refuseIfReplaced();
     return this.#rows;
   }
 
   /** @throws StoreFailure */
   read<T>(look: (rows: SqliteRows) => T): T {
-    if (this.#rows !== undefined) return look(this.#rows);
+    if (this.#rows !== undefined) return look(this.open());
     const alone = SqliteRows.open({ path: this.path, alone: true });
     try {
       return look(alone);
     } finally {
       alone.close();
     }
+  }
+
+  refuseIfReplaced(): void {
+    this.#rows?.refuseIfReplaced();
   }
 
   close(): void {

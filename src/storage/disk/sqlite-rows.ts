@@ -3,6 +3,7 @@
  * never waits for a lock: a busy database is a failure "unavailable" that the caller repeats later,
  * so that no event loop sleeps in here.
  */
+
 import { isMainThread } from "node:worker_threads";
 import Database from "better-sqlite3";
 import { byBytes } from "../../bytes/byte-order.ts";
@@ -21,7 +22,7 @@ import { firstFailingStep } from "../check-plan.ts";
 import { type JournalEntry, tagOf } from "../frames/entry-frame.ts";
 import { scanPage } from "../pages.ts";
 import { hasRoom, refuseWithoutRoom, smallRoom } from "./file-systems.ts";
-import { openPrivate } from "./private-database.ts";
+import { openPrivate, refuseReadOnly } from "./private-database.ts";
 import {
   changeToEncrypted,
   changeToRetired,
@@ -33,6 +34,7 @@ import {
   type Statements,
   successorKey,
 } from "./rows-schema.ts";
+import { sameFileCheck } from "./same-file.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 
 /** Free bytes needed to move a journal segment: in the log and the database, with overhead. */
@@ -51,6 +53,8 @@ interface MetaChange {
 
 export class SqliteRows {
   readonly path: string;
+  /** @throws StoreFailure "replaced" once `path` no longer leads to this database */
+  readonly refuseIfReplaced: () => void;
   readonly #db: Database.Database;
   readonly #isAlone: boolean;
   #format: Format;
@@ -58,6 +62,7 @@ export class SqliteRows {
 
   private constructor(path: string, db: Database.Database, isAlone = false) {
     this.path = path;
+    this.refuseIfReplaced = sameFileCheck(path);
     this.#db = db;
     this.#isAlone = isAlone;
     this.#format = checkVersion(db, path);
@@ -88,6 +93,7 @@ export class SqliteRows {
         else {
           db = openPrivate(path, { timeout: 0 });
           prepareForWriting(db, path, options.keyNote);
+          refuseReadOnly(db);
         }
       }
       return new SqliteRows(path, db, alone);

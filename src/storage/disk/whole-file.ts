@@ -1,7 +1,9 @@
 /** Files that appear whole or not at all: written under a temporary name, synced and renamed. */
+
 import { randomUUID } from "node:crypto";
 import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
+import { inherit } from "../inherited-access.ts";
 import { GatheredWrites } from "./gathered-writes.ts";
 import { entriesOf, isAlive } from "./kept-bodies.ts";
 import { storeFailureOf } from "./sqlite-failure.ts";
@@ -30,6 +32,7 @@ export async function writeWhole(
   const temporary = path.join(temporaries, `${process.pid}-${randomUUID()}`);
   try {
     const handle = await open(temporary, "wx", 0o600).catch(failed);
+    inherit(handle.fd, temporary);
     const size = await fill(handle, source, failed, signal);
     await rename(temporary, target).catch(failed);
     return size;

@@ -46,6 +46,12 @@ export async function foundingKeys(options: EncryptionOptions): Promise<StorageK
   return undefined;
 }
 
+/** Undefined also for a user without a home. */
+function defaultBundleOf({ defaultBundle: file }: EncryptionOptions): string | undefined {
+  if (file === undefined || path.isAbsolute(file)) return file;
+  return orUndefined(() => expandPath(file, process.env));
+}
+
 interface Search {
   /** Of the first bundle that has any. */
   readonly keys: StorageKeys | undefined;
@@ -56,7 +62,7 @@ interface Search {
 
 /** Looks in the named bundles, then in the default one. @throws invalid_bundle */
 export function searchKeys(options: EncryptionOptions): Search {
-  const { defaultBundle } = options;
+  const defaultBundle = defaultBundleOf(options);
   const findings: string[] = [];
   function* bundles(): Generator<ReadBundle> {
     yield* namedBundles(options);
@@ -95,7 +101,7 @@ function wayOut(
   source: string | undefined,
   options: EncryptionOptions,
 ): string {
-  const { defaultBundle } = options;
+  const defaultBundle = defaultBundleOf(options);
   const bundle = source ?? defaultBundle;
   if (bundle === undefined || !path.isAbsolute(bundle)) return "";
   const beside = (file: string) => path.join(path.dirname(file), "ca.pem");

@@ -1,34 +1,47 @@
-/** Where configuration and the default store are, whatever `HOME` holds. */
-import { userInfo } from "node:os";
+/** Which home a command uses, and what it says when that may be another than the user thinks. */
+import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
 import path from "node:path";
-import { expect, test } from "vitest";
-import {
-  configDirectory,
-  expandHome,
-  expandStoreUrl,
-} from "../../../src/cli/connection/config-file.ts";
+import { afterAll, expect, test } from "vitest";
+import { expandHome, expandStoreUrl, loadConfig } from "../../../src/cli/connection/config-file.ts";
+import { doubtAboutHome } from "../../../src/cli/connection/store-notes.ts";
+import { expandPath } from "../../../src/security/bundle-file.ts";
+import { homeDirectory, passwdHome } from "../../../src/security/home-directory.ts";
 
-const known = userInfo().homedir;
+const top = mkdtempSync(path.join(tmpdir(), "lockd-home-"));
+afterAll(() => rmSync(top, { recursive: true, force: true }));
 
-test.each([undefined, "", "somewhere", "./x"])(
-  "a HOME of %j is ignored in favour of the passwd entry",
+test.skipIf(passwdHome() === undefined || existsSync("/.lockd")).each(["", "here", "/"])(
+  "HOME=%s is the home of the passwd entry, for bundles too",
   (HOME) => {
-    expect(configDirectory({ HOME })).toBe(path.join(known, ".lockd"));
+    expect(homeDirectory({ HOME })).toBe(passwdHome());
+    expect(expandPath("~/a.pem", { HOME })).toBe(`${passwdHome()}/a.pem`);
   },
 );
 
-test("LOCKD_CONFIG_DIR overrides the home directory, and may start with ~", () => {
-  expect(configDirectory({ HOME: "/home/ada" })).toBe("/home/ada/.lockd");
-  expect(configDirectory({ HOME: "/home/ada", LOCKD_CONFIG_DIR: "~/conf" })).toBe("/home/ada/conf");
-  expect(expandHome("~ada/x", { HOME: "/home/ada" })).toBe("~ada/x");
+test("$HOME is expanded like ~, and other words are refused", () => {
+  const env = { HOME: "/h #1" };
+  expect(expandHome("$HOME/x", env)).toBe("/h #1/x");
+  expect(expandStoreUrl("disk://$HOME/x?shared=0", env)).toBe("disk:///h%20%231/x?shared=0");
+  expect(() => expandHome("~bob/x", env)).toThrow("no shell has expanded ~bob");
+  expect(() => expandHome("$STATE/x", env)).toThrow("no shell has expanded $STATE");
 });
 
-test.each([
-  ["disk://~/store", "disk:///home/ada%20l/store"],
-  [" disk://~", "disk:///home/ada%20l"],
-  ["disk:///var/~/store", "disk:///var/~/store"],
-  ["disk://~ada/store", "disk://~ada/store"],
-  ["mem://", "mem://"],
-])("the store %j is %j", (url, expanded) => {
-  expect(expandStoreUrl(url, { HOME: "/home/ada l" })).toBe(expanded);
+test("a config file that links to nothing is not passed over", async () => {
+  symlinkSync("unmounted/config.yaml", path.join(top, "config.yaml"));
+  await expect(loadConfig(undefined, { LOCKD_CONFIG_DIR: top })).rejects.toThrow("cannot be read");
+});
+
+test("a second store under sudo, or in a missing home, is named", () => {
+  const [own, alice] = [path.join(top, "root"), path.join(top, "alice")];
+  expect(doubtAboutHome({ HOME: own })).toContain("does not exist");
+  mkdirSync(own);
+  const sudo = { HOME: own, SUDO_UID: "1000", SUDO_USER: "alice", SUDO_HOME: alice };
+  expect(doubtAboutHome({ HOME: own })).toBeUndefined();
+  expect(doubtAboutHome(sudo)).toContain("do not exclude those of alice");
+  mkdirSync(path.join(own, ".lockd", "store"), { recursive: true });
+  expect(doubtAboutHome(sudo)).toBeUndefined();
+  mkdirSync(path.join(alice, ".lockd", "store"), { recursive: true });
+  expect(doubtAboutHome(sudo)).toContain("do not exclude those of alice");
+  expect(doubtAboutHome({ ...sudo, HOME: alice })).toBeUndefined();
 });

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { crc32 } from "node:zlib";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { FrameReader, readHeader, readParts } from "../../../src/engine/backup/backup-format.ts";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
@@ -166,4 +166,18 @@ test("a damaged body is named, and the backup has all the rest", async () => {
       code: "store_corrupt",
     });
   }
+});
+
+test("a store made for a backup whose key is missing accepts only a restore", async () => {
+  const backup = await filledBackup();
+  const place = new EncryptedPlace();
+  const restore = (lockd: Lockd) => lockd.backups.restore({}, backup);
+  await expect(place.using({}, restore)).rejects.toMatchObject({ code: "store_encrypted" });
+  await expect(place.using({}, expectFilled)).rejects.toMatchObject({ code: "restore_unfinished" });
+  // As the library names it.
+  place.bundle("old", "server.pem");
+  vi.stubEnv("HOME", place.directory);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await place.using({ defaultBundle: "~/server.pem" }, restore);
+  await place.using({ defaultBundle: "~/server.pem" }, expectFilled);
 });

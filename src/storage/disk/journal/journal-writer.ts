@@ -154,6 +154,7 @@ export class JournalWriter {
     await this.#segment.close();
     if (this.#failed !== undefined || !moved) return false;
     try {
+      this.#rows.refuseIfReplaced();
       moveSegment(this.#segment.path, this.#rows);
       // Oldest first, so that a crash in between leaves no gap.
       await retire(this.#place.files, this.#segment);
@@ -204,6 +205,7 @@ export class JournalWriter {
     this.#sealing = [];
     try {
       if (this.#failed !== undefined) throw this.#failed;
+      this.#rows.refuseIfReplaced();
       if (this.#segmentNames.size > 0) await this.#roll();
       for (const { resolve } of waiting) resolve();
     } catch (caught) {
@@ -232,6 +234,7 @@ export class JournalWriter {
     let wrote = false;
     try {
       if (entries.length > 0) {
+        this.#rows.refuseIfReplaced();
         let frame = this.#encoder.encode(entries, this.#segment.salt);
         if (!this.#segment.fits(frame.length)) {
           await this.#roll();
@@ -272,6 +275,7 @@ export class JournalWriter {
       );
     };
     const certain = wrote ? error.kind === "full" && (await erased()) : isTransient(error);
+    if (error.kind === "replaced") this.#failed ??= error;
     if (!certain) this.#failed ??= new StoreFailure("failed", error.message, { cause: error });
     const later = this.#queue;
     this.#queue = [];

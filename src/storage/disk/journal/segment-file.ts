@@ -1,8 +1,11 @@
 /** A journal segment being written: preallocated, so that a sync has no metadata to write. */
+
 import { constants, readFileSync } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, rename, rm } from "node:fs/promises";
+import { type FileHandle, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
 import { decodeFrame, frameHeaderBytes } from "../../frames/entry-frame.ts";
+import { inherit } from "../../inherited-access.ts";
+import { makeStorePart } from "../../make-directory.ts";
 import { syncDirectory } from "../content-files.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 import {
@@ -44,10 +47,14 @@ export interface JournalFiles {
 
 export const systemFiles: JournalFiles = {
   async makeDirectory(directory) {
-    return (await mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined;
+    return makeStorePart(directory) !== undefined;
   },
   async create(file) {
-    return systemFile(await open(file, "w", 0o600));
+    // Not "w": root would follow a link, and give its target away.
+    await rm(file, { force: true });
+    const handle = await open(file, "wx", 0o600);
+    inherit(handle.fd, file);
+    return systemFile(handle);
   },
   async openSynced(file) {
     return systemFile(await open(file, constants.O_RDWR | constants.O_DSYNC));

@@ -3,22 +3,29 @@
  * time holds a slot. A copy is never repaired or started over: the next one gets another name, so
  * nothing that still has the old one open can touch it. Nothing in here loads SQLite.
  */
+
 import { hash } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
+import { orUndefined } from "../../../api/or-undefined.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import { passwdHome } from "../../../security/home-directory.ts";
+import { existingAbove } from "../../disk/store-directory.ts";
 import type { LogUrl } from "../../store-url.ts";
 
 const storeName = /^[0-9a-f]{32}$/;
 const slotName = /^[0-9]+$/;
 const copyName = /^copy-/;
 
-/** Undefined for a user without a home. */
+/** Undefined for a user without a home. Root keeps out of a user's, as after `sudo -E`. */
 export function cacheRoot(env: Readonly<Record<string, string | undefined>>): string | undefined {
   const { LOCKD_CACHE_DIR: chosen, XDG_CACHE_HOME: base = "", HOME: home = "" } = env;
   if (chosen) return path.resolve(chosen);
-  if (path.isAbsolute(base)) return path.join(base, "lockd");
-  return path.isAbsolute(home) ? path.join(home, ".cache", "lockd") : undefined;
+  const inHome = (one = "") =>
+    path.isAbsolute(one) ? path.join(one, ".cache", "lockd") : undefined;
+  const root = path.isAbsolute(base) ? path.join(base, "lockd") : inHome(home);
+  if (root === undefined || process.geteuid?.() !== 0) return root;
+  return orUndefined(() => statSync(existingAbove(root)).uid) ? inHome(passwdHome()) : root;
 }
 
 /** The directory of one store's slots. A renewed SAS token leads to the same one. */

@@ -1,0 +1,81 @@
+/** Makes a store's directory, and explains why one cannot be used. */
+import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
+import path from "node:path";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { makeDirectory } from "../make-directory.ts";
+import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
+
+/** `~`, `~user` or a variable, as systemd, cron and config files leave them. */
+const unexpanded = /(?<=\/)~[\w.-]*(?=\/|$)|\$\{\w+\}|\$[A-Z_][A-Z0-9_]*/;
+
+const toShare = "to share a store, make its directory with `sudo install -d -m 2770 -g GROUP DIR`";
+
+/** @throws StoreFailure, also for a new name that was meant to stand for another */
+export function makeStoreDirectory(directory: string): void {
+  if (existsSync(directory) && statSync(directory).isDirectory()) return;
+  const mistake = mistakeInName(directory);
+  if (mistake !== undefined) {
+    const wayOut = "write the real path, or make the directory first if that is its name";
+    throw new StoreFailure("failed", `${mistake}; ${wayOut}`);
+  }
+  try {
+    makeDirectory(directory, 0o755, "access");
+  } catch (error) {
+    throw storeFailureOf(error, directory);
+  }
+}
+
+/** Looks only at the part of the path that does not exist yet. */
+export function mistakeInName(directory: string): string | undefined {
+  const missing = `/${path.relative(existingAbove(directory), directory)}`;
+  // What Node.js makes of such bytes in `HOME` or the working directory.
+  if (missing.includes("\ufffd")) return "its name is not UTF-8";
+  const [word] = unexpanded.exec(missing) ?? [];
+  return word && `no shell has expanded ${word}`;
+}
+
+/** The directory itself, or its nearest existing ancestor. */
+export function existingAbove(directory: string): string {
+  let found = directory;
+  while (!existsSync(found) && found !== path.dirname(found)) found = path.dirname(found);
+  return found;
+}
+
+/** The first part of a store, or the directory above it, that this process may not change. */
+export function deniedPart(directory: string) {
+  const above = existingAbove(directory);
+  const names = above === directory ? (orUndefined(() => readdirSync(directory)) ?? []) : [];
+  const parts = names.filter((name) => partName.test(name)).map((name) => path.join(above, name));
+  for (const file of [above, ...parts]) {
+    try {
+      const search = statSync(file).isDirectory() ? constants.X_OK : 0;
+      accessSync(file, constants.R_OK | constants.W_OK | search);
+    } catch (error) {
+      const found = orUndefined(() => statSync(file));
+      if (found !== undefined) return { file, found, isReadOnly: codeOf(error) === "EROFS" };
+    }
+  }
+  return undefined;
+}
+
+/** What commands must be able to change. */
+const partName = /^((lockd|owner)\.db(-\w+)?|lockd\.sock|content|journal|index|shared-log)$/;
+
+/** The reason and a next step; undefined if permissions are not in the way. */
+export function whyDenied(directory: string): string | undefined {
+  const denied = deniedPart(directory);
+  if (denied === undefined) return undefined;
+  const { file, found, isReadOnly } = denied;
+  const other = "name another store, or set HOME or LOCKD_CONFIG_DIR for the default one";
+  if (isReadOnly) return `${file} is on a read-only file system; ${other}`;
+  const mode = `mode ${(found.mode & 0o7777).toString(8).padStart(4, "0")}`;
+  const uid = process.geteuid?.();
+  if (found.uid === uid) return `permission denied: ${file} has ${mode}; change that, or ${other}`;
+  const whose = `belongs to user id ${found.uid} (${mode}), and you are ${uid}`;
+  const fact = `permission denied: ${file} ${whose}`;
+  if (file.startsWith(directory)) return `${fact}; ${toShare}, or see \`lockd doctor\``;
+  const isTyped = file === "/" && !directory.endsWith("/.lockd/store");
+  const relative = isTyped ? "a disk:// path always begins at /; " : "";
+  return `${fact}; ${relative}${other}`;
+}

@@ -1,0 +1,76 @@
+/**
+ * What lockd creates in a directory must not lock out those who use it. So the files that root
+ * makes go to the directory's owner, and a directory that is set up for a group (setgid, writable,
+ * not sticky) passes that on, whatever the umask. All else is private.
+ */
+
+import { fchmodSync, fchownSync, type Stats, statSync } from "node:fs";
+import { open, writeFile } from "node:fs/promises";
+import path from "node:path";
+import { orUndefined } from "../api/or-undefined.ts";
+
+export interface Access {
+  /** Set only for root, in another user's directory. */
+  readonly owner: { readonly uid: number; readonly gid: number } | undefined;
+  readonly isForGroup: boolean;
+}
+
+export const groupFileMode = 0o660;
+export const groupDirectoryMode = 0o2770;
+
+/** Of a directory. */
+export function isSetUpForGroup({ mode }: Stats): boolean {
+  return (mode & 0o3070) === 0o2070;
+}
+
+/**
+ * Undefined where plain private files are right. An existing database has the last word: its owner
+ * may not be the directory's, and a store that was made private stays so.
+ */
+export function accessIn(directory: string): Access | undefined {
+  const found = statOf(directory);
+  if (found === undefined) return undefined;
+  const isRoot = process.geteuid?.() === 0;
+  if (!isRoot && !isSetUpForGroup(found)) return undefined;
+  const database = statOf(path.join(directory, "lockd.db"));
+  const isForGroup = isSetUpForGroup(found) && ((database ?? found).mode & 0o020) !== 0;
+  const { uid, gid } = database === undefined || database.uid === 0 ? found : database;
+  const owner = isRoot && uid !== 0 ? { uid, gid } : undefined;
+  return owner === undefined && !isForGroup ? undefined : { owner, isForGroup };
+}
+
+/**
+ * For a file or directory that this process has just made. Takes a descriptor, since others could
+ * swap a name for a link. Never fails: some file systems have no owners or modes.
+ */
+export function grant(fd: number, access: Access | undefined, groupMode = groupFileMode): void {
+  if (access === undefined) return;
+  const { owner, isForGroup } = access;
+  if (isForGroup) orUndefined(() => fchmodSync(fd, groupMode));
+  if (owner !== undefined) orUndefined(() => fchownSync(fd, owner.uid, owner.gid));
+}
+
+/** Gives a new file the access of its directory. */
+export function inherit(fd: number, file: string): void {
+  grant(fd, accessIn(path.dirname(file)));
+}
+
+/** Writes and syncs a file that must not exist yet. @throws file system errors */
+export async function writeNewFile(
+  file: string,
+  content: Parameters<typeof writeFile>[1],
+  signal?: AbortSignal,
+): Promise<void> {
+  const handle = await open(file, "wx", 0o600);
+  try {
+    inherit(handle.fd, file);
+    await writeFile(handle, content, { signal });
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}
+
+function statOf(file: string): Stats | undefined {
+  return orUndefined(() => statSync(file, { throwIfNoEntry: false }));
+}
