@@ -4,7 +4,7 @@ true /*
 
 # Execs a suitable Node.js, so that the started process is lockd itself, with its process id,
 # signals and exit code. It prefers the npm package `node`, here or in a parent folder, and then the
-# first Node.js on the PATH that is new enough.
+# first Node.js that is new enough: on the PATH, where lockd is installed, or in the usual places.
 
 # The first releases of Node.js 23 are older than 22.19 and cannot run the database.
 lockd_is_new_enough() { # MAJOR MINOR
@@ -23,17 +23,18 @@ lockd_binaries=unknown
 
 lockd_exec_if_new_enough() { # MAJOR MINOR, then the words of the command line
   lockd_is_new_enough "$1" "$2" || return
+  # Without "--", Node.js takes an --env-file among the words for its own.
   # Node.js 22 needs no limit, and with any flag of V8 it compiles its own modules anew: 15 ms.
-  [ "$1" = 22 ] && shift 2 && exec "$lockd_node" "$lockd_file" "$@"
+  [ "$1" = 22 ] && shift 2 && exec "$lockd_node" -- "$lockd_file" "$@"
   shift 2
   # Young generation size in MiB. By default a busy server takes four times as much, for no gain.
   lockd_heap=--max-semi-space-size=16
   case $1 in
     "" | -* | client | dev | run | serve | subscribe | work) ;;
     # With room from the start a short command never collects garbage, which saves it 4 ms.
-    *) exec "$lockd_node" "$lockd_heap" --min-semi-space-size=4 "$lockd_file" "$@" ;;
+    *) exec "$lockd_node" "$lockd_heap" --min-semi-space-size=4 -- "$lockd_file" "$@" ;;
   esac
-  exec "$lockd_node" "$lockd_heap" "$lockd_file" "$@"
+  exec "$lockd_node" "$lockd_heap" -- "$lockd_file" "$@"
 }
 
 # Reading the version from the header file is faster than running `node --version`, the fallback.
@@ -59,40 +60,73 @@ lockd_try() { # FILE, then the words of the command line
 # Resolves symbolic links to this file. The dot preserves newlines at the end of a name.
 lockd_file=$0
 [ "${0%/*}" = "$0" ] && lockd_file=./$0
+lockd_beside=${lockd_file%/*}
 while [ -h "$lockd_file" ]; do
-  lockd_link=$(readlink -n "$lockd_file" && echo .) || break
+  lockd_link=$(PATH=$PATH:/usr/bin:/bin && readlink -n "$lockd_file" && echo .) || break
   [ "${lockd_link#/}" = "$lockd_link" ] && lockd_link=${lockd_file%/*}/$lockd_link
   lockd_file=${lockd_link%.}
+  lockd_beside=$lockd_beside:${lockd_file%/*}
 done
 
-# Shells other than bash drop variables whose names are not valid shell identifiers, but commands
-# that lockd runs may need them.
-case " $* " in *" run "* | *" work "*)
-  lockd_names='^[A-Za-z_][A-Za-z0-9_]*='
-  if [ -z "$BASH_VERSION" ] && LC_ALL=C grep -qzv "$lockd_names" "/proc/$$/environ" 2>/dev/null; then
-    LOCKD_DROPPED=$(LC_ALL=C grep -zv "$lockd_names" "/proc/$$/environ" | base64)
-    export LOCKD_DROPPED
-  fi
-  # Node.js resets an ignored SIGHUP (nohup), so record it.
+# What follows records what Node.js resets when it starts; see src/cli/run/inherited.ts.
+
+# The ignored signals (nohup, background jobs), as a hexadecimal mask.
+lockd_ignored=0
+if [ -r "/proc/$$/status" ]; then
+  # Some shells ignore SIGQUIT for themselves. A trap undoes that, but not the caller's choice.
+  trap 'exit 131' QUIT
   while read -r lockd_name lockd_number; do
-    [ "$lockd_name" = SigIgn: ] || continue
-    case $lockd_number in *[13579bdf]) LOCKD_NOHUP=1 && export LOCKD_NOHUP ;; esac
-    break
-  done 2>/dev/null <"/proc/$$/status"
-  # Node.js also does not pass on descriptors opened for the command: `9>log`, `<(...)`.
-  LOCKD_DESCRIPTORS=
-  for lockd_info in "/proc/$$/fdinfo/"*; do
-    lockd_number=${lockd_info#"/proc/$$/fdinfo/"}
-    case $lockd_number in [012] | "$NODE_CHANNEL_FD" | \*) continue ;; esac
-    while read -r lockd_name lockd_flags; do
-      case $lockd_name$lockd_flags in
-        # Close-on-exec: the shell's own descriptors.
-        flags:*[2367]??????) ;;
-        flags:*) LOCKD_DESCRIPTORS="$LOCKD_DESCRIPTORS $lockd_number" && export LOCKD_DESCRIPTORS ;;
-      esac
-    done 2>/dev/null <"$lockd_info"
-  done
+    [ "$lockd_name" = SigIgn: ] && lockd_ignored=$lockd_number && break
+  done <"/proc/$$/status"
+  trap - QUIT
+else
+  case " $* " in *" run "* | *" work "* | *" subscribe "* | *" watch "* | *" serve "* | \
+    *" acquire "* | *" dequeue "* | *" keepalive "*)
+    # A shell cannot trap a signal that was ignored when it started.
+    lockd_ignored=$(/bin/sh -c 'mask=0
+      for number in 1 2 3 13 14 15; do
+        bit=$((1 << (number - 1))); trap bit=0 $number; kill -$number $$; mask=$((mask | bit))
+      done
+      printf %x $mask')
+  esac
+fi
+
+# For the commands that lockd starts: the soft limit on open files, which Node.js raises, and the
+# descriptors opened for them (`9>log`, `<(...)`, make's jobserver).
+lockd_limit=- lockd_open=
+case " $* " in *" run "* | *" work "* | *" subscribe "*)
+  if [ -r "/proc/$$/limits" ]; then
+    while read -r lockd_name lockd_name lockd_unit lockd_number lockd_hard lockd_unit; do
+      [ "$lockd_name" = open ] || continue
+      [ "$lockd_number" = "$lockd_hard" ] || lockd_limit=$lockd_number
+      break
+    done <"/proc/$$/limits"
+    for lockd_info in "/proc/$$/fdinfo/"*; do
+      lockd_number=${lockd_info#"/proc/$$/fdinfo/"}
+      case $lockd_number in [012] | \*) continue ;; esac
+      while read -r lockd_name lockd_flags; do
+        case $lockd_name$lockd_flags in
+          # Close-on-exec: the shell's own descriptors.
+          flags:*[2367]??????) ;;
+          flags:*) lockd_open="$lockd_open $lockd_number" ;;
+        esac
+      done 2>/dev/null <"$lockd_info"
+    done
+    # Shells other than bash drop variables whose names are not valid shell identifiers.
+    lockd_names='^[A-Za-z_][A-Za-z0-9_]*='
+    if [ -z "$BASH_VERSION" ] && LC_ALL=C grep -qzv "$lockd_names" "/proc/$$/environ" 2>/dev/null; then
+      LOCKD_DROPPED=$(LC_ALL=C grep -zv "$lockd_names" "/proc/$$/environ" | base64)
+      export LOCKD_DROPPED
+    fi
+  else
+    lockd_limit=$(ulimit -Sn)
+    # Those that both `ls` and this shell have, as each has some of its own.
+    for lockd_number in $(/bin/ls /dev/fd); do
+      [ -e "/dev/fd/$lockd_number" ] && lockd_open="$lockd_open $lockd_number"
+    done
+  fi
 esac
+export LOCKD_INHERITED="$lockd_ignored $lockd_limit$lockd_open"
 
 lockd_above=${lockd_file%/*}/..
 lockd_try "$lockd_above/node_modules/node/bin/node" "$@"
@@ -102,12 +136,41 @@ until [ "$lockd_above" -ef / ]; do
 done
 set -f
 IFS=:
-for lockd_place in $PATH "${0%/*}"; do
+for lockd_place in $PATH $lockd_beside; do
   lockd_try "${lockd_place:-.}/node" "$@"
   lockd_try "${lockd_place%/*}/lib/node_modules/node/bin/node" "$@"
 done
+set +f
 
-lockd_found=${LOCKD_STARTED_BY:-$lockd_found}
+# The PATH of cron and systemd has neither the Node.js that installed lockd, nor that of a version
+# manager or Homebrew.
+lockd_on_path=$lockd_found
+lockd_try "${lockd_file%/lib/node_modules/*}/bin/node" "$@"
+lockd_user=$HOME
+if [ -z "$lockd_user" ]; then
+  lockd_name=$(PATH=$PATH:/usr/bin:/bin && id -un 2>/dev/null)
+  case $lockd_name in *[!A-Za-z0-9._-]*) ;; *) eval "lockd_user=~$lockd_name" ;; esac
+fi
+lockd_data=${XDG_DATA_HOME:-$lockd_user/.local/share}
+for lockd_versions in \
+  "${NVM_DIR:-$lockd_user/.nvm}/versions/node" "$lockd_user/.config/nvm/versions/node" \
+  "${FNM_DIR:-$lockd_data/fnm}/node-versions" "$lockd_user/.fnm/node-versions" \
+  "$lockd_user/Library/Application Support/fnm/node-versions" \
+  "${VOLTA_HOME:-$lockd_user/.volta}/tools/image/node" \
+  "${ASDF_DATA_DIR:-$lockd_user/.asdf}/installs/nodejs" \
+  "$lockd_data/mise/installs/node" "$lockd_user/.nodenv/versions"; do
+  for lockd_place in "$lockd_versions/"*; do
+    lockd_try "$lockd_place/bin/node" "$@"
+    lockd_try "$lockd_place/installation/bin/node" "$@"
+  done
+done
+for lockd_prefix in ${HOMEBREW_PREFIX:-/opt/homebrew:/usr/local:/home/linuxbrew/.linuxbrew}; do
+  for lockd_place in "$lockd_prefix" "$lockd_prefix/opt/node@"*; do
+    lockd_try "$lockd_place/bin/node" "$@"
+  done
+done
+
+lockd_found=${LOCKD_STARTED_BY:-$lockd_on_path}
 echo "lockd needs Node.js >= 22.19, ${lockd_found:+this is }${lockd_found:-there is none on the PATH}" >&2
 echo "next: npm install --global --no-bin-links --allow-scripts=node node@24" >&2
 # `eval "$(lockd acquire ...)"` only sees the exit code of the printed text.

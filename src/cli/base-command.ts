@@ -6,8 +6,8 @@ import { useContextNamespace } from "./connection/contexts.ts";
 import { globalFlags } from "./flags.ts";
 import { failEvaluation, failEvaluationOnSignals, isEvaluated } from "./output/eval-output.ts";
 import { failureReport, parseFailure } from "./output/failure-report.ts";
-import { note, waitForReader } from "./output/output.ts";
-import { Interrupted } from "./usage-error.ts";
+import { note } from "./output/output.ts";
+import { interruption } from "./run/signals.ts";
 
 type ParserInput = Interfaces.Input<
   Interfaces.OutputFlags<Interfaces.FlagInput>,
@@ -31,13 +31,15 @@ function withLists(
 /** Commands that rely on their leases being exclusive. */
 const excluding: ReadonlySet<string> = new Set(["acquire", "dequeue", "run", "subscribe", "work"]);
 
-/** Long-running commands that write little, often to a pipe they share; see `waitForReader`. */
-const sharing: ReadonlySet<string> = new Set(["run", "work"]);
-
 /** Commands that make many calls or follow a stream. */
 const staying: ReadonlySet<string> = new Set([
-  ...sharing,
-  ...["bench", "subscribe", "top", "tui", "watch"],
+  "bench",
+  "run",
+  "subscribe",
+  "top",
+  "tui",
+  "watch",
+  "work",
 ]);
 
 /** Warns when the store is on a network file system, where leases may not be exclusive. */
@@ -91,7 +93,6 @@ export abstract class BaseCommand {
 
   /** Runs the command; a failure is reported on stderr and in the exit code. Never rejects. */
   async execute(): Promise<void> {
-    if (!sharing.has(this.context.id)) waitForReader(false);
     const isForShell = isEvaluated(this.context.id, this.argv);
     if (isForShell) failEvaluationOnSignals();
     try {
@@ -177,10 +178,6 @@ export abstract class BaseCommand {
 
   /** Aborts on SIGINT and SIGTERM with an `Interrupted`, so that waiting ends cleanly. */
   protected interruptible(): AbortSignal {
-    const controller = new AbortController();
-    for (const name of ["SIGINT", "SIGTERM"] as const) {
-      process.once(name, () => controller.abort(new Interrupted(name)));
-    }
-    return controller.signal;
+    return interruption();
   }
 }

@@ -5,10 +5,11 @@ import path from "node:path";
 import type { Interfaces } from "@oclif/core";
 import type { Outline } from "./completion/plan.ts";
 import { homeDirectory, loadConfig, serverValue } from "./connection/config-file.ts";
-import { ownWords } from "./output/eval-output.ts";
-import { failureReport } from "./output/failure-report.ts";
-import { note, quietOnClosedPipe, waitForReader, writeOut } from "./output/output.ts";
+import { failEvaluation, isEvaluated, ownWords } from "./output/eval-output.ts";
+import { exitCodeOf, failureReport } from "./output/failure-report.ts";
+import { note, quietOnClosedPipe, writeOut } from "./output/output.ts";
 import { withoutSecrets } from "./output/plain-text.ts";
+import { leavePipesBlocking } from "./output/shared-pipe.ts";
 import {
   type FlagShape,
   loadCommand,
@@ -18,14 +19,18 @@ import {
   readManifest,
   readProgram,
 } from "./program.ts";
+import { exactWords, refuseBytes } from "./run/given-bytes.ts";
+import { keepIgnoring } from "./run/signals.ts";
 import { UsageError } from "./usage-error.ts";
 import { parseSwitch } from "./values.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
-export async function launch(words: readonly string[], root: string): Promise<void> {
+export async function launch(given: readonly string[], root: string): Promise<void> {
+  keepIgnoring();
+  const words = exactWords(given);
   hideSecrets(words);
+  leavePipesBlocking();
   quietOnClosedPipe();
-  waitForReader(true);
   try {
     await dispatch(words, readProgram(root));
   } catch (error) {
@@ -76,7 +81,15 @@ async function runCommand(
   { words, longForm = false }: { readonly words: readonly string[]; readonly longForm?: boolean },
 ): Promise<void> {
   const Command = await withHome(() => loadCommand(id));
-  const spelled = plainSwitches(words, { ...Command.baseFlags, ...Command.flags });
+  let spelled: string[];
+  try {
+    // What follows `--` there belongs to another program, and reaches it unchanged.
+    refuseBytes(id === "run" || id === "work" ? ownWords(words) : words);
+    spelled = plainSwitches(words, { ...Command.baseFlags, ...Command.flags });
+  } catch (error) {
+    if (isEvaluated(id, words)) failEvaluation(exitCodeOf(error));
+    throw error;
+  }
   await new Command(spelled, { id, version: program.version, longForm }).execute();
 }
 

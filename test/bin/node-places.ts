@@ -113,7 +113,9 @@ export class NodePlaces {
   }
 
   run([file = "", ...words]: readonly string[], { folders = [], env = {} }: Start = {}) {
-    const all = { PATH: [...folders, this.#tools].join(":"), ...env };
+    // Neither the home nor the Homebrew of this machine may supply a Node.js.
+    const usual = { HOME: this.directory, HOMEBREW_PREFIX: path.join(this.directory, "brew") };
+    const all = { PATH: [...folders, this.#tools].join(":"), ...usual, ...env };
     return spawnSync(file, words, { encoding: "utf8", env: all, cwd: this.directory });
   }
 

@@ -69,6 +69,26 @@ describe("which Node.js", () => {
     expect(places.tell([link, "tell"]).words).toEqual(["tell"]);
   });
 
+  test("so is the one that installed lockd, through a link from another folder", () => {
+    const script = places.install("prefix/lib/node_modules/lockd");
+    places.header(places.node("prefix", "new"), 24);
+    const link = path.join(places.directory, "link");
+    symlinkSync(script, link);
+    expect(places.tell([link, "tell"], { env: { PATH: "" } }).words).toEqual(["tell"]);
+  });
+
+  test.each([
+    ".nvm/versions/node/v24.1.0",
+    ".local/share/fnm/node-versions/v24.1.0/installation",
+    ".volta/tools/image/node/24.1.0",
+    ".asdf/installs/nodejs/24.1.0",
+    "brew/opt/node@24",
+  ])("and the one in %s", (folder) => {
+    places.node(".nvm/versions/node/v20.20.2", "old");
+    places.header(places.node(folder, "new"), 24);
+    expect(places.tell([places.install("lockd"), "tell"]).words).toEqual(["tell"]);
+  });
+
   test("the one that the error message's npm command installs is found", () => {
     const script = places.install("lockd");
     const old = places.node("prefix", "old");
@@ -122,9 +142,17 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const start = { env: { ...odd, ...given } };
     const { env: kept } = places.tell([...sh(script), "run", "k"], start);
     expect(kept).toMatchObject({ ...odd, OWN: "1" });
-    // The test runner may have passed on open descriptors.
-    const own = /^lockd_(?!descriptors$)/i;
-    expect(Object.keys(kept).filter((name) => own.test(name))).toEqual([]);
+    expect(Object.keys(kept).filter((name) => /^lockd_/i.test(name))).toEqual(["LOCKD_INHERITED"]);
+  });
+
+  test.each(["/proc/", "/no-proc/"])("what Node.js resets is recorded, with %s", (proc) => {
+    const script = places.install("lockd");
+    writeFileSync(script, readFileSync(script, "utf8").replaceAll('"/proc/', `"${proc}`));
+    const given = { PATH: `${places.thisNode("new")}:${env.PATH}` };
+    const caller = ["/bin/sh", "-c", `trap '' HUP PIPE; ulimit -Sn 200; exec "$@" 7<&0`, "sh"];
+    const told = places.tell([...caller, ...sh(script), "run", "k"], { env: given });
+    // The test runner may have passed on more descriptors.
+    expect(told.env.LOCKD_INHERITED).toMatch(/^0*1001 200( \d+)* 7\b/);
   });
 });
 
@@ -137,6 +165,12 @@ test.each([
   places.header(folder, major);
   const told = places.tell([places.install("lockd"), command, "a b"], { folders: [folder] });
   expect([told.execArgv, told.words]).toEqual([flags, [command, "a b"]]);
+});
+
+test("Node.js takes none of the words for its own", () => {
+  const folders = [places.thisNode("new")];
+  const words = ["enqueue", "-d", "--env-file=missing"];
+  expect(places.tell([places.install("lockd"), ...words], { folders }).words).toEqual(words);
 });
 
 test("NODE_OPTIONS applies to lockd, not to the version check", () => {

@@ -1,6 +1,6 @@
 /** `lockd run` with real processes: exit codes, signals, and that nobody overlaps. */
 import { execFileSync } from "node:child_process";
-import { constants, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../support/until.ts";
@@ -157,21 +157,6 @@ describe.concurrent("ordinary runs", () => {
     expect(plain.stdout).toMatch(/^data\n/);
     const { stdout } = await place.runScript(`${program} run opened -- ${look}`);
     expect(stdout).toBe(plain.stdout);
-  });
-
-  test("while it waits, others can still write to a pipe that is full", async () => {
-    const look = `sh -c 'flags=$(grep flags /proc/$$/fdinfo/1); echo "$flags" >&2'`;
-    const script = `{
-      lockd run piped -- sleep 4 &
-      sleep 1
-      lockd run piped -- true &
-      sleep 2
-      ${look}
-      wait
-    } | cat`;
-    const { stderr } = await place.runScript(script);
-    const flags = Number.parseInt(stderr.replace("flags:", ""), 8);
-    expect(flags & constants.O_NONBLOCK).toBe(0);
   });
 
   test("nohup: the end of the terminal ends neither the run nor its command", async () => {

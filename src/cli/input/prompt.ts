@@ -1,10 +1,11 @@
 /** Questions to the person at the terminal; they go to stderr, as stdout carries the result. */
 import { createInterface } from "node:readline/promises";
+import { isatty } from "node:tty";
 import { note } from "../output/output.ts";
 import { UsageError } from "../usage-error.ts";
 
 export function canAsk(): boolean {
-  return process.stdin.isTTY === true && process.stderr.isTTY === true;
+  return isatty(0) && isatty(2);
 }
 
 /** The answer, trimmed; empty after Ctrl-C or Ctrl-D. */

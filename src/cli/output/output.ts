@@ -101,17 +101,6 @@ export function quietOnClosedPipe(): void {
   });
 }
 
-/**
- * Sets whether writes to a full pipe block. Node.js makes pipes non-blocking, which affects every
- * process that shares the pipe, such as another `lockd run` in the same job and its command.
- */
-export function waitForReader(isOn: boolean): void {
-  for (const stream of [process.stdout, process.stderr]) {
-    const { _handle: pipe } = stream as { _handle?: { setBlocking?: (isOn: boolean) => void } };
-    pipe?.setBlocking?.(isOn);
-  }
-}
-
 const opening = new Set(["{", "["]);
 const closing = new Set(["}", "]"]);
 

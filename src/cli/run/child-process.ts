@@ -2,9 +2,10 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
-import { failure } from "../../api/errors.ts";
+import { inherited } from "./inherited.ts";
 import {
   type ChildScope,
+  daemons,
   killTree,
   leftovers,
   members,
@@ -15,7 +16,7 @@ import {
   sweepTree,
   terminateTree,
 } from "./process-tree.ts";
-import { commandUnder } from "./signals.ts";
+import { notStarted, startPlan } from "./start-plan.ts";
 
 /** Milliseconds after which processes that survive SIGKILL are reported. */
 const goneMsMax = 1_000;
@@ -65,6 +66,8 @@ export interface Clearing {
   readonly waits: () => boolean;
   /** Called once with the processes left running by a command that exited on its own. */
   readonly onLeftovers: (leftovers: readonly ProcessEntry[]) => void;
+  /** Called once with the daemons that were killed together with a command that was stopped. */
+  readonly onDaemons: (daemons: readonly ProcessEntry[]) => void;
   readonly onSurvivors: (survivors: readonly ProcessEntry[]) => void;
 }
 
@@ -73,6 +76,7 @@ export class RunningChild {
   /** Its exit code, or 128 + the number of the signal that ended it, as a shell would say. */
   readonly ended: Promise<number>;
   readonly #tree: ProcessTree & { readonly pid: number };
+  readonly #killedDaemons = new Map<number, ProcessEntry>();
   #over = false;
   #isAbandoned = false;
 
@@ -88,10 +92,15 @@ export class RunningChild {
 
   /** @throws command_not_started, command_not_executable */
   static async start(started: StartedCommand): Promise<RunningChild> {
-    const { command, env, leaseId, scope, onPid, stdin = "inherit" } = started;
-    const [file = "", ...args] = commandUnder(command);
+    const { command, leaseId, scope, onPid, stdin = "inherit" } = started;
+    const { file, args, env } = startPlan(command, started.env, inherited());
     const stdio = [stdin, "inherit", "inherit", ...openedDescriptors()] as const;
-    const child = spawn(file, args, { stdio: [...stdio], detached: scope === "group", env });
+    let child: ChildProcess;
+    try {
+      child = spawn(file, args, { stdio: [...stdio], detached: scope === "group", env });
+    } catch (error) {
+      throw notStarted(file, error);
+    }
     const { pid } = child;
     if (pid === undefined) throw notStarted(file, (await once(child, "error"))[0]);
     onPid(pid);
@@ -106,7 +115,8 @@ export class RunningChild {
 
   /** Ends the command and everything it started. */
   kill(): void {
-    killTree(this.#tree);
+    const killed = killTree(this.#tree);
+    for (const daemon of daemons(this.#tree, killed)) this.#killedDaemons.set(daemon.pid, daemon);
   }
 
   /** Stops waiting for processes that cannot be killed. */
@@ -134,25 +144,26 @@ export class RunningChild {
    * After the command has exited: kills what it left behind and waits until that is gone, so that
    * nothing overlaps with the next holder.
    */
-  async clear({ all, waits, onLeftovers, onSurvivors }: Clearing): Promise<void> {
+  async clear({ all, waits, onLeftovers, onDaemons, onSurvivors }: Clearing): Promise<void> {
     const outsiders = new Set<number>();
     const leftovers = all() ? [] : await this.#leftovers(outsiders);
     if (leftovers.length > 0) onLeftovers(leftovers);
     const until = performance.now() + goneMsMax;
     let isReported = false;
     for (;;) {
-      if (all()) killTree(this.#tree);
+      if (all()) this.kill();
       const left = all() ? members(this.#tree) : sweepTree(this.#tree, outsiders);
-      if (left.length === 0) return;
+      if (left.length === 0) break;
       outsiders.clear();
       if (performance.now() > until) {
         if (!isReported) onSurvivors(left);
         isReported = true;
-        if (this.#isAbandoned || !waits()) return;
+        if (this.#isAbandoned || !waits()) break;
       }
       const pauseMs = isReported ? survivorPollMs : gonePollMs;
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
     }
+    if (this.#killedDaemons.size > 0) onDaemons([...this.#killedDaemons.values()]);
   }
 
   /** Processes still running after a short delay, which lets the rest of a pipeline finish. */
@@ -166,21 +177,10 @@ export class RunningChild {
   }
 }
 
-/** Set by the start script: the file descriptors above 2 that our caller has opened. */
-export const descriptorsVariable = "LOCKD_DESCRIPTORS";
-
-/** `stdio` entries from 3 on that pass those descriptors to the child under the same numbers. */
+/** `stdio` entries from 3 on that pass our caller's descriptors on under the same numbers. */
 function openedDescriptors(): (number | "ignore")[] {
-  const opened = (process.env[descriptorsVariable] ?? "").split(" ").map(Number);
-  return Array.from({ length: Math.max(2, ...opened) - 2 }, (_, at) =>
-    opened.includes(at + 3) ? at + 3 : "ignore",
+  const { descriptors } = inherited();
+  return Array.from({ length: Math.max(2, ...descriptors) - 2 }, (_, at) =>
+    descriptors.includes(at + 3) ? at + 3 : "ignore",
   );
-}
-
-/** As shells have it: 127 when there is no such command, 126 when it cannot be executed. */
-function notStarted(file: string, error: NodeJS.ErrnoException): Error {
-  if (error.code === "ENOENT" || error.code === "ENOTDIR") {
-    return failure("command_not_started", `${file}: not found`, { cause: error });
-  }
-  return failure("command_not_executable", `${file}: ${error.message}`, { cause: error });
 }

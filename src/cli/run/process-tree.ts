@@ -60,19 +60,21 @@ export function signalTree(tree: ProcessTree, signal: NodeJS.Signals): boolean {
   return sent.includes(true);
 }
 
-/** Kills every process under the lease, including daemons. */
-export function killTree(tree: ProcessTree): void {
+/** Kills every process under the lease, including daemons. Returns those it found and killed. */
+export function killTree(tree: ProcessTree): readonly ProcessEntry[] {
   const sent = new Set<number>();
+  const killed: ProcessEntry[] = [];
   const group = tree.scope === "group" ? ownPid(tree) : undefined;
   for (let round = 0; round < roundsMax; round += 1) {
     if (group !== undefined) sendTo(-group, "SIGKILL");
     const found = members(tree).filter(({ pid }) => !sent.has(pid));
-    for (const { pid } of found) {
-      sendTo(pid, "SIGKILL");
-      sent.add(pid);
+    for (const entry of found) {
+      if (sendTo(entry.pid, "SIGKILL")) killed.push(entry);
+      sent.add(entry.pid);
     }
-    if (found.length === 0) return;
+    if (found.length === 0) break;
   }
+  return killed;
 }
 
 /** Kills and returns what a command left behind, except daemons (in a session of their own). */
@@ -127,6 +129,16 @@ export function leftovers(tree: ProcessTree, outsiders: Set<number>): readonly P
     );
 }
 
+/** Those of the command's processes that have a session of their own. */
+export function daemons(
+  tree: ProcessTree,
+  entries: readonly ProcessEntry[],
+): readonly ProcessEntry[] {
+  const session = tree.scope === "group" ? tree.pid : procEntry(process.pid)?.session;
+  // Without /proc, sessions are unknown.
+  return entries.filter((entry) => entry.session !== 0 && entry.session !== session);
+}
+
 function isOther(entry: ProcessEntry): boolean {
   return entry.pid !== process.pid && !entry.zombie;
 }
@@ -170,6 +182,10 @@ function processNames(entries: readonly ProcessEntry[]): string {
 
 export function leftoverText(left: readonly ProcessEntry[]): string {
   return `killed what the command left running: ${processNames(left)}; use setsid for a service`;
+}
+
+export function daemonsText(killed: readonly ProcessEntry[]): string {
+  return `also killed what the stopped command had started as a service: ${processNames(killed)}`;
 }
 
 /** Explains why processes survive SIGKILL, and what to do about it. */

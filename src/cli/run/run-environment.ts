@@ -8,12 +8,11 @@ import type { ConnectFlags, Mode } from "../connection/connect.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/delivery-output.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
-import { descriptorsVariable } from "./child-process.ts";
 import type { CommandTransaction } from "./command-transaction.ts";
+import { inheritedVariable } from "./inherited.ts";
 import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "./own-transaction.ts";
 import { runLeasesVariable } from "./process-tree.ts";
 import type { RunKey } from "./run-plan.ts";
-import { nohupVariable } from "./signals.ts";
 
 type Env = NodeJS.ProcessEnv;
 
@@ -120,8 +119,7 @@ function commandEnvironment({ mode, env, transaction }: Outer, leaseIds: readonl
     ...mode.variables,
     [runLeasesVariable]: [...new Set([...outer, ...leaseIds])].join(":"),
   };
-  delete marked[nohupVariable];
-  delete marked[descriptorsVariable];
+  delete marked[inheritedVariable];
   delete marked.LOCKD_CLIENT_ISLAND;
   // These describe the shell's transaction, which the command does not inherit.
   delete marked[txnIslandsVariable];

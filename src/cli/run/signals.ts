@@ -1,64 +1,100 @@
 /** Signal handling: drops duplicates, honours nohup, and relays signals to the command. */
+import { exitCodes } from "../../api/error-registry.ts";
 import { Interrupted } from "../usage-error.ts";
+import { isIgnored } from "./inherited.ts";
 
 /**
- * Milliseconds within which a repeated signal is a duplicate. timeout(1) signals both its child and
- * the child's group, and a service manager every process; no person is that fast.
+ * Milliseconds within which another signal is a duplicate. timeout(1) signals both its child and
+ * the child's group, a service manager every process, and a wrapper answers Ctrl-C with SIGTERM; no
+ * person is that fast.
  */
 const echoMs = 100;
-
-/** Set by the start script when SIGHUP was ignored, as by nohup: Node.js forgets that. */
-export const nohupVariable = "LOCKD_NOHUP";
-
-/** A prefix that makes a command ignore SIGHUP. */
-const withoutHangup = ["/bin/sh", "-c", 'trap "" HUP; exec "$@"', "sh"] as const;
-
-function isHangupIgnored(): boolean {
-  return process.env[nohupVariable] === "1";
-}
-
-/** The command line to spawn: under nohup, the command ignores SIGHUP too. */
-export function commandUnder(command: readonly string[]): readonly string[] {
-  return isHangupIgnored() ? [...withoutHangup, ...command] : command;
-}
-
-/** Detects duplicates of a signal. */
-export class SignalEchoes {
-  readonly #seenAt = new Map<NodeJS.Signals, number>();
-
-  isEcho(name: NodeJS.Signals, nowMs: number): boolean {
-    // Service managers send SIGHUP together with another signal.
-    const seen = name === "SIGHUP" ? Math.max(...this.#seenAt.values()) : this.#seenAt.get(name);
-    if (seen !== undefined && nowMs - seen < echoMs) return true;
-    this.#seenAt.set(name, nowMs);
-    return false;
-  }
-}
 
 /** The signals relayed to a command. The ending ones also abort the wait for a key. */
 const endingSignals: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
 const otherSignals: readonly NodeJS.Signals[] = ["SIGUSR1", "SIGUSR2", "SIGWINCH"];
 
+/** Keeps ignoring the signals that our caller ignored, as far as they would end or stop us. */
+export function keepIgnoring(): void {
+  for (const name of [...endingSignals, "SIGUSR2", "SIGALRM", "SIGTSTP"] as const) {
+    if (isIgnored(name)) process.on(name, () => {});
+  }
+}
+
+export interface WatchOptions {
+  /** Different signals in quick succession all count, as they may mean different things. */
+  readonly tellsApart?: boolean;
+  /** Also reports the signals that our caller ignored. */
+  readonly evenIgnored?: boolean;
+}
+
 /** Calls `onSignal` for the given signals, without duplicates, until it is stopped. */
 export class SignalWatch {
-  readonly #handlers: readonly (readonly [NodeJS.Signals, () => void])[];
+  readonly #names: readonly NodeJS.Signals[];
+  readonly #handler: (name: NodeJS.Signals) => void;
+  readonly #recent = new Set<NodeJS.Signals>();
+  #isStopped = false;
 
-  constructor(names: readonly NodeJS.Signals[], onSignal: (name: NodeJS.Signals) => void) {
-    const echoes = new SignalEchoes();
-    this.#handlers = names.map((name) => {
-      const isRequest = endingSignals.includes(name);
-      const handler = (): void => {
-        if (name === "SIGHUP" && isHangupIgnored()) return;
-        if (!isRequest || !echoes.isEcho(name, performance.now())) onSignal(name);
-      };
-      return [name, handler] as const;
-    });
-    for (const [name, handler] of this.#handlers) process.on(name, handler);
+  constructor(
+    names: readonly NodeJS.Signals[],
+    onSignal: (name: NodeJS.Signals) => void,
+    { tellsApart = false, evenIgnored = false }: WatchOptions = {},
+  ) {
+    this.#names = names.filter((name) => evenIgnored || !isIgnored(name));
+    this.#handler = (name) => {
+      if (this.#isStopped) return;
+      if (endingSignals.includes(name)) {
+        // Service managers send SIGHUP together with another signal.
+        const isApart = tellsApart && name !== "SIGHUP";
+        if (isApart ? this.#recent.has(name) : this.#recent.size > 0) return;
+        this.#remember(name);
+      }
+      onSignal(name);
+    };
+    for (const name of this.#names) process.on(name, this.#handler);
   }
 
+  /** Restores the default handling, once no duplicate is expected any more. */
   stop(): void {
-    for (const [name, handler] of this.#handlers) process.off(name, handler);
+    this.#isStopped = true;
+    if (this.#recent.size > 0) return;
+    for (const name of this.#names) process.off(name, this.#handler);
   }
+
+  /**
+   * The timer keeps the process alive, or a duplicate could hit it while it exits. It is followed
+   * by one more turn of the event loop, for a duplicate that came in time while we were busy.
+   */
+  #remember(name: NodeJS.Signals): void {
+    this.#recent.add(name);
+    if (name === "SIGINT") process.off("exit", endAsInterrupted).once("exit", endAsInterrupted);
+    const forget = (): void => {
+      this.#recent.delete(name);
+      if (this.#isStopped) this.stop();
+    };
+    setTimeout(() => setImmediate(forget), echoMs);
+  }
+}
+
+/** After Ctrl-C, a shell leaves its loop or script only if SIGINT has ended the program. */
+function endAsInterrupted(code: number): void {
+  const { isatty } = process.getBuiltinModule("node:tty");
+  if (code !== exitCodes.interrupted || ![0, 1, 2].some((fd) => isatty(fd))) return;
+  process.removeAllListeners("SIGINT").kill(process.pid, "SIGINT");
+}
+
+/** Aborts with an `Interrupted` on SIGINT or SIGTERM. A second signal ends the process at once. */
+export function interruption(): AbortSignal {
+  const controller = new AbortController();
+  new SignalWatch(["SIGINT", "SIGTERM"], (name) => {
+    if (controller.signal.aborted) process.removeAllListeners(name).kill(process.pid, name);
+    else controller.abort(interrupted(name));
+  });
+  return controller.signal;
+}
+
+function interrupted(name: NodeJS.Signals): Interrupted {
+  return new Interrupted(name === "SIGINT" ? "SIGINT" : "SIGTERM");
 }
 
 /**
@@ -71,12 +107,12 @@ export class SignalRelay {
   #target: ((name: NodeJS.Signals) => void) | undefined;
 
   constructor() {
-    this.#watch = new SignalWatch([...endingSignals, ...otherSignals], (name) => {
+    const onSignal = (name: NodeJS.Signals): void => {
       if (this.#target !== undefined) this.#target(name);
-      else if (endingSignals.includes(name)) {
-        this.#waiting.abort(new Interrupted(name === "SIGINT" ? "SIGINT" : "SIGTERM"));
-      }
-    });
+      else if (endingSignals.includes(name)) this.#waiting.abort(interrupted(name));
+    };
+    const names = [...endingSignals, ...otherSignals];
+    this.#watch = new SignalWatch(names, onSignal, { tellsApart: true });
   }
 
   /** Aborts with an `Interrupted` on an ending signal before `relayTo`. */

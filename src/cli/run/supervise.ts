@@ -20,7 +20,13 @@ import {
   renewShare,
   termAt,
 } from "./leases.ts";
-import { isForeign, leftoverText, type ProcessEntry, survivorText } from "./process-tree.ts";
+import {
+  daemonsText,
+  isForeign,
+  leftoverText,
+  type ProcessEntry,
+  survivorText,
+} from "./process-tree.ts";
 import type { Guard } from "./watchdog.ts";
 
 /** Milliseconds between SIGTERM and SIGKILL when the lease is gone already: others may hold it. */
@@ -261,8 +267,10 @@ class Supervisor {
       all: () => this.#state.stopping !== undefined,
       waits: () => this.#state.stopping !== "lease_lost",
       onLeftovers: (left) => {
-        if (!left.some(isForeign)) this.#parts.say(leftoverText(left));
+        const killed = left.filter((entry) => !isForeign(entry));
+        if (killed.length > 0) this.#parts.say(leftoverText(killed));
       },
+      onDaemons: (killed) => this.#parts.say(daemonsText(killed)),
       onSurvivors: (survivors) => this.#reportSurvivors(survivors),
     });
     this.#step({ kind: "child_ended" });

@@ -104,7 +104,8 @@ function endSignal(): AbortSignal {
     if (ending.signal.aborted) process.exit(name === "SIGINT" ? 130 : 143);
     ending.abort();
   };
-  new SignalWatch(["SIGINT", "SIGTERM"], onSignal);
+  // A script that starts a server in the background may end it with SIGINT.
+  new SignalWatch(["SIGINT", "SIGTERM"], onSignal, { evenIgnored: true });
   return ending.signal;
 }
 

@@ -20,7 +20,11 @@ const never = (): never => {
 };
 
 const clearing = (all: boolean) => ({
-  ...{ all: () => all, waits: () => false, onSurvivors: never, onLeftovers: () => {} },
+  all: () => all,
+  waits: () => false,
+  onSurvivors: never,
+  onDaemons: never,
+  onLeftovers: () => {},
 });
 
 /** A message that came `ageMs` ago, for half a minute. */
