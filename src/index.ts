@@ -6,13 +6,21 @@
 
 import type { BundleOptions } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
-import type { Lockd } from "./api/lockd.ts";
+import type { Lockd as Transport } from "./api/lockd.ts";
 import { activeTraceContext } from "./host/trace-context.ts";
 import { parseEndpoints } from "./http/endpoints.ts";
 import { HttpLockd } from "./http/http-lockd.ts";
 import { clientOver } from "./sdk/client.ts";
 import type { DrainListener } from "./sdk/client-base.ts";
-import { needNativeNode } from "./sdk/old-node.ts";
+import { checkOptions, isObject, mistake } from "./sdk/guard/argument-checks.ts";
+import { atCaller } from "./sdk/guard/guard.ts";
+import {
+  bundleOptions,
+  clientOptions,
+  sessionOptions,
+  type Table,
+} from "./sdk/guard/signatures.ts";
+import { needClientNode, needNativeNode } from "./sdk/old-node.ts";
 import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts";
 import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
 import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
@@ -23,7 +31,6 @@ export type { BundleOptions, Credentials } from "./api/credentials.ts";
 export * from "./api/errors.ts";
 export type * as islandsWire from "./api/islands.ts";
 export type * as wire from "./api/lockd.ts";
-export type { Lockd } from "./api/lockd.ts";
 export type * as queueWire from "./api/queues.ts";
 export type { TraceContext, TraceContextSource } from "./host/trace-context.ts";
 export { parseRetryAfter } from "./http/answer-error.ts";
@@ -51,7 +58,10 @@ export type { TcApi } from "./sdk/txn/tc-calls.ts";
 export type * from "./sdk/txn/txn-types.ts";
 export type * from "./sdk/types.ts";
 export { loadBundle } from "./security/client-credentials.ts";
-export type { BlobSettings };
+export type { BlobSettings, Transport };
+
+/** What `openLockd` and `createClient` return; another name for `LockdClient`. */
+export type Lockd = LockdClient;
 
 /**
  * A client over HTTP, or over the transport that is given. Makes no request.
@@ -59,7 +69,20 @@ export type { BlobSettings };
  * @example const client = createClient({ endpoints: "a,b", bundlePath: "~/.lockd/client.pem" });
  * @throws LockdConfigError
  */
-export function createClient(options: ClientOptions): LockdClient {
+export function createClient(options: ClientOptions): Lockd {
+  try {
+    needClientNode();
+    if (!isObject(options) || ("store" in options && !(options.endpoints ?? options.transport))) {
+      throw mistake('createClient takes { endpoints: "host:9341" }; for a store, use openLockd');
+    }
+    checkOptions("createClient", clientOptions, options);
+    return remoteClient(options);
+  } catch (error) {
+    throw atCaller(error, createClient);
+  }
+}
+
+function remoteClient(options: ClientOptions): Lockd {
   const { endpoints, shuffle, disableMtls, transport } = options;
   const hasBundle = namedBundle(options) !== undefined;
   if (transport !== undefined) {
@@ -69,7 +92,7 @@ export function createClient(options: ClientOptions): LockdClient {
   }
   const credentials = disableMtls === true ? undefined : namedCredentials(options);
   const traceContext = options.traceContext ?? activeTraceContext;
-  const open = (onDraining: DrainListener): Lockd =>
+  const open = (onDraining: DrainListener): Transport =>
     new HttpLockd({ ...options, credentials, traceContext, onDraining });
   const extending =
     endpoints === undefined
@@ -104,6 +127,17 @@ export interface OpenOptions extends SessionOptions, BundleOptions {
   maxTtlMs?: number | undefined;
 }
 
+const openOptions = {
+  ...sessionOptions,
+  ...bundleOptions,
+  store: "text",
+  blobs: "object",
+  clientBundle: bundleOptions,
+  jsonBytesMax: "number",
+  defaultTtlMs: "ms",
+  maxTtlMs: "ms",
+} as const satisfies Table<OpenOptions>;
+
 /**
  * A client of a store. While a server owns the store, calls go through that server: by its socket
  * in the store directory, or at the endpoints it has left in a shared store. Else this process does
@@ -111,14 +145,25 @@ export interface OpenOptions extends SessionOptions, BundleOptions {
  *
  * @example
  *   const lockd = await openLockd({ store: "disk:///var/lib/lockd" });
- *   const lease = await lockd.acquire({ key: "orders", owner: "w1", ttlMs: 30_000 });
- *   await lease.save({ ...(await lease.loadOr({})), step: 2 });
- *   await lease.release();
+ *   await lockd.withLease("orders", (lease) => lease.save({ step: 2 }));
  *   await lockd.close();
  * @throws LockdError with code invalid_store, store_unusable, store_version_unknown,
  *   store_encrypted, store_owned, invalid_bundle or node_too_old
  */
-export async function openLockd(options: OpenOptions): Promise<LockdClient> {
+export async function openLockd(options: OpenOptions): Promise<Lockd> {
+  try {
+    needClientNode();
+    if (isObject(options)) checkOptions("openLockd", openOptions, options);
+    if (typeof options?.store !== "string") {
+      throw mistake('openLockd takes { store: "disk:///path" }; for servers, use createClient');
+    }
+    return await localClient(options);
+  } catch (error) {
+    throw atCaller(error, openLockd);
+  }
+}
+
+async function localClient(options: OpenOptions): Promise<Lockd> {
   const { LocalLockd } = await import("./local/local-lockd.ts");
   const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
   // A copy, because `process.env` cannot be handed to a thread.
@@ -134,7 +179,7 @@ export async function openLockd(options: OpenOptions): Promise<LockdClient> {
   const seconds = (ms: number | undefined) =>
     ms === undefined ? undefined : Math.ceil(ms / 1_000);
   let local: InstanceType<typeof LocalLockd> | undefined;
-  const open = (onDraining: DrainListener): Lockd => {
+  const open = (onDraining: DrainListener): Transport => {
     const { closeTimeoutMs, keepAliveTimeoutMs, clock, random } = rest;
     local = new LocalLockd({
       store,

@@ -4,6 +4,8 @@ import { LockdConfigError, LockdTransportError, SessionClosedError } from "../ap
 import type { BodyOut, BodyOutStream } from "../api/lockd.ts";
 import { attachmentInfo } from "./answers.ts";
 import { streamedBody } from "./body-input.ts";
+import { guard } from "./guard/guard.ts";
+import { atOnce, attachmentSignatures, readerSignatures } from "./guard/signatures.ts";
 import type { HeldLease } from "./held-lease.ts";
 import { ReadOnceBody } from "./once-body.ts";
 import type {
@@ -33,7 +35,7 @@ export function attachmentReader(
       const checked = new ReadOnceBody(opened(verifiedBody(body, attachment)), attachment.size);
       return Object.assign(checked, { info: attachmentInfo(attachment) });
     });
-  return {
+  const reader: AttachmentReader = {
     list,
     retrieve,
     async *retrieveAll(o) {
@@ -43,6 +45,7 @@ export function attachmentReader(
       }
     },
   };
+  return guard(reader, readerSignatures, atOnce);
 }
 
 /** Attachments under a session's lease. Bodies still open when the session ends are closed. */
@@ -71,7 +74,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
     else open.add(body);
     return body;
   };
-  return {
+  const store: AttachmentStore = {
     ...attachmentReader(lease, opened),
     attach: ({ body, ...asked }, o) =>
       lease.change("attach", o, async () => {
@@ -110,6 +113,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
         return { deleted, ...(version > 0 ? { version } : {}) };
       }),
   };
+  return guard(store, attachmentSignatures);
 }
 
 async function* untilOver(source: BodyOutStream, lease: HeldLease): AsyncGenerator<Uint8Array> {

@@ -9,6 +9,9 @@ import { msOfSeconds } from "../api/exact-seconds.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import type { AcquireRequest, Call, CallOptions } from "./types.ts";
 
+/** Milliseconds of a lease whose caller names no time. */
+export const ttlMsDefault = 30_000;
+
 /** The options of a call, whichever of the two forms was given. */
 export function callOptions<T extends object>(
   given: Call<T> | undefined,
@@ -37,7 +40,7 @@ export function secondsOf(name: string, milliseconds: number | undefined): numbe
 
 /** In the library 0 means "do not wait". On the wire that is -1, and 0 means "forever". */
 export function blockSeconds(waitMs: AcquireRequest["waitMs"]): number {
-  if (waitMs === undefined || waitMs === "forever") return 0;
+  if (waitMs === undefined || waitMs === "forever" || waitMs === Infinity) return 0;
   return waitMs === "none" || waitMs === 0 ? -1 : wireSeconds("waitMs", waitMs);
 }
 

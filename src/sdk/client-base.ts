@@ -130,6 +130,7 @@ export type InsideClient = LockdClient & ClientBase;
  * copy of this library. @throws LockdConfigError for any other object
  */
 export function insideOf(client: LockdClient, caller: string): InsideClient {
-  if ("carrierCall" in client) return client as InsideClient;
-  throw new LockdConfigError("invalid_option", `${caller} needs a client of this library`);
+  if ("carrierCall" in Object(client)) return client as InsideClient;
+  const hint = client instanceof Promise ? ": await openLockd" : " as its first argument";
+  throw new LockdConfigError("invalid_option", `${caller} needs a client of this library${hint}`);
 }

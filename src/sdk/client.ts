@@ -1,13 +1,20 @@
 import { closedError } from "../api/carrier-call.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { GetRequest, Lockd } from "../api/lockd.ts";
-import { acquireLease } from "./acquire.ts";
 import { acquireForUpdate, startForUpdate } from "./acquire-for-update.ts";
 import { keyDescription } from "./answers.ts";
 import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
 import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
 import { type CarrierFacts, checkedNamespace, resolveSessionOptions } from "./client-options.ts";
+import { guard } from "./guard/guard.ts";
+import {
+  atOnce,
+  clientSignatures,
+  observationSignatures,
+  queueAdminSignatures,
+  txnSignatures,
+} from "./guard/signatures.ts";
 import { HeldLease } from "./held-lease.ts";
 import { observationOf } from "./observation/follow-changes.ts";
 import { Snapshot } from "./once-body.ts";
@@ -19,14 +26,16 @@ import { runTransaction } from "./txn/run-transaction.ts";
 import { tcCalls } from "./txn/tc-calls.ts";
 import { txnCalls } from "./txn/txn-calls.ts";
 import type {
-  AcquireRequest,
+  Busy,
   Call,
+  LeaseSession,
   LockdClient,
   ReadOptions,
   SessionOptions,
   UpdateContext,
-  UpdateSession,
+  Work,
 } from "./types.ts";
+import { leaseCall, openSession, runOnce, trySession } from "./with-lease.ts";
 
 /**
  * A client over the carrier that `open` makes; the carrier is closed with it. `extending` says how
@@ -48,6 +57,14 @@ class Client extends QueryCalls implements LockdClient {
   readonly tc = tcCalls(this);
   readonly transaction: LockdClient["transaction"] = (work, o) => runTransaction(this, work, o);
 
+  constructor(shared: ClientShared, correlationId: string | undefined) {
+    super(shared, correlationId);
+    guard<Client>(this, clientSignatures, atOnce);
+    guard(this.queues, queueAdminSignatures, [...atOnce, "list"]);
+    guard(this.observation, observationSignatures, atOnce);
+    guard(this.txn, txnSignatures);
+  }
+
   useNamespace(ns: string): void {
     this.shared.namespace = checkedNamespace(ns);
   }
@@ -68,26 +85,31 @@ class Client extends QueryCalls implements LockdClient {
     this.shared.tokens.set(leaseId, token);
   }
 
-  readonly acquire: LockdClient["acquire"] = async (r, o) => {
-    const { lease } = await acquireLease(this, r, callOptions(o));
-    const session = this.adopt(new Session(lease, "session"));
-    if (r.autoKeepAlive === true) session.startKeepAlive();
-    return session;
-  };
+  async withLease<T>(...args: unknown[]): Promise<T> {
+    const call = leaseCall<Work<T>>("withLease", args);
+    return await runOnce(await openSession(this, call), call);
+  }
 
-  acquireForUpdate<T>(
-    r: AcquireRequest,
-    handler: (c: UpdateContext) => Promise<T>,
-    o?: Call<{ retryHandler?: boolean | undefined }>,
-  ): Promise<T>;
-  acquireForUpdate(r: AcquireRequest, o?: Call): Promise<UpdateSession>;
-  async acquireForUpdate<T>(
-    request: AcquireRequest,
-    second?: ((c: UpdateContext) => Promise<T>) | Call,
-    third?: Call<{ retryHandler?: boolean | undefined }>,
-  ): Promise<T | UpdateSession> {
-    if (typeof second !== "function") return await startForUpdate(this, request, second);
-    return await acquireForUpdate(this, request, second, third);
+  async tryWithLease<T>(...args: unknown[]): Promise<{ acquired: true; value: T } | Busy> {
+    const call = leaseCall<Work<T>>("tryWithLease", args);
+    const got = await trySession(this, call);
+    return got instanceof Session ? { acquired: true, value: await runOnce(got, call) } : got;
+  }
+
+  async acquire(...args: unknown[]): Promise<LeaseSession> {
+    return await openSession(this, leaseCall("acquire", args));
+  }
+
+  async tryAcquire(...args: unknown[]): Promise<{ acquired: true; lease: LeaseSession } | Busy> {
+    const got = await trySession(this, leaseCall("tryAcquire", args));
+    return got instanceof Session ? { acquired: true, lease: got } : got;
+  }
+
+  async acquireForUpdate<T>(...args: unknown[]): Promise<T> {
+    const call = leaseCall<(c: UpdateContext) => Promise<T>>("acquireForUpdate", args);
+    const { request, options, work } = call;
+    if (work === undefined) return (await startForUpdate(this, request, options)) as T;
+    return await acquireForUpdate(this, request, work, options);
   }
 
   readonly get: LockdClient["get"] = async (key, o) => {

@@ -18,6 +18,11 @@ export function isRetryable(error: unknown): boolean {
   });
 }
 
+/** True when somebody else holds the key: at once (`waiting`), or still at the end of the wait. */
+export function isBusy(error: unknown): boolean {
+  return some(error, (one) => one instanceof LockdApiError && one.code === "waiting");
+}
+
 /** True when another node owns the store. */
 export function isNodePassive(error: unknown): boolean {
   return some(error, (one) => one instanceof LockdApiError && one.code === "node_passive");

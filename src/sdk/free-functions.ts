@@ -1,7 +1,7 @@
 /** Methods of clients and sessions as standalone functions. */
 import { v7 } from "uuid";
-import { callOptions } from "./call-options.ts";
-import type { Session } from "./session.ts";
+import { insideOf } from "./client-base.ts";
+import { atCaller } from "./guard/guard.ts";
 import type { Transaction, TransactionOptions } from "./txn/txn-types.ts";
 import type {
   AcquireRequest,
@@ -9,6 +9,7 @@ import type {
   Call,
   LeaseIds,
   LeaseSession,
+  LeaseWork,
   LockdClient,
   StateAccess,
   UpdateContext,
@@ -102,36 +103,13 @@ export async function keepAliveLease(
   return await session.keepAlive(o);
 }
 
-/**
- * Runs `work` under a lease that is kept alive; commits when it resolves and rolls back when it
- * throws. It is never run twice. When the caller's signal aborts, so does `session.signal`: then
- * the lease is kept until `work` has ended, and rolled back.
- *
- * @example await withLease(client, { key: "jobs", owner: "w1", ttlMs: 30_000 }, async (held) => {
- *   await held.save({ done: true });
- * });
- */
-export async function withLease<T>(
-  client: LockdClient,
-  request: AcquireRequest,
-  work: (session: LeaseSession) => Promise<T>,
-  o?: Call,
-): Promise<T> {
-  const { signal } = callOptions(o);
-  const session = await client.acquire({ ...request, autoKeepAlive: true }, o);
-  // No `instanceof`: the session may come from another copy of this library.
-  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
-  let value: T;
+/** As `client.withLease`. */
+export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promise<T> {
   try {
-    value = await work(session);
-    signal?.throwIfAborted();
+    return insideOf(client, "withLease").withLease(...call);
   } catch (error) {
-    // If the rollback fails the lease expires anyway; the error of `work` matters more.
-    await session.release({ rollback: true }).catch(() => {});
-    throw error;
+    return Promise.reject(atCaller(error, withLease));
   }
-  await session.release({ signal });
-  return value;
 }
 
 /** As `client.transaction`. */

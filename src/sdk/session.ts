@@ -2,6 +2,8 @@ import assert from "node:assert";
 import { ServerDrainingError } from "../api/errors.ts";
 import { attachmentStore } from "./attachments.ts";
 import { callOptions, wireSeconds } from "./call-options.ts";
+import { guard } from "./guard/guard.ts";
+import { sessionSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
 import { releaseLease } from "./release.ts";
@@ -32,6 +34,10 @@ export class Session extends StateCalls implements LeaseSession {
   #releasing: Promise<void> | undefined;
   #releaseUnknown = false;
   #drained = false;
+
+  static {
+    guard(Session.prototype, sessionSignatures);
+  }
 
   constructor(lease: HeldLease, endedBy: LeaseEnd) {
     super(lease);

@@ -9,6 +9,8 @@ import type {
 } from "../api/lockd.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
+import { guard } from "./guard/guard.ts";
+import { stateSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
 import { Snapshot } from "./once-body.ts";
@@ -28,6 +30,10 @@ import type {
 /** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
 export class StateCalls implements StateAccess {
   readonly lease: HeldLease;
+
+  static {
+    guard(StateCalls.prototype, stateSignatures);
+  }
 
   constructor(lease: HeldLease) {
     this.lease = lease;

@@ -77,6 +77,35 @@ export interface AcquireRequest {
   backoff?: Partial<AcquireBackoff> | undefined;
 }
 
+/** The options of a lease. By default the owner is `<host>-<pid>`, and `ttlMs` is 30 000. */
+export type LeaseOptions = CallOptions & {
+  [Name in Exclude<keyof AcquireRequest, "key">]?: AcquireRequest[Name] | undefined;
+};
+
+/** A key, alone or with the options of its lease. */
+export type LeaseKey = string | (LeaseOptions & { key: string }) | AcquireRequest;
+
+/** What runs under a lease. */
+export type Work<T> = (lease: LeaseSession) => T | Promise<T>;
+
+/** The options may stand before or after the function. */
+export type LeaseWork<T> =
+  | [key: LeaseKey, work: Work<T>, options?: LeaseOptions | AbortSignal | undefined]
+  | [key: string, options: LeaseOptions, work: Work<T>];
+
+/** Who holds a key; empty if that could not be found out. */
+export interface Holder {
+  readonly owner?: string | undefined;
+  /** When the key is free, unless the lease is renewed. */
+  readonly expiresAt?: Date | undefined;
+}
+
+/** Somebody else holds the key. */
+export interface Busy {
+  readonly acquired: false;
+  readonly holder: Holder;
+}
+
 export interface CasOptions {
   /** Expected etag (below: version). Default: the last one seen; null: no condition. */
   ifEtag?: string | null | undefined;
@@ -298,7 +327,25 @@ export interface LockdClient
   useLeaseId(id: string): void;
   clearLeaseId(id?: string): void;
   registerLeaseToken(leaseId: string, token: number): void;
+  /**
+   * Waits for the key, runs `work` once while the lease is renewed, releases it, and returns what
+   * `work` returned. What it saved is committed, or discarded if it throws. `lease.signal` aborts
+   * when the lease is lost and when your signal does; `timeoutMs` limits only the acquire.
+   *
+   * @example const rows = await lockd.withLease("reports/daily", (lease) => build(lease.signal));
+   * @throws what `work` throws; LeaseLostError if the lease did not last until it returned
+   */
+  withLease<T>(...call: LeaseWork<T>): Promise<T>;
+  /** As `withLease`, but does not wait unless `waitMs` says so, and a held key is no error. */
+  tryWithLease<T>(...call: LeaseWork<T>): Promise<{ acquired: true; value: T } | Busy>;
+  /** Waits for the key. The lease is yours to release, and is not renewed unless you say so. */
+  acquire(key: string, o?: LeaseOptions): Promise<LeaseSession>;
   acquire(r: AcquireRequest, o?: Call): Promise<LeaseSession>;
+  /** As `acquire`, but does not wait unless `waitMs` says so, and a held key is no error. */
+  tryAcquire(
+    key: LeaseKey,
+    o?: LeaseOptions | AbortSignal,
+  ): Promise<{ acquired: true; lease: LeaseSession } | Busy>;
   /**
    * Runs `handler` under a lease that is kept alive; commits what it staged when it resolves, and
    * rolls back when it throws.
@@ -309,9 +356,9 @@ export interface LockdClient
    * again.
    */
   acquireForUpdate<T>(
-    r: AcquireRequest,
+    r: string | AcquireRequest,
     handler: (c: UpdateContext) => Promise<T>,
-    o?: Call<{ retryHandler?: boolean | undefined }>,
+    o?: Call<LeaseOptions & { retryHandler?: boolean | undefined }>,
   ): Promise<T>;
   acquireForUpdate(r: AcquireRequest, o?: Call): Promise<UpdateSession>;
   get(key: string, o?: Call<ReadOptions>): Promise<StateSnapshot>;

@@ -3,6 +3,9 @@ import { LockdConfigError } from "../../api/errors.ts";
 import { withinGrace } from "../../host/pause.ts";
 import { callOptions } from "../call-options.ts";
 import { type InsideClient, insideOf } from "../client-base.ts";
+import { checkArguments, checkOptions } from "../guard/argument-checks.ts";
+import { atCaller } from "../guard/guard.ts";
+import { call, consumerOptions } from "../guard/signatures.ts";
 import type { Call, LockdClient } from "../types.ts";
 import { Consumer } from "./consumer.ts";
 import type { Message } from "./message.ts";
@@ -30,7 +33,21 @@ export function startConsumers(
   configs: readonly ConsumerConfig[],
   o?: Call<object>,
 ): ConsumerGroup {
-  const inside = insideOf(client, "startConsumers");
+  try {
+    const inside = insideOf(client, "startConsumers");
+    const signature = { client: "any", consumers: "list", "options?": call } as const;
+    checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
+    return started(inside, configs, o);
+  } catch (error) {
+    throw atCaller(error, startConsumers);
+  }
+}
+
+function started(
+  inside: InsideClient,
+  configs: readonly ConsumerConfig[],
+  o: Call<object> | undefined,
+): ConsumerGroup {
   const { signal } = callOptions(o);
   const abort = new AbortController();
   const consumers = checked(configs).flatMap((config) =>
@@ -71,13 +88,19 @@ export async function runConsumers(
   configs: readonly ConsumerConfig[],
   o?: Call<object>,
 ): Promise<void> {
-  await startConsumers(client, configs, o).done;
+  try {
+    await startConsumers(client, configs, o).done;
+  } catch (error) {
+    throw atCaller(error, runConsumers);
+  }
 }
 
 function checked(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] {
   const wrong = (message: string) => new LockdConfigError("invalid_option", message);
   if (configs.length === 0) throw wrong("name at least one queue to consume");
-  for (const { queue, handler, workers = 1, settle = "auto" } of configs) {
+  for (const config of configs) {
+    const { queue, handler, workers = 1, settle = "auto" } = config ?? {};
+    if (typeof config === "object") checkOptions("a consumer", consumerOptions, { ...config });
     if (typeof queue !== "string" || queue.trim() === "") throw wrong("a consumer needs a queue");
     if (typeof handler !== "function") throw wrong(`the consumer of "${queue}" needs a handler`);
     if (!Number.isInteger(workers) || workers < 1) {

@@ -15,6 +15,8 @@ import { callOptions, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
 import type { ResolvedSessionOptions } from "../client-options.ts";
 import { isRetryable } from "../error-tests.ts";
+import { guard } from "../guard/guard.ts";
+import { messageSignatures } from "../guard/signatures.ts";
 import { isOutcomeUnknown } from "../held-lease.ts";
 import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
@@ -90,6 +92,10 @@ export class Message implements QueueMessage {
   #settled: Settling | undefined;
   #outcomeUnknown = false;
   #closing: Promise<void> | undefined;
+
+  static {
+    guard(Message.prototype, messageSignatures);
+  }
 
   constructor(host: MessageHost, parts: MessageParts, state?: QueueState) {
     this.#host = host;

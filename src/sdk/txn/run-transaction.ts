@@ -2,14 +2,19 @@ import { LockdApiError, LockdConfigError, LockdTimeoutError } from "../../api/er
 import { AcquirePauses } from "../../host/backoff.ts";
 import { pause, untilAborted } from "../../host/pause.ts";
 import { type Outcome, tooBusy } from "../acquire-for-update.ts";
-import { callOptions, defaultOwner, limitedSignal, positiveMs } from "../call-options.ts";
+import {
+  callOptions,
+  defaultOwner,
+  limitedSignal,
+  positiveMs,
+  ttlMsDefault,
+} from "../call-options.ts";
 import { isRetryable } from "../error-tests.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { Call } from "../types.ts";
 import { mintTxnId } from "./own-txn.ts";
 import { RunningTransaction } from "./running-transaction.ts";
-import { transactionTtlMsDefault } from "./transaction-messages.ts";
 import type { Transaction, TransactionOptions } from "./txn-types.ts";
 
 /** Milliseconds that a transaction waits for all of its keys. */
@@ -22,7 +27,7 @@ export async function runTransaction<T>(
 ): Promise<T> {
   const options = callOptions(given);
   const { retries = 0, waitMs = transactionWaitMsDefault, correlationId } = options;
-  const { owner = defaultOwner(), ttlMs = transactionTtlMsDefault } = options;
+  const { owner = defaultOwner(), ttlMs = ttlMsDefault } = options;
   if (!(retries >= 0)) throw new LockdConfigError("invalid_option", "retries must be 0 or more");
   const islands = options.islands === true;
   const terms = { owner, ttlMs: positiveMs("ttlMs", ttlMs), waitMs, islands, correlationId };

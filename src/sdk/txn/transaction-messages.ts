@@ -10,7 +10,7 @@ import {
 import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { MessageAddress } from "../../api/queues.ts";
-import { anySignal, callOptions } from "../call-options.ts";
+import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
 import { Message } from "../queue/message.ts";
@@ -20,9 +20,6 @@ import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/que
 import type { BodyInput, Call, CallOptions } from "../types.ts";
 import type { HolderStep } from "./holder-decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
-
-/** Milliseconds. Default lease time of a transaction's keys, and its default deadline. */
-export const transactionTtlMsDefault = 30_000;
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */
 const staleShare = 0.5;
@@ -252,7 +249,7 @@ export class TransactionMessages {
     const { clock } = this.#client.options;
     const { txnId, ttlMs } = this.#terms;
     // An enqueue opens the transaction for the server's default time, whatever `ttlMs` is.
-    const keptMs = Math.min(ttlMs, transactionTtlMsDefault);
+    const keptMs = Math.min(ttlMs, ttlMsDefault);
     this.#keptOpen = new LeaseKeeper({
       clock,
       hold: heldSince(clock.monotonicMs(), keptMs),

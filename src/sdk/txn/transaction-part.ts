@@ -5,10 +5,13 @@ import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { acquireLease } from "../acquire.ts";
 import { anySignal, callOptions } from "../call-options.ts";
+import { checkOptions } from "../guard/argument-checks.ts";
+import { guard } from "../guard/guard.ts";
+import { leaseOptions, transactionSignatures } from "../guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
-import type { CallOptions, UpdateResult } from "../types.ts";
+import type { Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
 import { HolderDecision } from "./holder-decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
@@ -53,6 +56,7 @@ export class TransactionPart implements TransactionCalls {
     this.#terms = terms;
     const admit = terms.cluster && ((call: CarrierCall) => this.#admit(call));
     this.messages = new TransactionMessages(client, { ...terms, admit }, terms.lost);
+    guard<TransactionPart>(this, transactionSignatures);
   }
 
   /** A key whose lease ended while the body kept this process too busy to renew it. */
@@ -61,10 +65,10 @@ export class TransactionPart implements TransactionCalls {
   }
 
   readonly acquire: TransactionCalls["acquire"] = async (key, o) =>
-    await this.#take(this.#requestOf(key), callOptions(o));
+    await this.#take(this.#requestOf(key, o), callOptions(o));
 
   readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, o) => {
-    const asked = keys.map((key) => this.#requestOf(key));
+    const asked = keys.map((key) => this.#requestOf(key, o));
     const byName = new Map(asked.map((request) => [nameOf(request), request]));
     const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
     const fresh: string[] = [];
@@ -146,8 +150,12 @@ export class TransactionPart implements TransactionCalls {
     await this.messages.end();
   }
 
-  #requestOf(key: string | TransactionAcquire): KeyRequest {
-    const request: TransactionAcquire = typeof key === "string" ? { key } : key;
+  /** Options of the lease count beside the key, and in the options of the call. */
+  #requestOf(key: string | TransactionAcquire, o: Call<LeaseOptions> | undefined): KeyRequest {
+    const named = typeof key === "string" ? { key } : key;
+    checkOptions("acquire", leaseOptions, { ...o, ...named });
+    const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(o);
+    const request = { namespace, owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
     if (typeof request.key !== "string" || request.key.trim() === "") {
       throw new LockdConfigError("missing_key", "a transaction takes keys by their names");
     }

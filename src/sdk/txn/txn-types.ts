@@ -13,7 +13,7 @@ import type {
   QueueMessage,
   StatefulMessage,
 } from "../queue/queue-types.ts";
-import type { AcquireRequest, BodyInput, Call, LeaseSession, LockdClient } from "../types.ts";
+import type { BodyInput, Call, LeaseOptions, LeaseSession, LockdClient } from "../types.ts";
 
 export type { DamagedTxn as TxnDamage, TxnResult as TxnOutcome } from "../../api/transactions.ts";
 export type { TxnState };
@@ -136,8 +136,9 @@ export interface TransactionOptions {
 }
 
 /** A key with options for its acquire. */
-export type TransactionAcquire = { key: string } & Partial<
-  Pick<AcquireRequest, "namespace" | "owner" | "ttlMs" | "waitMs" | "ifNotExists" | "backoff">
+export type TransactionAcquire = { key: string } & Pick<
+  LeaseOptions,
+  "namespace" | "owner" | "ttlMs" | "waitMs" | "ifNotExists" | "backoff"
 >;
 
 /** A key held by a transaction: a session that only the transaction can commit or release. */

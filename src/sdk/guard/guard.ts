@@ -1,0 +1,101 @@
+/** What stands between a program and each method of the library: checks, and the caller's stack. */
+import { LockdError } from "../../api/errors.ts";
+import { checkArguments, type Signature } from "./argument-checks.ts";
+
+type Method = (this: unknown, ...args: unknown[]) => unknown;
+
+/** Errors that came out of a caller's function; their stacks lead into it already. */
+const passedOn = new WeakSet<object>();
+
+/**
+ * Replaces the methods of `target` that `signatures` names. They then refuse wrong arguments, and
+ * their errors point at the caller. Those in `atOnce` return no promise.
+ */
+export function guard<Target extends object>(
+  target: Target,
+  signatures: { readonly [Name in keyof Target]?: Signature },
+  atOnce: readonly string[] = [],
+): Target {
+  const methods = target as Record<string, Method>;
+  for (const [name, signature] of Object.entries(signatures as Record<string, Signature>)) {
+    const method = methods[name];
+    if (method === undefined) continue;
+    const parameters = Object.entries(signature);
+    // A function that is no body is the caller's work.
+    const takesWork = !Object.values(signature).includes("body");
+    const checked: Method = function (...args) {
+      checkArguments(name, parameters, args);
+      const hasWork = takesWork && args.some(isFunction);
+      return method.apply(this, hasWork ? args.map(markingErrors) : args);
+    };
+    methods[name] = atOnce.includes(name) ? immediate(checked) : promising(checked);
+  }
+  return target;
+}
+
+function promising(method: Method): Method {
+  return async function call(...args) {
+    try {
+      return await method.apply(this, args);
+    } catch (error) {
+      throw atCaller(error, call);
+    }
+  };
+}
+
+function immediate(method: Method): Method {
+  const withHandler = promising(method);
+  return function call(...args) {
+    if (args.some(isFunction)) return withHandler.apply(this, args);
+    try {
+      const result = method.apply(this, args) as { next?: Method } | undefined;
+      if (result?.next !== undefined) result.next = promising(result.next);
+      return result;
+    } catch (error) {
+      throw atCaller(error, call);
+    }
+  };
+}
+
+function isFunction(value: unknown): value is Method {
+  return typeof value === "function";
+}
+
+function markingErrors(arg: unknown): unknown {
+  return isFunction(arg) ? (...args: unknown[]) => runCallersWork(arg, args) : arg;
+}
+
+async function runCallersWork(work: Method, args: unknown[]): Promise<unknown> {
+  try {
+    return await work(...args);
+  } catch (error) {
+    // Work that returns one of our promises without awaiting it leaves no frame of its own.
+    const hasFrame =
+      error instanceof LockdError && !firstFrame(error)?.includes(runCallersWork.name);
+    if (hasFrame) passedOn.add(error);
+    throw error;
+  }
+}
+
+/** The first one that is not of Node.js itself. */
+function firstFrame({ stack }: { stack?: unknown }): string | undefined {
+  return /\n\s+at (?!.*node:internal).*/.exec(String(stack))?.[0];
+}
+
+/**
+ * Makes the stack of one of our errors begin at the caller of `entry`, whose line Node.js then
+ * prints. Where it was made, its ten frames were all ours. Only a failure pays for this: V8 finds
+ * the callers that await `entry` afterwards.
+ */
+export function atCaller(error: unknown, entry: (...args: never[]) => unknown): unknown {
+  if (!(error instanceof LockdError) || passedOn.has(error)) return error;
+  const probe: { stack?: unknown } = {};
+  Error.captureStackTrace(probe, entry);
+  // Nobody awaits the call: our frames are better than none.
+  if (firstFrame(probe) !== undefined) Error.captureStackTrace(error, entry);
+  for (const [name, value] of Object.entries(error)) {
+    // A printed error need not list what it does not have.
+    if (value === undefined) Object.defineProperty(error, name, { enumerable: false });
+  }
+  return error;
+}

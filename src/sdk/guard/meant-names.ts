@@ -1,0 +1,44 @@
+/** Which option somebody may have meant who wrote an unknown one. */
+import { nearest } from "../../api/nearest.ts";
+
+/** What other libraries, and our own wire, call an option; as {@link stem} leaves them. */
+const otherNames: Readonly<Record<string, string>> = {
+  waitMs: "block timeout acquiretimeout maxwait nowait retry retries retrycount retrydelay",
+  ttlMs: "duration expire expirein expires expiresin expiry lease leasetime locktimeout stale",
+  key: "resource resources",
+  delayMs: "after runat startafter",
+  maxAttempts: "attempts maxretries retries retrycount retrylimit",
+  dedupeKey: "deduplicationid idempotencykey jobid jobkey singletonkey",
+  visibilityMs: "lockduration visibilitytimeout",
+  byMs: "extendby ttl visibility",
+  pageSize: "batchsize limit",
+  workers: "concurrency localconcurrency teamconcurrency teamsize",
+  retries: "maxretries retrycount",
+  failureRetries: "maxretries retries retrycount",
+  httpTimeoutMs: "requesttimeout timeout",
+  endpoints: "host server servers url",
+  store: "connectionstring dir directory path url",
+  bundlePath: "bundle",
+  autoKeepAlive: "autoextend autorenew keepalive",
+  signal: "abortsignal",
+  lql: "filter query where",
+};
+
+/** Without case, separators and unit: `ttl_seconds` and `ttlMs` are both `ttl`. */
+function stem(name: string): string {
+  const unit =
+    /(?<=[a-z])(In)?(Ms|MS|Millis|Milliseconds|Secs?|Seconds|Minutes|Hours)$|_(ms|seconds)$/;
+  return name.replace(unit, "").toLowerCase().replace(/[_-]/g, "");
+}
+
+/** The `known` options that `name` looks meant for; none if it is just something else. */
+export function meantNames(name: string, known: readonly string[]): readonly string[] {
+  const word = stem(name);
+  const alike = known.filter(
+    (option) => stem(option) === word || otherNames[option]?.split(" ").includes(word),
+  );
+  if (alike.length > 0) return alike;
+  const spellings = known.map((option) => option.toLowerCase());
+  const near = nearest(name.toLowerCase(), spellings, name.length < 8 ? 1 : 2);
+  return known.filter((option) => option.toLowerCase() === near);
+}

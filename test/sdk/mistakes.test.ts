@@ -1,0 +1,88 @@
+/** What a program without a compiler gets wrong is refused before any request, at its own line. */
+import { describe, expect, it } from "vitest";
+import { createClient, LockdError, openLockd, startConsumers, withLease } from "../../src/index.ts";
+import { startRealServer } from "../support/real-server.ts";
+import { request, sessionFixture } from "./session-fixture.ts";
+
+// biome-ignore lint/suspicious/noExplicitAny: calls that no compiler would let through
+type Loose = any;
+const [open, connect, consume, free]: Loose[] = [
+  openLockd,
+  createClient,
+  startConsumers,
+  withLease,
+];
+const work = (): void => {};
+
+/** The first frame that is not Node's own. */
+function firstFrame(error: unknown): string {
+  const frames = String((error as Error).stack).split("\n    at ");
+  return frames.slice(1).find((frame) => !frame.includes("node:")) ?? "";
+}
+
+it.each<[string, (lockd: Loose) => unknown]>([
+  ['"ttl"; did you mean ttlMs (milliseconds)?', (l) => l.withLease("k", work, { ttl: 5 })],
+  ['"ttlSeconds"; did you mean ttlMs', (l) => l.acquire({ key: "k", owner: "o", ttlSeconds: 5 })],
+  ['"timeout"; did you mean waitMs or timeoutMs', (l) => l.acquire(request, { timeout: 5 })],
+  ['"retryCount"; did you mean waitMs', (l) => l.tryAcquire("k", { retryCount: 3 })],
+  ['"wiatMs"; did you mean waitMs', (l) => l.acquire({ ...request, wiatMs: 1 })],
+  ['"retryLimit"; did you mean maxAttempts', (l) => l.enqueue("q", "x", { retryLimit: 1 })],
+  ['"signal"; it belongs in the last argument', (l) => l.query({ signal: AbortSignal.abort() })],
+  ['"ttl"; did you mean ttlMs', (l) => l.transaction((tx: Loose) => tx.acquire("k", { ttl: 1 }))],
+  ['"teamSize"; did you mean workers', (l) => consume(l, [{ queue: "q", teamSize: 2 }])],
+  ["prefetch, inside of subscribe", (l) => consume(l, [{ queue: "q", prefetch: 2 }])],
+  ["consumers must be an array, not an object", (l) => consume(l, { queue: "q" })],
+  ["await openLockd", (l) => consume(Promise.resolve(l), [])],
+  ['ttlMs must be a number of milliseconds, not "30s"', (l) => l.acquire("k", { ttlMs: "30s" })],
+  ['maxAttempts must be a number, not "3"', (l) => l.enqueue("q", "x", { maxAttempts: "3" })],
+  ["key must be a string, not a function", (l) => l.withLease(work, "k")],
+  ["key must be a string, not an array", (l) => l.acquire(["k"], 5_000)],
+  ["options must be an object, not 5000", (l) => l.withLease("k", 5_000, work)],
+  ["work must be a function, not a promise", (l) => l.withLease("k", Promise.resolve())],
+  ["runs no function; withLease does", (l) => l.acquire("k", work)],
+  ["the key is missing or empty", (l) => l.withLease({ ...request, key: undefined }, work)],
+  ["the key is missing or empty", (l) => l.acquire("")],
+  ["needs a client of this library as its first argument", () => free("k", work)],
+  ["JSON.stringify", (l) => l.enqueue("q", { to: "ada" })],
+  ['key "locks:a"', (l) => l.withLease("locks:a", work)],
+  ['key "a b"', (l) => l.load("a b")],
+  ['queue "mail:high"', (l) => l.watch("mail:high")],
+  ['namespace "a/b"', (l) => l.enqueue("q", "x", { namespace: "a/b" })],
+  ['openLockd takes { store: "', () => open("mem://")],
+  ['"path"; did you mean store', () => open({ path: "/tmp" })],
+  ['"endpoint"; did you mean endpoints', () => connect({ endpoint: "a" })],
+  ["for a store, use openLockd", () => connect({ store: "mem://" })],
+])("%s", async (text, mistake) => {
+  const { client, lockd } = sessionFixture();
+  const error = await (async () => await mistake(client))().catch((caught: unknown) => caught);
+  expect(error).toBeInstanceOf(LockdError);
+  expect((error as Error).message).toContain(text);
+  expect(lockd.requests("acquire")).toEqual([]);
+  expect(firstFrame(error)).toContain("mistakes.test.ts");
+});
+
+it("a program's own settings may be spread into options", async () => {
+  const { client } = sessionFixture();
+  const settings = { ttl: 30, name: "nightly", id: 7, region: "eu", timeout: undefined };
+  const lease = await client.acquire({ ...settings, ...request });
+  await lease.save(1, { ...settings, ...request } as Loose);
+  await lease.release();
+});
+
+describe.each(["inline", "never", "first"] as const)("the stack, with wire: %s", (wire) => {
+  it("begins at the call that failed, also inside of the work", async ({ onTestFinished }) => {
+    const server = wire === "inline" ? undefined : await startRealServer({});
+    onTestFinished(() => server?.stop());
+    await using lockd = server
+      ? createClient({ endpoints: server.url, wire: wire as Loose })
+      : await openLockd({ store: "mem://" });
+    const loadsNothing = async () => void (await lockd.load("absent"));
+    const takesItAgain = async () => void (await lockd.acquire("k", { waitMs: "none" }));
+    const listsDeadLetter = async () => void (await lockd.queues.deadLetter("q", "none"));
+    for (const call of [loadsNothing, takesItAgain, listsDeadLetter]) {
+      expect(firstFrame(await lockd.withLease("k", call).catch((error) => error))).toContain(
+        call.name,
+      );
+    }
+  });
+});

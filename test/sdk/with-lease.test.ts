@@ -1,0 +1,81 @@
+import { describe, expect, it } from "vitest";
+import { isBusy, LeaseLostError, type Lockd, withLease } from "../../src/index.ts";
+import { until } from "../support/until.ts";
+import { advancing, request, sessionFixture } from "./session-fixture.ts";
+
+describe("withLease", () => {
+  it("needs only a key, and takes options before or after the function", async () => {
+    const { client, clock } = sessionFixture();
+    const lockd: Lockd = client;
+    const seen = await lockd.withLease("k", ({ owner, expiresAt }) => ({ owner, expiresAt }));
+    expect(seen.owner).toMatch(new RegExp(`-${process.pid}$`));
+    expect(seen.expiresAt.getTime()).toBe(clock.wallMs() + 30_000);
+    expect(await lockd.withLease("k", { owner: "a" }, (lease) => lease.owner)).toBe("a");
+    expect(await lockd.withLease("k", (lease) => lease.owner, { owner: "b" })).toBe("b");
+    expect(await withLease(lockd, { key: "k" }, (lease) => lease.fencingToken)).toBe(4);
+  });
+
+  it("heeds a signal that stands beside the key", async () => {
+    const { client } = sessionFixture();
+    await client.acquire("k");
+    const call = client.withLease({ key: "k", signal: AbortSignal.abort("stop") }, () => {});
+    await expect(call).rejects.toBe("stop");
+  });
+
+  it("fails if the lease ended under work that saved nothing, which runs once", async () => {
+    const { client, clock } = sessionFixture();
+    let runs = 0;
+    const blocking = () => {
+      runs += 1;
+      clock.work(1_000);
+    };
+    await expect(client.withLease("k", { ttlMs: 1_000 }, blocking)).rejects.toThrow(LeaseLostError);
+    expect(runs).toBe(1);
+    await client.withLease("k", { ttlMs: 1_001 }, blocking);
+  });
+
+  it("keeps a lease of 300 ms", async () => {
+    const { client, clock } = sessionFixture();
+    await client.withLease("k", { ttlMs: 300 }, async ({ signal }) => {
+      await clock.advance(1_500);
+      expect(signal.aborted).toBe(false);
+    });
+  });
+
+  it("a draining server aborts the signal, and commits nothing under the work", async () => {
+    const { client, draining } = sessionFixture();
+    const call = client.withLease("k", async (lease) => {
+      await lease.save("half");
+      draining("fake://one");
+      await lease.save("still ours");
+      lease.signal.throwIfAborted();
+    });
+    await expect(call).rejects.toMatchObject({ code: "server_draining" });
+    expect(await client.getBytes("k")).toBeNull();
+  });
+});
+
+describe("a held key", () => {
+  it("is a value that names the holder, at once or after the wait", async () => {
+    const { client, clock } = sessionFixture();
+    const held = await client.acquire(request);
+    const { key, owner, expiresAt } = held;
+    const busy = { acquired: false, holder: { owner, expiresAt } };
+    expect(await client.tryAcquire(key)).toMatchObject(busy);
+    const waiting = client.tryWithLease(key, () => expect.unreachable(), { waitMs: 200 });
+    expect(await advancing(clock, waiting, 100)).toMatchObject(busy);
+    await held.release();
+    expect(await client.tryWithLease(key, () => 7)).toEqual({ acquired: true, value: 7 });
+    expect(await client.tryAcquire(key)).toMatchObject({ acquired: true, lease: { key } });
+  });
+
+  it("is an error where the work itself meets one", async () => {
+    const { client, clock, lockd } = sessionFixture();
+    await client.acquire("other");
+    const inner = client.tryWithLease("k", () => client.acquire("other", { waitMs: "none" }));
+    expect(await inner.catch(isBusy)).toBe(true);
+    const late = client.acquire("other", { waitMs: 200 }).catch(isBusy);
+    await until(() => lockd.requests("acquire").length === 4);
+    expect(await advancing(clock, late)).toBe(true);
+  });
+});
