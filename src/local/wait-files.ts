@@ -3,7 +3,6 @@
  * waits. A file that is not rewritten belongs to a process that was killed or stopped.
  */
 import { randomUUID } from "node:crypto";
-import { constants } from "node:fs";
 import * as fs from "node:fs/promises";
 import path from "node:path";
 import type { Clock } from "../engine/ports/clock.ts";
@@ -63,25 +62,15 @@ export class WaitFiles implements WaitBoard {
     const { root, clock, hidesOwners } = this.#options;
     const owner = `process ${process.pid}`;
     const waiters = hidesOwners ? given.map((one) => ({ ...one, owner })) : given;
-    const store = await fs.stat(root);
-    // Whoever may use the store may use the board, whichever user made it and with whatever umask.
-    const likeStore = async (made: fs.FileHandle, mode: number): Promise<void> => {
-      await made.chown(process.getuid?.() === 0 ? store.uid : -1, store.gid).catch(() => {});
-      await made.chmod(store.mode & mode).catch(() => {});
-    };
-    const isNew = await fs.mkdir(this.#directory, 0o700).then(
-      () => true,
-      () => false,
-    );
-    if (isNew) {
-      const flags = constants.O_DIRECTORY | constants.O_NOFOLLOW;
-      const directory = await fs.open(this.#directory, flags);
-      await likeStore(directory, 0o7777).finally(() => directory.close());
-    }
+    const { inherit } = await import("../storage/inherited-access.ts");
+    const { makeStorePart } = await import("../storage/make-directory.ts");
+    // A store that was deleted is not made again.
+    await fs.access(root);
+    makeStorePart(this.#directory);
     const draft = `${this.#file}.new`;
     const file = await fs.open(draft, "wx", 0o600);
     try {
-      await likeStore(file, 0o666);
+      inherit(file.fd, draft);
       await file.writeFile(JSON.stringify({ atMs: clock.wallMs(), waiters } satisfies Post));
       await file.close();
       await fs.rename(draft, this.#file);

@@ -54,7 +54,7 @@ test("the post of a killed process is first ignored, then removed", async () => 
 
 test("a post has the store's permissions, and no owner if the store is encrypted", async () => {
   const root = await storeDirectory();
-  chmodSync(root, 0o770);
+  chmodSync(root, 0o2770);
   await board(root, 0, true).post([anna]);
   const directory = path.join(root, "waiting");
   const file = path.join(directory, readdirSync(directory)[0] ?? "");

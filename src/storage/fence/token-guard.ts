@@ -184,22 +184,22 @@ function begin({ db, guard }: OpenGuard): void {
 const newFileMode = 0o600;
 
 /**
- * Writes a file's next content to a synced temporary file beside it, with the same mode. The caller
- * renames or removes it.
+ * Writes a file's next content to a synced temporary file beside it, with the same mode and owner.
+ * The caller renames or removes it.
  */
 export async function stageReplacement(
   file: string,
   content: AsyncIterable<Uint8Array>,
 ): Promise<string> {
-  const mode = await stat(file).then(
-    (found) => found.mode & 0o777,
-    () => newFileMode,
-  );
+  const found = await stat(file).catch(() => undefined);
+  const mode = found === undefined ? newFileMode : found.mode & 0o777;
   const staged = `${file}.tmp-${randomUUID().slice(0, 8)}`;
   const handle = await open(staged, "wx", mode);
   try {
     for await (const chunk of content) await handle.appendFile(chunk);
     await handle.chmod(mode);
+    // Only root may, and must not take the file from its owner.
+    if (found !== undefined) await handle.chown(found.uid, found.gid).catch(() => {});
     await handle.sync();
   } catch (error) {
     await rm(staged, { force: true });
