@@ -2,6 +2,7 @@ import { acceptedCorrelationId } from "../api/correlation-id.ts";
 import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../api/errors.ts";
 import { isJsonObject } from "../api/json-text.ts";
 import { utf8Text } from "../bytes/utf8-text.ts";
+import { describeForeign } from "./foreign-answer.ts";
 import { type AnswerHeaders, headerText } from "./read-answer.ts";
 
 /** Bytes of a non-JSON error answer kept for the caller. */
@@ -18,7 +19,9 @@ function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | un
   if (body.byteLength === 0 || body.byteLength > errorBodyBytesMax) return undefined;
   try {
     const value: unknown = JSON.parse(utf8Text(body));
-    if (isJsonObject(value) && typeof value.error === "string") return value;
+    // Gateways have JSON errors too, such as {"error":"Bad Gateway"}, but no such codes.
+    const code = isJsonObject(value) ? value.error : undefined;
+    if (typeof code === "string" && /^[a-z0-9_]*$/.test(code)) return value as { error: string };
   } catch {
     // Not JSON: a proxy's page or a broken server. The caller gets the raw text.
   }
@@ -43,9 +46,13 @@ export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails):
     retryAfterMs: retryAfterOf(headers, envelope?.retry_after_seconds),
   };
   if (envelope === undefined) {
-    const code = isPassiveAnswer(answer) ? "node_passive" : `http_${status}`;
-    const body = utf8Text(bytes.subarray(0, errorBodyBytesMax));
-    return apiErrorOf(code, oneLine(body), { ...common, body });
+    // A page that a proxy has compressed is no text.
+    const isText = headerText(headers, "content-encoding") === undefined;
+    const body = isText ? utf8Text(bytes.subarray(0, errorBodyBytesMax)) : "";
+    const [code, detail] = isPassiveAnswer(answer)
+      ? ["node_passive", "the answer has no body"]
+      : [`http_${status}`, describeForeign(answer, body)];
+    return apiErrorOf(code, detail, { ...common, body });
   }
   return apiErrorOf(text(envelope.error) ?? "", text(envelope.detail) ?? "", {
     ...common,
@@ -88,10 +95,4 @@ function text(value: unknown): string | undefined {
 
 function integer(value: unknown): number | undefined {
   return Number.isSafeInteger(value) ? (value as number) : undefined;
-}
-
-/** The start of a body that is not lockd's, enough to recognise who answered. */
-function oneLine(body: string): string {
-  const start = body.slice(0, 120).replaceAll(/\s+/g, " ").trim();
-  return start === "" ? "the answer has no body" : `the answer is not from lockd: ${start}`;
 }

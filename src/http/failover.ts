@@ -10,6 +10,7 @@ import { errorOfAnswer } from "./answer-error.ts";
 import { type EndpointWatch, standings } from "./endpoint-watch.ts";
 import type { Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, HttpAnswer } from "./exchange.ts";
+import { isGatewayFailure } from "./foreign-answer.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
 import type { CallProgress } from "./retry.ts";
@@ -116,7 +117,10 @@ async function tryEach(
 /** What a probe says against sending the call itself; nothing of that was sent. */
 function refusalIn(probed: Outcome): Outcome | undefined {
   if ("kind" in probed) return { ...probed, sent: false };
-  return unavailable(probed)?.code === "node_passive" ? probed : undefined;
+  const cause = unavailable(probed);
+  if (cause?.code === "node_passive") return probed;
+  const fault = { kind: "fault", sent: false, reason: "connection", cause } as const;
+  return isGatewayFailure(cause) ? fault : undefined;
 }
 
 function noteFault(
@@ -127,6 +131,7 @@ function noteFault(
 ) {
   if (outgoing.body?.failure !== undefined) throw outgoing.body.failure.cause;
   round.fault = fault;
+  if (fault.sent) progress.lostAnswers += 1;
   if (fault.sent && outgoing.changes) progress.outcomeUnknown = true;
   const isSpent = outgoing.body?.sendable === false || (fault.sent && !outgoing.repeatable);
   round.isFinal = isSpent || fault.cause instanceof TlsRefusal;
@@ -139,13 +144,16 @@ function noteAnswer(
   outgoing: OutgoingCall,
   progress: CallProgress,
 ) {
-  const { code, retryAfterMs = 0 } = unavailable(answer) ?? {};
+  const error = unavailable(answer);
+  const { code, retryAfterMs = 0 } = error ?? {};
+  const isLost = isGatewayFailure(error);
+  if (isLost) progress.lostAnswers += 1;
   const isPassive = code === "node_passive";
   // A server that is cut off from its store may have written before it lost the store.
-  const isCutOff = code === "store_unavailable" && outgoing.repeatable;
+  const isCutOff = (code === "store_unavailable" || isLost) && outgoing.repeatable;
   const movesOn = isPassive || isCutOff || code === "shutdown_draining";
   round.isFinal = !movesOn || outgoing.body?.sendable === false;
-  if (isCutOff && outgoing.changes) progress.outcomeUnknown = true;
+  if ((isCutOff || isLost) && outgoing.changes) progress.outcomeUnknown = true;
   // The owner's reason says more than that the others are passive.
   const isOwnersKept = isPassive && round.answer !== undefined && !round.hasPassive;
   if (!isOwnersKept) round.answer = answer;
@@ -153,10 +161,10 @@ function noteAnswer(
   round.hintMs = Math.max(round.hintMs, retryAfterMs);
 }
 
-/** The error in a 503 answer. */
+/** The error in an answer of a server or proxy that fails. */
 export function unavailable(answer: HttpAnswer) {
   const { status, body } = answer;
-  if (status !== 503 || !(body instanceof Uint8Array)) return undefined;
+  if (status < 500 || !(body instanceof Uint8Array)) return undefined;
   return errorOfAnswer({ ...answer, body }, {});
 }
 

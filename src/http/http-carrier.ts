@@ -20,11 +20,13 @@ import {
   type HttpAnswer,
 } from "./exchange.ts";
 import { firstAnswer, type Outcome, unavailable } from "./failover.ts";
+import { isGatewayFailure, unreadable } from "./foreign-answer.ts";
 import {
   type HttpLockdOptions,
   type ResolvedHttpOptions,
   resolveHttpOptions,
 } from "./http-options.ts";
+import { LongPolls } from "./long-polls.ts";
 import { notTheOwner } from "./not-the-owner.ts";
 import { type CallDetails, OutgoingCall } from "./outgoing-call.ts";
 import { headerText, readAnswer, readFrame } from "./read-answer.ts";
@@ -37,8 +39,8 @@ export interface Sending<Result> extends CallDetails {
   readonly read: (answer: HttpAnswer) => Result;
   /** Gets the result of a frame, or its `FrameStream`; without it, that is the result. */
   readonly framed?: (result: never) => Result;
-  /** Retry after all endpoints have failed; default: as in the operation table. */
-  readonly persistent?: boolean;
+  /** It is a long poll, whose caller decides when it is sent again. */
+  readonly waits?: boolean;
 }
 
 const readiness: Operation<object, object> = {
@@ -59,6 +61,7 @@ export const haProbe: Operation<object, HaStatus> = {
 
 export class HttpCarrier {
   readonly options: ResolvedHttpOptions;
+  readonly longPolls: LongPolls;
   readonly #connections: Connections;
   readonly #watch: EndpointWatch;
   /** Aborts when the client closes; ends calls that may wait for long. */
@@ -68,6 +71,7 @@ export class HttpCarrier {
   /** Makes no request. @throws LockdConfigError */
   constructor(options: HttpLockdOptions) {
     this.options = resolveHttpOptions(options);
+    this.longPolls = new LongPolls(this.options);
     this.#connections = new Connections(this.options);
     this.#watch = new EndpointWatch({
       clock: this.options.clock,
@@ -108,6 +112,7 @@ export class HttpCarrier {
       closing: this.closing.signal,
       deadlineMs: timeoutMs === undefined ? undefined : clock.monotonicMs() + timeoutMs,
       outcomeUnknown: false,
+      lostAnswers: 0,
       rotation: 0,
       takeoverEndsMs: undefined,
     };
@@ -145,11 +150,12 @@ export class HttpCarrier {
     request: Request,
     sending: Sending<Result>,
   ): Promise<Result> {
-    const { progress, persistent = operation.persistent } = sending;
+    const { progress, waits = false } = sending;
     const tryLimitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
     const outgoing = new OutgoingCall(operation, request, sending, tryLimitMs);
     const attempt = () => this.#attempt(outgoing, sending);
-    const sent = persistent ? () => persist(this.options, outgoing, progress, attempt) : attempt;
+    const persists = !waits && (outgoing.persistent || outgoing.changes);
+    const sent = persists ? () => persist(this.options, outgoing, progress, attempt) : attempt;
     // A change that also commits may be refused after it was staged.
     const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
     return onlyStages ? awaitLeader(this.options, outgoing, progress, sent) : sent();
@@ -180,12 +186,13 @@ export class HttpCarrier {
       throw errorOfAnswer({ ...answer, body }, { ...details, outcomeUnknown });
     }
     try {
-      if (answer.frame === undefined || outgoing.form === undefined) return read(answer);
+      if (answer.frame === undefined || outgoing.form === undefined) return read(checked(answer));
       const result = readFrame(outgoing.form, answer.frame);
       return framed === undefined ? (result as Result) : framed(result as never);
     } catch (error) {
       if (!(error instanceof LockdProtocolError)) throw error;
-      // The server carried out the request; only its response is unreadable.
+      if (!(answer.body instanceof Uint8Array)) void answer.body.close();
+      // The server may have carried out the request; only its response is unreadable.
       const outcomeUnknown = outgoing.changes;
       throw new LockdProtocolError("protocol", error.message, { ...details, outcomeUnknown });
     }
@@ -234,8 +241,9 @@ export class HttpCarrier {
     outcome = (owner && notTheOwner(outcome, owner)) ?? outcome;
     if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
     else {
-      const isPassive = unavailable(outcome)?.code === "node_passive";
-      this.#watch.heard(endpoint, isPassive ? "passive" : "serving");
+      const error = unavailable(outcome);
+      if (isGatewayFailure(error)) this.#watch.heard(endpoint, "failed");
+      else this.#watch.heard(endpoint, error?.code === "node_passive" ? "passive" : "serving");
     }
     return outcome;
   }
@@ -281,4 +289,11 @@ export class HttpCarrier {
     if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
     return outcome;
   }
+}
+
+/** @throws LockdProtocolError for a login page and the like */
+function checked(answer: HttpAnswer): HttpAnswer {
+  const reason = unreadable(answer, answer.body);
+  if (reason === undefined) return answer;
+  throw new LockdProtocolError("protocol", reason);
 }

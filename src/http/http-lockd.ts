@@ -73,35 +73,48 @@ export class HttpLockd implements Lockd {
   }
 
   readonly acquire: Lockd["acquire"] = async (given, call: CarrierCall = {}) => {
-    const { options, closing } = this.#carrier;
-    const request = options.endpoints.length > 1 ? withIdempotencyKey(given) : given;
+    const { options, closing, longPolls } = this.#carrier;
+    const request = options.isStoresOwn ? given : withIdempotencyKey(given);
     const { blockSeconds, idempotencyKey } = request;
     // A blank key is sent too, so that the server rejects it instead of running without one.
     const headers = idempotencyKey?.trim() === "" ? ["x-idempotency-key", ""] : [];
     const progress = this.#carrier.begin(call, blockSeconds === -1 ? undefined : closing);
     const backoff = { ...options.backoff, ...call.backoff };
-    return await acquireWaiting(options, backoff, { progress, blockSeconds }, (seconds) =>
+    let isGivenUp = false;
+    // A repeated request may get the same lease, and a release would decide a transaction.
+    const unwanted = (grant: Record<string, unknown>): void => {
+      const mayBeRepeated = given.idempotencyKey || (idempotencyKey && !isGivenUp);
+      if (!mayBeRepeated && !request.txnId) this.#giveBack(grant);
+    };
+    const attempt = (seconds = 0) =>
       this.#carrier.send(
         keyCalls.acquire,
         { ...request, blockSeconds: seconds },
         {
           progress,
           headers,
+          unwanted,
+          waits: seconds >= 0,
           read: acquireResult,
-          // A repeated request may get the same lease, and a release would decide a transaction.
-          unwanted: idempotencyKey || request.txnId ? undefined : this.#giveBack,
           tryLimitMs: acquireLimitMs(seconds, options.httpTimeoutMs),
           collectBytesMax: jsonAnswerBytesMax + collectedStateBytesMax,
         },
-      ),
-    );
+      );
+    try {
+      return await acquireWaiting(options, backoff, { progress, blockSeconds }, (seconds) =>
+        longPolls.wait({ progress, seconds, waitsFor: "lease" }, attempt),
+      );
+    } catch (error) {
+      isGivenUp = true;
+      throw error;
+    }
   };
 
   /** A lease that was on its way when its acquire was given up. If this fails, it expires. */
-  readonly #giveBack = (grant: Record<string, unknown>): void => {
+  #giveBack(grant: Record<string, unknown>): void {
     const release = async () => await this.release(readMembers(keyCalls.acquire.answer, grant));
     release().catch(() => {});
-  };
+  }
 
   readonly keepAlive: Lockd["keepAlive"] = (request, call) =>
     this.#carrier.call(keyCalls.keepAlive, request, call, {

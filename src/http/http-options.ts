@@ -54,6 +54,8 @@ export interface ResolvedHttpOptions
     >,
     Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner"> {
   readonly endpoints: readonly Endpoint[];
+  /** The server was found through its store; after a failure the caller asks the store again. */
+  readonly isStoresOwn: boolean;
 }
 
 /** @throws LockdConfigError for values that make no sense */
@@ -74,6 +76,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
   return {
     ...common,
     endpoints,
+    isStoresOwn: options.socketPath !== undefined || options.owner !== undefined,
     credentials: options.credentials,
     bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
     shuffle: options.shuffle ?? true,

@@ -20,6 +20,7 @@ import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpAnswer } from "./exchange.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
+import type { Wait } from "./long-polls.ts";
 import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
@@ -92,13 +93,17 @@ export class HttpQueues extends CarriedQueues implements Queues {
     const operation = request.withState === true ? dequeueWithState : dequeue;
     // Closing the client aborts a waiting call; one that does not wait may finish.
     const closing = dequeue.waits?.(request) === true ? this.#carrier.closing : undefined;
-    const taken = await this.#carrier.send<Taking, PairReader | Delivery[]>(operation, request, {
-      ...pairsAnswer,
-      progress: this.#carrier.begin(call, closing),
-      framed: (page: { readonly deliveries: Delivery[] }) => page.deliveries.map(withStateMember),
-      // A nack would roll back the caller's transaction.
-      unwanted: (page) => request.txnId || this.#deferUnwanted(page.deliveries),
-    });
+    const progress = this.#carrier.begin(call, closing);
+    const taken = await this.#awaitMessages(request, { progress }, (asked, waits) =>
+      this.#carrier.send<Taking, PairReader | Delivery[]>(operation, asked, {
+        ...pairsAnswer,
+        progress,
+        waits,
+        framed: (page: { readonly deliveries: Delivery[] }) => page.deliveries.map(withStateMember),
+        // A nack would roll back the caller's transaction.
+        unwanted: (page) => request.txnId || this.#deferUnwanted(page.deliveries),
+      }),
+    );
     if (!(taken instanceof PairReader)) return taken;
     const isSingle = (request.pageSize ?? 1) <= 1 || request.withState === true;
     const pairs = isSingle ? [await onlyPair(taken)] : await allPairs(taken);
@@ -107,8 +112,28 @@ export class HttpQueues extends CarriedQueues implements Queues {
     );
   };
 
-  readonly subscribe: Queues["subscribe"] = async (request, call) =>
-    await this.#subscribe(request, this.#carrier.begin(call, this.#carrier.closing), false);
+  #awaitMessages<T>(
+    request: DequeueRequest,
+    wait: Pick<Wait, "progress" | "isSequel">,
+    attempt: (request: DequeueRequest, waits: boolean) => Promise<T>,
+  ): Promise<T> {
+    const waitsFor = request.txnId ? "transaction" : "messages";
+    const terms = { ...wait, seconds: request.waitSeconds, waitsFor } as const;
+    return this.#carrier.longPolls.wait(terms, (waitSeconds) =>
+      attempt({ ...request, waitSeconds }, (waitSeconds ?? 0) >= 0),
+    );
+  }
+
+  readonly subscribe: Queues["subscribe"] = async (request, call) => {
+    const progress = this.#carrier.begin(call, this.#carrier.closing);
+    const open = (asked: DequeueRequest, wait: Pick<Wait, "progress" | "isSequel">) =>
+      this.#awaitMessages(asked, wait, (one) => this.#subscribe(one, wait.progress, false));
+    const first = await open(request, { progress });
+    if (request.txnId || (request.waitSeconds ?? 0) < 0) return first;
+    return this.#carrier.longPolls.unbroken(first, progress, (next) =>
+      open({ ...request, waitSeconds: 0 }, { progress: next, isSequel: true }),
+    );
+  };
 
   async #subscribe(
     request: DequeueRequest,
@@ -122,13 +147,17 @@ export class HttpQueues extends CarriedQueues implements Queues {
       // Only the first message of a subscription is awaited for a limited time.
       const waitSeconds = Math.min(request.waitSeconds ?? 0, 0);
       const signal = AbortSignal.any([closed, progress.signal ?? closed]);
-      return this.#subscribe({ ...request, waitSeconds }, { ...progress, signal }, true);
+      const next = { ...progress, signal };
+      return this.#awaitMessages({ ...request, waitSeconds }, { progress: next }, (asked) =>
+        this.#subscribe(asked, next, true),
+      );
     };
     const { clock } = this.#carrier.options;
     const deliveries = await this.#carrier.send<Taking, DeliveryStream>(operation, request, {
       ...streamedAnswer,
       progress,
       onlyByHttp,
+      waits: (request.waitSeconds ?? 0) >= 0,
       unwanted: (delivery) => request.txnId || this.#deferUnwanted([delivery]),
       // So nothing is leased for a consumer that has not got to the messages before.
       window: Math.max(1, request.pageSize ?? 1),
@@ -139,15 +168,24 @@ export class HttpQueues extends CarriedQueues implements Queues {
     return deliveries;
   }
 
-  /** Events of one connection; ends when the server ends it. */
-  readonly watch: Queues["watch"] = async (request, call) =>
-    await this.#carrier.send(queueCalls.watch, request, {
-      ...streamedAnswer,
-      headers: ["accept", "text/event-stream"],
-      progress: this.#carrier.begin(call, this.#carrier.closing),
-      read: (answer) => watchEvents(eventsIn(answer)),
-      framed: watchEvents,
+  /** Ends when the server ends it. After a cut connection, the current state comes once more. */
+  readonly watch: Queues["watch"] = async (request, call) => {
+    const { longPolls, closing } = this.#carrier;
+    const open = (progress: CallProgress, waits: boolean) =>
+      this.#carrier.send(queueCalls.watch, request, {
+        ...streamedAnswer,
+        headers: ["accept", "text/event-stream"],
+        progress,
+        waits,
+        read: (answer) => watchEvents(eventsIn(answer)),
+        framed: watchEvents,
+      });
+    const first = this.#carrier.begin(call, closing);
+    return longPolls.unbroken(await open(first, false), first, (progress) => {
+      const wait = { progress, seconds: 0, waitsFor: "messages", isSequel: true } as const;
+      return longPolls.wait(wait, () => open(progress, true));
     });
+  };
 
   readonly deadLetter: Queues["deadLetter"] = async (request, call) => {
     const { deadLetter } = queueCalls;

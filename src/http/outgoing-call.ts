@@ -24,6 +24,8 @@ export interface CallDetails
   readonly envelope?: () => Envelope;
   readonly onlyByHttp?: boolean;
   readonly repeatable?: boolean;
+  /** Retry after all endpoints have failed; default: as in the operation table. */
+  readonly persistent?: boolean;
   readonly tryLimitMs?: number | undefined;
   /** Items of a stream on the wire that may come ahead of their reader. */
   readonly window?: number | undefined;
@@ -54,6 +56,7 @@ export class OutgoingCall {
   readonly body: OutgoingBody | undefined;
   /** True when the same request may simply be sent again after an unknown outcome. */
   readonly repeatable: boolean;
+  readonly persistent: boolean;
   /** True when it can change something, so that a lost answer leaves the outcome unknown. */
   readonly changes: boolean;
   /** Milliseconds for one try; undefined for no limit. */
@@ -76,6 +79,7 @@ export class OutgoingCall {
     this.operation = entry.verb ?? entry.name;
     this.body = details.body;
     this.repeatable = details.repeatable ?? entry.repeatable?.(this.#request) ?? true;
+    this.persistent = details.persistent ?? entry.persistent ?? false;
     this.changes = entry.changes;
     this.tryLimitMs = "tryLimitMs" in details ? details.tryLimitMs : limitMs;
     this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;

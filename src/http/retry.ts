@@ -9,10 +9,13 @@
  * | acquire that waits | a held key, a busy or failing server              | until its wait ends |
  * |                    | no endpoint could be reached                      | `failureRetries`    |
  * | persistent ones    | no endpoint could be reached, or all were passive | `failureRetries`    |
+ * | repeatable change  | a proxy's 502, 503 or 504                         | `failureRetries`    |
+ * | a wait, a stream   | a proxy's timeout, a connection cut after a while | until its wait ends |
  * | one that stages    | the islands have no leader                        | for an election     |
  *
- * `failover.ts` implements the first three rows, `acquireWaiting`, `persist` and `awaitLeader` the
- * rest; all other failures go to the caller. Update, mutate, transaction decisions and enqueue with
+ * `failover.ts` implements the first three rows, `long-polls.ts` that of waits, `acquireWaiting`,
+ * `persist` and `awaitLeader` the rest; all other failures go to the caller. A proxy's page with a
+ * status from 500 up counts as a lost answer. Update, mutate, transaction decisions and enqueue with
  * a dedupe key persist. The operation table (`src/api/operations`) says which calls are
  * `repeatable` and `persistent` or `stages`, and `src/host/backoff.ts` how long the pauses are.
  *
@@ -31,6 +34,7 @@ import { AcquirePauses, updatePauseMs } from "../host/backoff.ts";
 import { pause } from "../host/pause.ts";
 import { hasStep } from "../lql/mutation/mutation.ts";
 import { parseMutations } from "../lql/mutation/parse-mutations.ts";
+import { isGatewayFailure } from "./foreign-answer.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
 
@@ -51,6 +55,8 @@ export interface CallProgress {
   readonly deadlineMs: number | undefined;
   /** True once a request that can change something was sent and its answer lost. */
   outcomeUnknown: boolean;
+  /** Requests of any kind that were sent and not answered by lockd. */
+  lostAnswers: number;
   /** How far to rotate the endpoint order; grows with each 5xx response to a waiting acquire. */
   rotation: number;
   /** Monotonic end of the wait for a takeover, once that has begun. */
@@ -106,10 +112,13 @@ function worthWaiting(error: LockdApiError): boolean {
   return error.status === 409 || error.status === 429 || error.status >= 500;
 }
 
-/** Repeats a call after transport failures and passive nodes. */
+/**
+ * Repeats a persistent call after transport failures and passive nodes, and any other change after
+ * a proxy has lost its answer.
+ */
 export async function persist<T>(
   { clock, failureRetries }: ResolvedHttpOptions,
-  { repeatable, body }: OutgoingCall,
+  { repeatable, persistent, body }: OutgoingCall,
   progress: CallProgress,
   attempt: () => Promise<T>,
 ): Promise<T> {
@@ -120,6 +129,7 @@ export async function persist<T>(
     } catch (error) {
       failure = error;
     }
+    if (!persistent && !isGatewayFailure(failure)) throw failure;
     const isPassive = failure instanceof LockdApiError && failure.code === "node_passive";
     // A passive node did nothing: it is enough that the body can be sent again.
     const again = isPassive
@@ -171,8 +181,9 @@ export function isLeaving(failure: unknown): boolean {
   return failure.code === "node_passive" || failure.code === "shutdown_draining";
 }
 
-function isUnreached(failure: unknown): boolean {
-  return failure instanceof LockdTransportError && !failure.fatal;
+/** True if lockd has not answered, and may do so the next time. */
+export function isUnreached(failure: unknown): boolean {
+  return failure instanceof LockdTransportError ? !failure.fatal : isGatewayFailure(failure);
 }
 
 function hintOf(failure: unknown): number | undefined {
