@@ -147,6 +147,11 @@ export const errorRegistry = {
     "make the call over HTTP",
     { status: 421 },
   ),
+  unsupported_encoding: rejected(
+    "the request's body is compressed in a way that the server cannot undo",
+    "send it as it is, or with Content-Encoding gzip, deflate or br for the whole request",
+    { status: 415 },
+  ),
   method_not_allowed: rejected(
     "the path does not allow this method",
     "use a method listed in the Allow header",

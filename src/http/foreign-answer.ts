@@ -59,7 +59,9 @@ export function unreadable(head: Head, body: unknown): string | undefined {
  * True if a proxy says that it got no answer from lockd. As after a broken connection, the request
  * may have been carried out.
  */
-export function isGatewayFailure(error: unknown): error is LockdApiError {
+export function isGatewayFailure(
+  error: unknown,
+): error is LockdApiError & { code: `http_${number}` } {
   if (!(error instanceof LockdApiError) || !error.code.startsWith("http_")) return false;
   return error.status >= 500 && error.status !== 501;
 }

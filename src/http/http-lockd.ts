@@ -43,6 +43,9 @@ import {
 } from "./read-answer.ts";
 import { acquireWaiting, isRepeatableMutate, withIdempotencyKey } from "./retry.ts";
 
+/** A lease that is found again later than this after its acquire began is renewed. */
+const freshMsMax = 1_000;
+
 /**
  * lockd over HTTP. An acquire whose wait times out rejects with code `waiting`.
  *
@@ -86,6 +89,7 @@ export class HttpLockd implements Lockd {
       const mayBeRepeated = given.idempotencyKey || (idempotencyKey && !isGivenUp);
       if (!mayBeRepeated && !request.txnId) this.#giveBack(grant);
     };
+    const began = options.clock.monotonicMs();
     const attempt = (seconds = 0) =>
       this.#carrier.send(
         keyCalls.acquire,
@@ -101,9 +105,14 @@ export class HttpLockd implements Lockd {
         },
       );
     try {
-      return await acquireWaiting(options, backoff, { progress, blockSeconds }, (seconds) =>
+      const lease = await acquireWaiting(options, backoff, { progress, blockSeconds }, (seconds) =>
         longPolls.wait({ progress, seconds, waitsFor: "lease" }, attempt),
       );
+      const isFound = lease.replayed === true && progress.lostAnswers > 0;
+      if (!isFound || options.clock.monotonicMs() - began < freshMsMax) return lease;
+      // It has been running since its answer was lost, and callers count its time from now.
+      const { ttlSeconds, exact } = request;
+      return { ...lease, ...(await this.keepAlive({ ...lease, ttlSeconds, exact }, call)) };
     } catch (error) {
       isGivenUp = true;
       throw error;

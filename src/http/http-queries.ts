@@ -1,7 +1,7 @@
 import { chunksOf } from "../api/bodies.ts";
-import { LockdProtocolError } from "../api/errors.ts";
+import { LockdProtocolError, LockdTransportError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
-import { CarriedQueries, queryCalls } from "../api/operations/queries.ts";
+import { CarriedQueries, queryCalls, queryEndHeader } from "../api/operations/queries.ts";
 import type { DocumentRow, Queries, QueryDocuments, QueryEnd, QueryKeys } from "../api/queries.ts";
 import { AnswerStream } from "./answer-stream.ts";
 import type { HttpAnswer } from "./exchange.ts";
@@ -26,6 +26,8 @@ export function httpQueries(carrier: HttpCarrier): Queries {
     const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
     return await carrier.call(queryCalls.keys, asked, call, {
       mayStream: "always",
+      // Proxies drop trailers, and may pass a page that broke off for a whole one.
+      headers: [queryEndHeader, "line"],
       read: (answer) => new HttpDocuments(answer, request.namespace ?? "", sameKeys),
     });
   };
@@ -65,6 +67,12 @@ function queryEnd(fields: AnswerHeaders): QueryEnd {
   return { cursor, indexSeq, metadata: texts(given) };
 }
 
+/** @throws LockdTransportError without the line, LockdProtocolError */
+function endIn(line: Uint8Array | undefined): QueryEnd {
+  if (line !== undefined) return queryEnd(texts({ ...(jsonObject(line).end as object) }));
+  throw new LockdTransportError("truncated", "the answer ended before the end of its page");
+}
+
 function texts(members: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
   const known = Object.entries(members).filter(
     (member): member is [string, string] => typeof member[1] === "string",
@@ -77,6 +85,7 @@ class HttpDocuments implements QueryDocuments {
   readonly namespace: string;
   readonly #body: BodyOut;
   readonly #isEndComing: boolean;
+  readonly #hasEndLine: boolean;
   readonly #keys: () => Promise<QueryKeys>;
   #end: QueryEnd | undefined;
   #closed = false;
@@ -87,6 +96,7 @@ class HttpDocuments implements QueryDocuments {
     this.#body = body;
     this.#keys = keys;
     this.#isEndComing = headerText(headers, "trailer") !== undefined;
+    this.#hasEndLine = queryEndHeader in headers;
     try {
       checkMode(headers, "documents");
     } catch (error) {
@@ -108,21 +118,21 @@ class HttpDocuments implements QueryDocuments {
         lastKey = row.key;
         yield row;
       }
-      const trailers = this.#body instanceof AnswerStream ? this.#body.trailers : undefined;
-      const isLost = !this.#isEndComing && Object.keys(trailers ?? {}).length === 0;
-      this.#end =
-        isLost && lastKey !== undefined ? await this.#endAfter(lastKey) : queryEnd(trailers ?? {});
+      this.#end = this.#hasEndLine ? endIn(rows.endLine) : await this.#trailedEnd(lastKey);
     } finally {
       await this.close();
     }
   }
 
   /**
-   * Many proxies drop trailers and with them the cursor, so paging would stop after the first page.
-   * Fetches the same page as keys instead, where the cursor is a header.
+   * An older server has the cursor only in a trailer. If a proxy has dropped that, the same page is
+   * fetched as keys, where the cursor is a header.
    * @throws LockdProtocolError if the page has changed meanwhile
    */
-  async #endAfter(lastKey: string): Promise<QueryEnd> {
+  async #trailedEnd(lastKey: string | undefined): Promise<QueryEnd> {
+    const trailers = (this.#body instanceof AnswerStream && this.#body.trailers) || {};
+    const isLost = !this.#isEndComing && Object.keys(trailers).length === 0;
+    if (!isLost || lastKey === undefined) return queryEnd(trailers);
     const { keys, cursor, indexSeq, metadata } = await this.#keys();
     if (cursor === undefined || keys.at(-1) === lastKey) return { cursor, indexSeq, metadata };
     const message = "a proxy dropped the end of the answer, and the page has changed since";

@@ -119,9 +119,11 @@ export class HttpQueues extends CarriedQueues implements Queues {
   ): Promise<T> {
     const waitsFor = request.txnId ? "transaction" : "messages";
     const terms = { ...wait, seconds: request.waitSeconds, waitsFor } as const;
-    return this.#carrier.longPolls.wait(terms, (waitSeconds) =>
-      attempt({ ...request, waitSeconds }, (waitSeconds ?? 0) >= 0),
-    );
+    return this.#carrier.longPolls.wait(terms, (seconds) => {
+      if (seconds === request.waitSeconds) return attempt(request, (seconds ?? 0) >= 0);
+      const waitSeconds = request.exact ? (seconds ?? 0) : Math.ceil(seconds ?? 0);
+      return attempt({ ...request, waitSeconds }, waitSeconds >= 0);
+    });
   }
 
   readonly subscribe: Queues["subscribe"] = async (request, call) => {

@@ -148,7 +148,7 @@ interface Items<Item> extends AsyncIterable<Item> {
 /** As a request says it: 0 is for ever, -1 not at all. */
 function secondsIn(ms: number): number {
   if (ms === Infinity) return 0;
-  return ms > 0 ? Math.ceil(ms / 1_000) : -1;
+  return ms > 0 ? Math.ceil(ms) / 1_000 : -1;
 }
 
 function isEmpty(error: unknown): boolean {

@@ -8,10 +8,13 @@ export const collectedRowBytesMax = 64 * 1024;
 const newline = 0x0a;
 const closingBrace = 0x7d;
 const docMember = Buffer.from('"doc":');
+const endLine = Buffer.from('{"end":');
 const nothing = new Uint8Array(0);
 
 /** Parses rows from a byte stream: short ones whole, the documents of longer ones as streams. */
 export class RowReader {
+  /** The line that stands for the trailers, once it has come. */
+  endLine: Uint8Array | undefined;
   readonly #chunks: AsyncIterator<Uint8Array>;
   /** Bytes that arrived and are not taken yet. */
   #rest: Uint8Array = nothing;
@@ -32,7 +35,14 @@ export class RowReader {
     }
     if (this.#rest.length === 0) return undefined;
     if (end === -1 && this.#ended) throw broken();
-    return end === -1 ? this.#longRow() : this.#wholeRow(end);
+    if (end === -1) return this.#longRow();
+    if (endLine.compare(this.#rest, 0, Math.min(end, endLine.length)) !== 0) {
+      return this.#wholeRow(end);
+    }
+    this.endLine = this.#rest.subarray(0, end);
+    // Read to its end, the answer leaves its connection open for the next page.
+    while (await this.#more());
+    return undefined;
   }
 
   #wholeRow(end: number): DocumentRow {

@@ -59,6 +59,12 @@ export class PartHeaders {
     return parseHeaderValue(this.#fields.get("content-disposition") ?? "")?.parameters.get("name");
   }
 
+  /** Undefined unless the part says that it is compressed. */
+  get contentEncoding(): string | undefined {
+    const coding = this.#fields.get("content-encoding");
+    return coding === "" || coding?.toLowerCase() === "identity" ? undefined : coding;
+  }
+
   get contentLength(): number | undefined {
     const text = this.#fields.get("content-length");
     if (text === undefined) return undefined;

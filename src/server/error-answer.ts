@@ -32,6 +32,6 @@ export function sendError(exchange: Exchange, error: unknown): void {
   if (error instanceof LockdError && error.correlationId !== undefined) {
     exchange.answeredId = error.correlationId;
   }
-  if (exchange.response.headersSent) exchange.response.destroy();
+  if (exchange.response.headersSent) exchange.breakOff();
   else exchange.json(answer.status, printJson(answer.body), answer.headers);
 }

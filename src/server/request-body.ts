@@ -3,6 +3,7 @@ import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
 import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
+import { codingOf, unpacked } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, isHttp2 } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
@@ -28,6 +29,8 @@ function hasNoBody(request: HttpRequest): boolean {
 function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
   const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
+  const coding = codingOf(request);
+  if (coding !== undefined) return collectAll(unpacked(request, coding), bytesMax, code);
   const length = announcedLength(request);
   if (length === undefined) return gather(request, bytesMax, code);
   if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
@@ -42,6 +45,17 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
     request.read();
     return body;
   });
+}
+
+async function collectAll(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of chunks) {
+    size += chunk.length;
+    if (size > bytesMax) throw tooLarge(bytesMax, code);
+    parts.push(chunk);
+  }
+  return Buffer.concat(parts, size);
 }
 
 function tooLarge(bytesMax: number, code: ErrorCode): Error {
@@ -116,6 +130,8 @@ export async function stateBody(exchange: Exchange): Promise<BodyIn> {
   const { request } = exchange;
   const length = announcedLength(request);
   if (hasNoBody(request)) return new Uint8Array(0);
+  const coding = codingOf(request);
+  if (coding !== undefined) return unpacked(request, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) {
     return collect(exchange, collectedBodyBytesMax, "invalid_body");
   }
@@ -126,6 +142,8 @@ export async function stateBody(exchange: Exchange): Promise<BodyIn> {
 export function bodyChunks(exchange: Exchange): AsyncIterator<Uint8Array> {
   const { request } = exchange;
   const length = announcedLength(request);
+  const coding = codingOf(request);
+  if (coding !== undefined) return unpacked(request, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) return wholeBody(exchange);
   return new RequestChunks(request);
 }

@@ -7,26 +7,43 @@
 import { isIP } from "node:net";
 import { failure } from "../api/errors.ts";
 import { queueCalls } from "../api/operations/queues.ts";
+import { codingOf } from "./content-coding.ts";
 import type { Exchange } from "./exchange.ts";
 import type { HttpRequest } from "./http-messages.ts";
 import { isLoopbackAddress } from "./listener.ts";
-import { methodNotAllowed } from "./route.ts";
+import { type Endpoint, methodNotAllowed } from "./route.ts";
 
 /** Paths that change a queue. They accept URL parameters, so a mere link could take a message. */
 const changingQueues = new Set(
   Object.values(queueCalls).flatMap(({ path, changes }) => (changes ? [path] : [])),
 );
 
-/** False when the request has been answered here. @throws origin_forbidden */
-export function mayPass(exchange: Exchange, path: string): boolean {
+/** False when the request has been answered here. @throws origin_forbidden, unsupported_encoding */
+export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): boolean {
   const { request } = exchange;
-  const { method } = request;
-  const reason = foreignOrigin(request);
+  const { method = "" } = request;
+  const changes = endpoint?.changes(method) === true;
+  const reason = foreignOrigin(request) ?? (changes ? unprovenOrigin(request) : undefined);
   if (reason !== undefined) throw failure("origin_forbidden", reason);
-  const isSafe = method === "GET" || method === "HEAD" || method === "OPTIONS";
-  if (!isSafe || !changingQueues.has(path)) return true;
+  // Here, so that every path refuses an unknown one alike.
+  codingOf(request);
+  // Other changes need a body or a lease's headers, which a link does not have.
+  const isSafe = method === "GET" ? changingQueues.has(path) : /^(HEAD|OPTIONS)$/.test(method);
+  if (!changes || !isSafe) return true;
   methodNotAllowed(exchange, "POST");
   return false;
+}
+
+/**
+ * Over plain HTTP browsers send no `Sec-Fetch-Site`, and a proxy's `Host` says nothing about the
+ * page. But a foreign page gets no further than its preflight with anything that a form cannot send.
+ */
+function unprovenOrigin({ headers }: HttpRequest): string | undefined {
+  const { origin, "content-type": type = "" } = headers;
+  if (isOwnOrigin(headers) || "sec-fetch-site" in headers || "x-fencing-token" in headers) return;
+  if (/^(application\/json|multipart\/related)\s*(;[^,]*)?$/i.test(type)) return;
+  const how = "send Content-Type: application/json, or let the proxy set X-Forwarded-Host";
+  return `the page's origin "${shown(origin)}" may be foreign; ${how}`;
 }
 
 /** Why the request counts as that of a foreign web page; undefined if it does not. */
@@ -47,7 +64,7 @@ function foreignness({ headers, httpVersion, socket }: HttpRequest): string | un
   }
   // HTTP/1.0 comes from a proxy, not a browser, so Host may not be the one the browser used.
   if (httpVersion === "1.0") return undefined;
-  if (site === undefined && (origin?.replace(/^https?:\/\//, "") ?? host) !== host) {
+  if (site === undefined && !isOwnOrigin(headers)) {
     return `the page's origin "${shown(origin)}" is not this server, "${shown(host)}"`;
   }
   // DNS rebinding: a page whose name resolves to the loopback address counts as same-origin.
@@ -55,6 +72,12 @@ function foreignness({ headers, httpVersion, socket }: HttpRequest): string | un
     return `"${shown(host)}" is not a name of this machine's loopback address`;
   }
   return undefined;
+}
+
+/** Only a proxy can set `X-Forwarded-Host` for a foreign page. */
+function isOwnOrigin({ origin, host, "x-forwarded-host": forwarded }: HttpRequest["headers"]) {
+  const name = origin?.replace(/^https?:\/\//, "");
+  return name === undefined || name === host || name === forwarded;
 }
 
 /** True for a name that anybody could register; `localhost` and proxy upstreams have no dot. */

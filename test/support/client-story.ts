@@ -60,7 +60,8 @@ export class ClientStory {
         .flatMap((name, at, all) => (at % 2 === 0 ? [`${name}: ${all[at + 1]}`] : []))
         .filter((line) => !/^(host|connection): /.test(line));
       const body = Buffer.concat(chunks).toString();
-      const head = [`${request.method} ${request.url}`, headers.join("; ")];
+      const named = headers.join("; ").replace(/(?<=idempotency-key: )[\da-f-]{36}/, "<minted>");
+      const head = [`${request.method} ${request.url}`, named];
       const said = [...head.flatMap(visible), ...visible(body)];
       this.#sent.push(...said.map((line) => line.replace(boundary, "$1<boundary>")));
       response.writeHead(this.#answer.status, this.#answer.headers);

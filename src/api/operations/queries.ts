@@ -74,6 +74,9 @@ const plainCalls = {
 
 export const CarriedQueries = carried<Pick<api.Queries, keyof typeof plainCalls>>(plainCalls);
 
+/** With the value `line`, the trailers of a page of documents come as its last line instead. */
+export const queryEndHeader = "x-lockd-query-end";
+
 const keys: Operation<api.QueryRequest, api.QueryKeys> = {
   name: "query",
   path: "/v1/query",

@@ -34,6 +34,11 @@ function infoHeaders(info: AttachmentInfo): string[] {
   const headers = [
     "Content-Type",
     info.contentType === "" ? "application/octet-stream" : info.contentType,
+    // Whoever stored a page or an image with a script must not get to run it as this origin.
+    "Content-Security-Policy",
+    "sandbox",
+    "X-Content-Type-Options",
+    "nosniff",
     "X-Attachment-ID",
     info.id,
     "X-Attachment-Created-At",

@@ -1,6 +1,6 @@
 import { normalizeNamespace } from "../../api/names.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
-import { queryCalls } from "../../api/operations/queries.ts";
+import { queryCalls, queryEndHeader } from "../../api/operations/queries.ts";
 import type { QueryDocuments, QueryEnd } from "../../api/queries.ts";
 import type { Exchange } from "../exchange.ts";
 import { jsonOf, plainRoute, requestReader, routesOf } from "../operation-endpoint.ts";
@@ -35,7 +35,9 @@ async function answerDocuments(exchange: Exchange, documents: QueryDocuments): P
     // HTTP/1.0 has no trailers: its clients get the rows, and then the connection closes. A
     // response to HEAD has no body for trailers to follow.
     const { httpVersion, method } = exchange.request;
-    const hasTrailers = httpVersion !== "1.0" && method !== "HEAD";
+    const hasEndLine = exchange.header(queryEndHeader) === "line";
+    const hasTrailers = !hasEndLine && httpVersion !== "1.0" && method !== "HEAD";
+    if (hasEndLine) headers.push(queryEndHeader, "line");
     if (hasTrailers) headers.push("Trailer", trailerNames);
     if (response.destroyed) return;
     response.writeHead(200, exchange.head(headers, undefined));
@@ -43,11 +45,17 @@ async function answerDocuments(exchange: Exchange, documents: QueryDocuments): P
     await writer.flush();
     const { end } = documents;
     if (end !== undefined && hasTrailers) response.addTrailers(endFields(end));
-    response.end();
+    if (end !== undefined && hasEndLine) response.end(endLine(end), "utf8");
+    else response.end();
   } finally {
     writer.abandon();
     await documents.close();
   }
+}
+
+function endLine(end: QueryEnd): string {
+  const fields = endFields(end).map(([name, value]) => [name.toLowerCase(), value]);
+  return `${JSON.stringify({ end: Object.fromEntries(fields) })}\n`;
 }
 
 /** Headers of a keys answer, trailers of a documents answer; what is empty is left out. */

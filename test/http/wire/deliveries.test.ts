@@ -18,11 +18,13 @@ const long = 65_537;
 async function served() {
   const server = await startRealServer({});
   const front = await Front.before(server.url);
-  const { queues } = carrier(front.url, { wire: "first", clock: new ManualClock() });
+  const clock = new ManualClock();
+  const { queues } = carrier(front.url, { wire: "first", clock });
   onTestFinished(() => server.stop());
   const engine = server.lockd.queues;
   return {
     front,
+    clock,
     queues,
     engine,
     put: async (...sizes: number[]) => {
@@ -148,16 +150,19 @@ describe("a consumer that leaves", () => {
     },
   );
 
-  test("by a lost connection is leased nothing more", async () => {
-    const { queues, engine, put, waiting, front } = await served();
+  test("by a lost connection is leased nothing more, until it is back", async () => {
+    const { queues, engine, put, waiting, front, clock } = await served();
     await put(1);
     const next = reader(await queues.subscribe({ ...ask, pageSize: 2 }));
     await next();
     await waiting(1);
     front.cut();
-    expect(await failureOf(next())).toMatchObject({ code: "truncated" });
+    const second = next();
     await waiting(0);
     await put(2);
     expect(await engine.dequeue(ask)).toMatchObject([{ attempts: 1, payloadBytes: 2 }]);
+    await put(3);
+    await until(() => clock.advance(100).then(() => front.paths.length === 1));
+    expect(await seen(await second)).toEqual([3, 1]);
   });
 });
