@@ -32,7 +32,7 @@ export function describeForeign({ status, headers }: Head, body: string): string
   const what = status === 200 ? "a web page" : status;
   const location = status >= 300 && status < 400 ? headerText(headers, "location") : undefined;
   const advice = location
-    ? `it redirects to ${shortened(location.split("?", 1)[0] ?? "")}, and clients follow no redirect`
+    ? `it redirects to ${shortened(location.split("?", 1)[0] ?? "")}, and clients do not follow`
     : meanings[status];
   const answered = `${who} answered in lockd's place with ${what}${said && ` "${said}"`}`;
   return advice === undefined ? answered : `${answered}; ${advice}`;

@@ -15,8 +15,8 @@
  *
  * `failover.ts` implements the first three rows, `long-polls.ts` that of waits, `acquireWaiting`,
  * `persist` and `awaitLeader` the rest; all other failures go to the caller. A proxy's page with a
- * status from 500 up counts as a lost answer. Update, mutate, transaction decisions and enqueue with
- * a dedupe key persist. The operation table (`src/api/operations`) says which calls are
+ * status from 500 up counts as a lost answer. Update, mutate, transaction decisions and enqueue
+ * with a dedupe key persist. The operation table (`src/api/operations`) says which calls are
  * `repeatable` and `persistent` or `stages`, and `src/host/backoff.ts` how long the pauses are.
  *
  * Of a decision, `tc_unavailable`, `tc_not_leader` and `txn_fanout_failed` go to the caller too.

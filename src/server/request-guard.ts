@@ -36,7 +36,7 @@ export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): 
 
 /**
  * Over plain HTTP browsers send no `Sec-Fetch-Site`, and a proxy's `Host` says nothing about the
- * page. But a foreign page gets no further than its preflight with anything that a form cannot send.
+ * page. But what a form cannot send needs a preflight, which no foreign page passes.
  */
 function unprovenOrigin({ headers }: HttpRequest): string | undefined {
   const { origin, "content-type": type = "" } = headers;
