@@ -19,7 +19,7 @@ export interface InlineOptions {
   /** For a store that is a shared log. */
   readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
   /** Called with what the user should know, as a sentence. */
-  readonly onNotice?: ((text: string) => void) | undefined;
+  readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
 }
 
 export interface InlineEngine {
@@ -42,7 +42,7 @@ export async function openInlineEngine(
   const { openStore, networkNotice } = parts.stores;
   const { onNotice } = options;
   const notice = await networkNotice(store);
-  if (notice !== undefined && onNotice !== undefined) onNotice(notice.message);
+  if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
   else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
   const opened = await openStore(store, {
     gear: "shared",

@@ -9,8 +9,8 @@ import { plainText } from "../output/plain-text.ts";
 const noted = new Set<string>();
 
 /** Says each text once, however often the store is opened. */
-export function noteOnce(text: string): void {
-  if (!noted.has(text)) note(`note: ${plainText(text)}`);
+export function noteOnce(text: string, isWarning = false): void {
+  if (!noted.has(text)) note(`${isWarning ? "warning" : "note"}: ${plainText(text)}`);
   noted.add(text);
 }
 
