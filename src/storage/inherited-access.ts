@@ -32,9 +32,8 @@ export function accessIn(directory: string): Access | undefined {
   if (found === undefined) return undefined;
   const isRoot = process.geteuid?.() === 0;
   if (!isRoot && !isSetUpForGroup(found)) return undefined;
-  const database = statOf(path.join(directory, "lockd.db"));
-  const isForGroup = isSetUpForGroup(found) && ((database ?? found).mode & 0o020) !== 0;
-  const { uid, gid } = database === undefined || database.uid === 0 ? found : database;
+  const { mode, uid, gid } = statOf(path.join(directory, "lockd.db")) ?? found;
+  const isForGroup = isSetUpForGroup(found) && (mode & 0o020) !== 0;
   const owner = isRoot && uid !== 0 ? { uid, gid } : undefined;
   return owner === undefined && !isForGroup ? undefined : { owner, isForGroup };
 }
