@@ -34,13 +34,14 @@ function row(...cells: readonly (string | number)[]): string {
   return `| ${texts.join(" | ")} |`;
 }
 
-/** The meaning of each exit code; 126 and 127 follow the shell convention. */
+/** The meaning of each exit code; 124 to 127 follow the shell convention. */
 export const meaningsByCode: Readonly<Record<number, string>> = {
   ...Object.fromEntries(
     Object.entries(exitCodes).map(([name, code]) => {
       return [code, exitMeanings[name as keyof typeof exitCodes]];
     }),
   ),
+  124: "the command of `lockd run` reached its `--limit`",
   126: "the command of `lockd run` or `lockd work` cannot be executed",
   127: "it does not exist",
 };

@@ -51,9 +51,10 @@ const particular: Readonly<Record<string, Notes>> = {
   keepalive: { 6: "the lease is gone: stop what it guarded", ...interrupted },
   release: { 4: "what was staged cannot be committed any more" },
   run: {
-    0: "the command ended with 0; otherwise its own code, 128 + n when signal n ended it",
-    5: busy,
+    0: "the command ended with 0 or was skipped; otherwise its own code, 128 + n after signal n",
+    5: `${busy}; \`-E\` chooses another code`,
     6: "the lease was lost and the command stopped",
+    124: "the command reached `--limit` and was stopped",
     126: "the command cannot be executed",
     127: "the command does not exist",
     ...interrupted,

@@ -11,12 +11,9 @@ import { defaultOwner } from "../sdk/call-options.ts";
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";
   static override description =
-    "Waits for the lease, runs the command, keeps the lease alive, and ends with the command's " +
-    "exit code. What the command does under $LOCKD_TXN_ID (update, acquire, enqueue --txn-id) is " +
-    "one transaction: committed when it ends with 0, else rolled back. The command is killed " +
-    "before anyone else can get a key. Exit code 5: busy (see -E); 6: the lease was lost; " +
-    "124: --limit; 126, 127: the command cannot be run. On another island the command adds " +
-    "--island NAME.";
+    "Waits for the key, and ends with the command's exit code (busy: 5). The command is killed " +
+    "before anyone else can get a key. What it does under $LOCKD_TXN_ID is committed when it " +
+    "ends with 0, else rolled back; on another island it adds --island NAME.";
   static override usage = "run KEY [FLAGS] -- COMMAND [ARGUMENTS...]";
   static override examples = [
     "lockd run nightly -- ./backup.sh",
@@ -26,7 +23,7 @@ export default class Run extends BaseCommand {
     "lockd run accounts/a --also accounts/b -- ./transfer.sh",
     "lockd run accounts/a --also accounts/b@us -- ./transfer.sh",
     "lockd run report -- sh -c 'date | ./report | lockd update --type raw'",
-    "lockd run import -- sh -c './load && lockd enqueue done --txn-id $LOCKD_TXN_ID'",
+    "lockd run etl -- sh -c './etl && lockd enqueue done --txn-id $LOCKD_TXN_ID'",
   ];
   static override args = keyArgs;
   static override flags = runFlags;

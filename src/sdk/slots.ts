@@ -56,10 +56,10 @@ export function slotKey(key: string, slot: number): string {
   return `${key}/${slot}`;
 }
 
-/** `a, b and 995 more`; a holder of several slots is named once. */
+/** `a, b and others`; a holder of several slots is named once. */
 export function holdersText(owners: readonly string[], slots: number): string {
   const named = owners.slice(0, namedHoldersMax);
-  const more = slots > named.length ? ` and ${slots - named.length} more` : "";
+  const more = slots > named.length ? " and others" : "";
   return named.length === 0 ? "others" : [...new Set(named)].join(", ") + more;
 }
 

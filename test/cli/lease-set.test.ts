@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../src/api/errors.ts";
 import { LeaseSet, leaseTiming, RunClock } from "../../src/cli/run/leases.ts";
-import { runAcquires, runKeys } from "../../src/cli/run/run-plan.ts";
+import { runAcquires, runKeys, runPlan } from "../../src/cli/run/run-plan.ts";
 import { UsageError } from "../../src/cli/usage-error.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
 import { testEngine } from "../support/test-engine.ts";
@@ -40,6 +40,20 @@ test("keys are acquired in a fixed order", async () => {
     expect(() => runAcquires(runKeys({ key: "b" }, also), terms)).toThrow(UsageError);
   }
 });
+
+test("slots are taken where their keys come in the order, and are not named again", () => {
+  const order = runAcquires(runKeys({ key: "b" }, ["c", "b-a", "b", "b/4"], "3"), terms);
+  expect(order.map(({ key, slots }) => slots ?? key)).toEqual(["b", "b-a", 3, "b/4", "c"]);
+  expect(() => runKeys({ key: "b" }, ["B/3"], "3")).toThrow("one of the slots");
+  for (const slots of ["0", "", "1.5", "10001"]) {
+    expect(() => runKeys({ key: "b" }, [], slots)).toThrow("from 1 to 10000");
+  }
+});
+
+test.each([{ limit: "0" }, { "at-most-once-per": "daily" }, { "conflict-exit-code": "256" }])(
+  "a run with %j is refused",
+  (wrong) => expect(() => runPlan({ ttl: "30s", "commit-on": "0", ...wrong })).toThrow(UsageError),
+);
 
 test("the earliest deadline counts, measured from the oldest request", async () => {
   const { leases, sentAt, runClock, lockd } = await held();

@@ -1,6 +1,7 @@
 /** Says for whom `lockd acquire` or `lockd run` is waiting. */
 import { ForbiddenError, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd } from "../../api/lockd.ts";
+import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
 import { plainText } from "../output/plain-text.ts";
 
 /** Milliseconds of waiting that need no explanation. */
@@ -43,9 +44,10 @@ export async function explainingWait<T>(
 /** Undefined if nobody holds it just now. */
 async function waitText(
   lockd: Pick<Lockd, "status">,
-  { namespace, key, slots }: Awaited & { readonly key: string },
+  { namespace, slots, ...asked }: Awaited & { readonly key: string },
   signal: AbortSignal,
 ): Promise<string | undefined> {
+  const key = acquiredKeyText(asked.key, normalizeNamespace(namespace, "default"));
   if (slots === undefined) {
     const status = await lockd.status({ namespace, key }, { signal });
     return status.held ? `${status.namespace}/${key}, held by ${status.owner}` : undefined;

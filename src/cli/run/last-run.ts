@@ -148,9 +148,11 @@ export class LastRun {
   /** Exactly from the lease's time left; to the second from its end, if that cannot be had. */
   async #readStoreClock(lease: AcquireResult, call: LockdCall): Promise<void> {
     const { lockd, clock } = this.#parts;
-    const status = await lockd.status(this.#address, call).catch((error: unknown) => {
-      if (!(error instanceof LockdError)) throw error;
-    });
+    const status = await lockd
+      .status({ ...this.#address, key: lease.key }, call)
+      .catch((error: unknown) => {
+        if (!(error instanceof LockdError)) throw error;
+      });
     // Without a token the answer is from an older server, and the time left is by our clock.
     const { expiresAtUnix = lease.expiresAtUnix, remainingMs = ttlSeconds * 1_000 } =
       status?.fencingToken === lease.fencingToken ? status : {};

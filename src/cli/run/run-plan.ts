@@ -19,13 +19,15 @@ export const runFlags = {
   }),
   slots: Flags.string({ description: "at most N at a time: hold one of KEY/1 to KEY/N" }),
   limit: Flags.string({ description: "stop the command after this time; exit code 124" }),
-  "at-most-once-per": Flags.string({ description: "skip if one started within this time, as 1d" }),
+  "at-most-once-per": Flags.string({
+    description: "skip if a run started within this time, such as 1d",
+  }),
   also: Flags.string({
     multiple: true,
-    description: "hold this key too, [NAMESPACE:]KEY[@ISLAND]; all change together; repeatable",
+    description: "hold [NAMESPACE:]KEY[@ISLAND] too; repeatable",
   }),
   islands: Flags.boolean({
-    description: "let the transaction reach over islands; --also KEY@ISLAND implies it",
+    description: "one transaction over islands; implied by KEY@ISLAND",
   }),
   ttl: Flags.string({ description: "lease time, renewed while it runs", default: "30s" }),
   owner: Flags.string({ description: "who holds it; default <hostname>-<pid>" }),
@@ -34,7 +36,7 @@ export const runFlags = {
     default: "0",
   }),
   "term-grace": Flags.string({
-    description: "time between SIGTERM and SIGKILL; default ttl/4, 5s at most",
+    description: "from SIGTERM to SIGKILL; default ttl/4, 5s at most",
   }),
   quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
 };

@@ -1,0 +1,34 @@
+/** What `acquire` and `run` say while they wait for a key, and when they give up. */
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { failure } from "../../../src/api/errors.ts";
+import { explainingWait } from "../../../src/cli/lease/waiting.ts";
+import { failureReport } from "../../../src/cli/output/failure-report.ts";
+import { testEngine } from "../../support/test-engine.ts";
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] }));
+afterEach(() => void vi.useRealTimers());
+
+test.each([
+  { key: "k", waitMs: 999, said: [] },
+  { key: "k", waitMs: 5_000, said: ["waiting for default/k, held by ann"] },
+  { key: "default/k", waitMs: 5_000, said: ["waiting for default/k, held by ann"] },
+  { key: "free-but-slow", waitMs: 5_000, said: [] },
+])("a wait of $waitMs ms for $key says $said", async ({ key, waitMs, said }) => {
+  const { engine } = testEngine();
+  const held = await engine.acquire({ key: "k", owner: "ann" });
+  const statuses = [await engine.status(held), await engine.status({ key: "other" })];
+  const lockd = { status: vi.fn().mockImplementation(async (at) => statuses[+(at.key !== "k")]) };
+  const say = vi.fn();
+  const granted = new Promise((resolve) => setTimeout(resolve, waitMs));
+  const waiting = explainingWait(granted, lockd, { key }, say);
+  await vi.advanceTimersByTimeAsync(10_000);
+  await waiting;
+  expect(say.mock.calls.flat()).toEqual(said);
+});
+
+test("a held key is called busy, but an empty queue is not, and JSON keeps its code", () => {
+  const busy = failureReport(failure("waiting", "default/k is held by ann"));
+  expect(busy).toMatchObject({ exitCode: 5, json: { error: "waiting" } });
+  expect(busy.text).toMatch(/^lockd: busy: default\/k is held by ann\n/);
+  expect(failureReport(failure("waiting", "queue held is empty")).text).toMatch(/^lockd: waiting/);
+});
