@@ -29,3 +29,8 @@ export interface CarrierCall extends LockdCall {
 export function closedError(): LockdConfigError {
   return new LockdConfigError("invalid_option", "this client was closed");
 }
+
+/** For a look that may fail: the call that follows it does the retrying. */
+export function withoutRetries(call: LockdCall): CarrierCall {
+  return { ...call, backoff: { failureRetries: 0 } };
+}

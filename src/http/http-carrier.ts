@@ -26,6 +26,7 @@ import {
   type ResolvedHttpOptions,
   resolveHttpOptions,
 } from "./http-options.ts";
+import { insist } from "./insist.ts";
 import { LongPolls } from "./long-polls.ts";
 import { notTheOwner } from "./not-the-owner.ts";
 import { type CallDetails, OutgoingCall } from "./outgoing-call.ts";
@@ -155,7 +156,12 @@ export class HttpCarrier {
     const outgoing = new OutgoingCall(operation, request, sending, tryLimitMs);
     const attempt = () => this.#attempt(outgoing, sending);
     const persists = !waits && (outgoing.persistent || outgoing.changes);
-    const sent = persists ? () => persist(this.options, outgoing, progress, attempt) : attempt;
+    // An acquire that waits has a loop of its own.
+    const insists = this.options.insistence && !(waits && operation.name === "acquire");
+    const sent = () => {
+      if (insists) return insist(this.options, outgoing, { progress, waits }, attempt);
+      return persists ? persist(this.options, outgoing, progress, attempt) : attempt();
+    };
     // A change that also commits may be refused after it was staged.
     const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
     return onlyStages ? awaitLeader(this.options, outgoing, progress, sent) : sent();

@@ -28,6 +28,13 @@ export interface NamedOwner {
   readonly isReplaced: () => Promise<boolean>;
 }
 
+/** Asks for the retries of `insist.ts`. */
+interface Insistence {
+  /** A person chose `failureRetries`: timeouts are retried too, and a waiting acquire counts. */
+  readonly isAsked: boolean;
+  readonly onRetry?: ((error: unknown, retry: number) => void) | undefined;
+}
+
 /** Everything but the endpoints has a default. */
 export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   /** Path of a unix socket, taken as it is, in place of endpoints. */
@@ -44,6 +51,7 @@ export interface HttpLockdOptions extends CommonOptions, ServerOptions {
   readonly onDraining?: ((endpoint: string) => void) | undefined;
   /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
   readonly owner?: NamedOwner | undefined;
+  readonly insistence?: Insistence | undefined;
 }
 
 /** The options, validated and with defaults applied. */
@@ -52,7 +60,7 @@ export interface ResolvedHttpOptions
     Complete<
       Pick<HttpLockdOptions, "shuffle" | "wire" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">
     >,
-    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner"> {
+    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner" | "insistence"> {
   readonly endpoints: readonly Endpoint[];
   /** The server was found through its store; after a failure the caller asks the store again. */
   readonly isStoresOwn: boolean;
@@ -86,6 +94,7 @@ export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptio
     backoff: { ...common.backoff, ...options.backoff },
     onDraining: options.onDraining,
     owner: options.owner,
+    insistence: options.insistence,
     traceContext: options.traceContext,
   };
 }

@@ -82,7 +82,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     try {
       return await send(false);
     } catch (error) {
-      const lost = error instanceof LockdError && error.outcomeUnknown;
+      const lost = progress.outcomeUnknown || (error instanceof LockdError && error.outcomeUnknown);
       if (!lost || !mayRepeat || !(await this.#findDedupes())) throw error;
     }
     return await send(true);

@@ -11,7 +11,7 @@ import type { ResolvedHttpOptions } from "./http-options.ts";
 import { type CallProgress, isUnreached } from "./retry.ts";
 
 /** A connection that breaks sooner has failed; it was not cut for its silence. */
-const heldMsMin = 900;
+export const heldMsMin = 900;
 
 /** Least time from one request to the next, in case a proxy answers 504 at once. */
 const roundMsMin = 100;
@@ -59,7 +59,7 @@ export class LongPolls {
     { progress, seconds: given, waitsFor, isSequel = false }: Wait,
     attempt: (seconds: number | undefined) => Promise<T>,
   ): Promise<T> {
-    const { clock, failureRetries } = this.#options;
+    const { clock, failureRetries, insistence } = this.#options;
     const endMs = clock.monotonicMs() + (given || Infinity) * 1_000;
     let wasCut = isSequel;
     let failures = 0;
@@ -76,7 +76,7 @@ export class LongPolls {
         const isPartOver = isPart && isEmpty(error) && heldMs >= most * heldMsMin;
         const isLost = progress.lostAnswers > lostAnswers && isUnreached(error);
         const isCut = isLost && this.#isImpatience(error, heldMs) && waitsFor !== "transaction";
-        const isAway = wasCut && waitsFor === "messages" && isUnreached(error);
+        const isAway = wasCut && !insistence && waitsFor === "messages" && isUnreached(error);
         if (!(isPartOver || isCut || isAway) || left === -1) throw error;
         failures = isPartOver || isCut ? 0 : failures + 1;
         if (failureRetries >= 0 && failures > failureRetries) throw error;

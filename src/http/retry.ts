@@ -19,6 +19,8 @@
  * with a dedupe key persist. The operation table (`src/api/operations`) says which calls are
  * `repeatable` and `persistent` or `stages`, and `src/host/backoff.ts` how long the pauses are.
  *
+ * The command line asks for more: `insist.ts` then takes the place of `persist`, for all calls.
+ *
  * Of a decision, `tc_unavailable`, `tc_not_leader` and `txn_fanout_failed` go to the caller too.
  * Its outcome may be open, and callers repeat it at their own pace.
  *
@@ -70,7 +72,7 @@ export interface CallProgress {
  * `attempt` is passed the remaining seconds.
  */
 export async function acquireWaiting<T>(
-  { clock, random, endpoints, owner }: ResolvedHttpOptions,
+  { clock, random, endpoints, owner, insistence }: ResolvedHttpOptions,
   backoff: AcquireBackoff,
   { progress, blockSeconds = 0 }: { progress: CallProgress; blockSeconds: number | undefined },
   attempt: (blockSeconds: number) => Promise<T>,
@@ -90,8 +92,11 @@ export async function acquireWaiting<T>(
     } catch (error) {
       failure = error;
     }
-    if (failure instanceof LockdApiError && worthWaiting(failure)) failures = 0;
-    else if (isUnreached(failure)) failures += 1;
+    if (failure instanceof LockdApiError && worthWaiting(failure)) {
+      // A proxy that ends a long poll is no more of a failure than a held key.
+      const counts = insistence?.isAsked === true && ![409, 504].includes(failure.status);
+      failures = counts ? failures + 1 : 0;
+    } else if (isUnreached(failure)) failures += 1;
     else throw failure;
     if (backoff.failureRetries >= 0 && failures > backoff.failureRetries) throw failure;
     if (failure instanceof LockdApiError && failure.status >= 500) progress.rotation += 1;
@@ -186,7 +191,7 @@ export function isUnreached(failure: unknown): boolean {
   return failure instanceof LockdTransportError ? !failure.fatal : isGatewayFailure(failure);
 }
 
-function hintOf(failure: unknown): number | undefined {
+export function hintOf(failure: unknown): number | undefined {
   return failure instanceof LockdApiError ? failure.retryAfterMs : undefined;
 }
 
