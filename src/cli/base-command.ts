@@ -4,10 +4,18 @@ import { printJson } from "../api/json-text.ts";
 import { type ConnectInput, type Connection, connect, type Mode } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import { globalFlags } from "./flags.ts";
-import { failEvaluation, failEvaluationOnSignals, isEvaluated } from "./output/eval-output.ts";
+import {
+  failEvaluation,
+  failEvaluationOnSignals,
+  isEvaluated,
+  ownWords,
+} from "./output/eval-output.ts";
 import { failureReport, parseFailure } from "./output/failure-report.ts";
 import { note } from "./output/output.ts";
+import { plainWords } from "./plain-words.ts";
+import { refuseBytes } from "./run/given-bytes.ts";
 import { interruption } from "./run/signals.ts";
+import { parseSwitch } from "./values.ts";
 
 type ParserInput = Interfaces.Input<
   Interfaces.OutputFlags<Interfaces.FlagInput>,
@@ -15,17 +23,33 @@ type ParserInput = Interfaces.Input<
   Interfaces.OutputArgs<Interfaces.ArgInput>
 >;
 
-/** Wraps a repeatable flag's value in a list: from the environment it arrives as one string. */
-function withLists(
+/** oclif takes a value such as `-bash: not found` for a flag. No real word holds this character. */
+const shield = "\0";
+
+/**
+ * The parsed values without their shields. A repeatable flag always gets a list: from the
+ * environment it arrives as one string.
+ */
+function plainValues(
   parsed: Readonly<Record<string, unknown>>,
   defined: Readonly<Record<string, object>>,
 ): Record<string, unknown> {
+  const bare = (one: unknown) => (typeof one === "string" ? one.replace(shield, "") : one);
   const entries = Object.entries(parsed).map(([name, value]) => {
     const flag = defined[name];
     const repeatable = flag !== undefined && "multiple" in flag && flag.multiple === true;
-    return [name, repeatable && typeof value === "string" ? [value] : value];
+    return [name, repeatable ? [value].flat().map(bare) : bare(value)];
   });
   return Object.fromEntries(entries);
+}
+
+/** Switches with a variable take the words of all switches there, which oclif does not know. */
+function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed: Set<string>) {
+  const entries = Object.entries(defined).flatMap(([name, { type, env: variable = "" }]) => {
+    const text = type === "boolean" && !typed.has(name) ? env[variable]?.trim() : undefined;
+    return text ? [[name, parseSwitch(text, variable)]] : [];
+  });
+  return Object.fromEntries(entries) as Record<string, boolean>;
 }
 
 /** Commands that rely on their leases being exclusive. */
@@ -41,6 +65,12 @@ const staying: ReadonlySet<string> = new Set([
   "watch",
   "work",
 ]);
+
+/** Consumers reconnect by themselves; probes and views of the cluster report a failure at once. */
+function insistsOf(id: string): ConnectInput["insists"] {
+  if (id === "work" || id === "subscribe") return undefined;
+  return staying.has(id) || /^(check:|tc:|doctor$)/.test(id) ? "if-asked" : "always";
+}
 
 /** Warns when the store is on a network file system, where leases may not be exclusive. */
 async function noteUnreliable(mode: Mode): Promise<void> {
@@ -73,7 +103,7 @@ export abstract class BaseCommand {
   static args: Interfaces.ArgInput = {};
   static flags: Interfaces.FlagInput = {};
   static strict = true;
-  protected readonly argv: string[];
+  protected argv: string[];
   protected readonly context: CommandContext;
   /** Connection settings from the command line and the environment; set by `parse`. */
   protected input: ConnectInput = { flags: {}, typed: new Set(), env: process.env };
@@ -93,9 +123,16 @@ export abstract class BaseCommand {
 
   /** Runs the command; a failure is reported on stderr and in the exit code. Never rejects. */
   async execute(): Promise<void> {
-    const isForShell = isEvaluated(this.context.id, this.argv);
-    if (isForShell) failEvaluationOnSignals();
+    let isForShell = isEvaluated(this.context.id, this.argv);
     try {
+      // What follows `--` there belongs to another program, and reaches it unchanged.
+      const startsProgram = this.context.id === "run" || this.context.id === "work";
+      refuseBytes(startsProgram ? ownWords(this.argv) : this.argv);
+      const { baseFlags, flags, args } = this.constructor as typeof BaseCommand;
+      const hasSettings = "listen-proto" in flags;
+      this.argv = plainWords(this.argv, { flags: { ...baseFlags, ...flags }, args, hasSettings });
+      isForShell = isEvaluated(this.context.id, this.argv);
+      if (isForShell) failEvaluationOnSignals();
       useContextNamespace(this.argv, process.env);
       try {
         await this.run();
@@ -129,11 +166,20 @@ export abstract class BaseCommand {
     // Read explicitly: a spread does not copy static members inherited from a base class.
     const { args, strict } = options;
     const input = { context: this, ...options, args, strict, flags: defined };
-    const parsed = await parse([...argv], input as unknown as ParserInput);
-    const flags = withLists(parsed.flags, defined);
-    const typed = parsed.raw.flatMap((token) => (token.type === "flag" ? [token.flag] : []));
+    const own = ownWords(argv);
+    const shielded = own.map((word) => word.replace(/^--[\w-]+=(?=-\D)/, `$&${shield}`));
+    const words = [...shielded, ...argv.slice(own.length)];
+    const parsed = await parse(words, input as unknown as ParserInput);
+    const typed = new Set(parsed.raw.flatMap((one) => (one.type === "flag" ? [one.flag] : [])));
+    const flags = {
+      ...plainValues(parsed.flags, defined),
+      ...switchesIn(process.env, defined, typed),
+    };
+    if (own.includes("--namespace=") && !own.includes("--json")) {
+      note("warning: --namespace is empty, which names none; is a variable not set?");
+    }
     const stays = staying.has(this.context.id);
-    this.input = { flags, typed: new Set(typed), env: process.env, stays };
+    this.input = { flags, typed, env: process.env, stays, insists: insistsOf(this.context.id) };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 

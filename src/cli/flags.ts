@@ -2,7 +2,7 @@
 import type { Interfaces } from "@oclif/core";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { parseTimeLimit } from "./values.ts";
+import { parseLogLevel, parseTimeLimit } from "./values.ts";
 
 /** The only parts of oclif that commands need; all of it loads slower than most commands run. */
 export { Args, Flags };
@@ -60,10 +60,12 @@ export const globalFlags = inGlobalGroup({
   }),
   "disable-storage-encryption": Flags.boolean({
     description: "inline: create a new store unencrypted although a server bundle is named",
+    allowNo: true,
   }),
   "disable-mtls": Flags.boolean({
     env: "LOCKD_CLIENT_DISABLE_MTLS",
     description: "use no bundle, and plain HTTP for endpoints without a scheme",
+    allowNo: true,
   }),
   timeout: timeLimit("timeout", {
     env: "LOCKD_CLIENT_TIMEOUT",
@@ -79,7 +81,7 @@ export const globalFlags = inGlobalGroup({
   }),
   retries: Flags.string({
     env: "LOCKD_CLIENT_RETRIES",
-    description: "retries of failures other than conflicts, -1 for none; default 5",
+    description: "how often to retry an unreachable or failing server; default 5",
   }),
   "endpoint-shuffle": Flags.boolean({
     env: "LOCKD_CLIENT_ENDPOINT_SHUFFLE",
@@ -93,6 +95,22 @@ export const globalFlags = inGlobalGroup({
   verbose: Flags.boolean({
     char: "v",
     description: "print on stderr which store or server is used, and why",
+  }),
+  "log-level": Flags.string({
+    env: "LOCKD_CLIENT_LOG_LEVEL",
+    description: "debug is like --verbose, warn tells of retries; default none",
+    parse: async (text) => text && parseLogLevel(text),
+    hidden: true,
+  }),
+  "log-output": Flags.string({
+    env: "LOCKD_CLIENT_LOG_OUTPUT",
+    description: "where the log goes: stderr, stdout, or a file to append to",
+    hidden: true,
+  }),
+  "drain-aware-shutdown": Flags.boolean({
+    description: "has no effect",
+    allowNo: true,
+    hidden: true,
   }),
 });
 
@@ -135,6 +153,12 @@ export const leaseOnlyFlags = {
   ...leaseFlags,
   key: Flags.string({ char: "k", description: "the key [env: LOCKD_CLIENT_KEY]" }),
 } as const;
+
+/** Data is given as text or as a file, under the same letters everywhere. */
+export const dataFlags = (what: string) => ({
+  data: Flags.string({ char: "d", description: `${what} as text` }),
+  file: Flags.string({ char: "f", description: `file with ${what}, - for stdin` }),
+});
 
 /** Compare-and-swap conditions on the current state. */
 export const casFlags = {

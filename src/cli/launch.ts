@@ -2,11 +2,10 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
-import type { Interfaces } from "@oclif/core";
 import type { Outline } from "./completion/plan.ts";
 import { homeDirectory, loadConfig, serverValue } from "./connection/config-file.ts";
-import { failEvaluation, isEvaluated, ownWords } from "./output/eval-output.ts";
-import { exitCodeOf, failureReport } from "./output/failure-report.ts";
+import { ownWords } from "./output/eval-output.ts";
+import { failureReport } from "./output/failure-report.ts";
 import { note, quietOnClosedPipe, writeOut } from "./output/output.ts";
 import { withoutSecrets } from "./output/plain-text.ts";
 import { leavePipesBlocking } from "./output/shared-pipe.ts";
@@ -19,10 +18,9 @@ import {
   readManifest,
   readProgram,
 } from "./program.ts";
-import { exactWords, refuseBytes } from "./run/given-bytes.ts";
+import { exactWords } from "./run/given-bytes.ts";
 import { keepIgnoring } from "./run/signals.ts";
 import { UsageError } from "./usage-error.ts";
-import { parseSwitch } from "./values.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(given: readonly string[], root: string): Promise<void> {
@@ -81,30 +79,7 @@ async function runCommand(
   { words, longForm = false }: { readonly words: readonly string[]; readonly longForm?: boolean },
 ): Promise<void> {
   const Command = await withHome(() => loadCommand(id));
-  let spelled: string[];
-  try {
-    // What follows `--` there belongs to another program, and reaches it unchanged.
-    refuseBytes(id === "run" || id === "work" ? ownWords(words) : words);
-    spelled = plainSwitches(words, { ...Command.baseFlags, ...Command.flags });
-  } catch (error) {
-    if (isEvaluated(id, words)) failEvaluation(exitCodeOf(error));
-    throw error;
-  }
-  await new Command(spelled, { id, version: program.version, longForm }).execute();
-}
-
-/** Rewrites a switch with a value, such as `--propagate=false`, which the parser does not know. */
-export function plainSwitches(words: readonly string[], flags: Interfaces.FlagInput): string[] {
-  const own = ownWords(words).length;
-  return words.flatMap((word, at) => {
-    const [, name = "", value] = /^--([\w-]+)=(.*)$/.exec(word) ?? [];
-    const flag = flags[name];
-    if (at >= own || value === undefined || flag?.type !== "boolean") return word;
-    if (parseSwitch(value, `--${name}`)) return `--${name}`;
-    if (flag.allowNo) return `--no-${name}`;
-    // Leaving the word out would let the variable turn the switch on; the parser refuses it.
-    return flag.env !== undefined && process.env[flag.env] ? word : [];
-  });
+  await new Command(words, { id, version: program.version, longForm }).execute();
 }
 
 /** An oclif dependency looks up the home directory on import, and throws when there is none. */
@@ -175,27 +150,33 @@ export function arrangeWords(
   words: readonly string[],
   program: Pick<ProgramOutline, "ids" | "leadingFlags">,
 ): Arranged {
-  const { leading, rest } = splitLeading(words, program.leadingFlags);
+  const shapes = [...program.leadingFlags, { name: "namespace", char: "n", takesValue: true }];
+  let { leading, rest } = splitLeading(words, shapes);
   const longForm = rest[0] === "client";
-  const short = longForm ? rest.slice(1) : rest;
-  const spelled = Object.hasOwn(program.ids, short[0] ?? "") ? short : namespaceBehind(short);
+  // Flags may stand behind each word of the name: `client -s a queue -n ns dequeue`.
+  const topic: string[] = [];
+  const isTopic = (word: string | undefined): word is string => {
+    const name = [...topic, word].join(":");
+    const names = Object.hasOwn(program.ids, name) ? [] : Object.keys(program.ids);
+    return name === "client" || names.some((id) => id.startsWith(`${name}:`));
+  };
+  for (let word = rest[0]; isTopic(word); word = rest[0]) {
+    if (word !== "client") topic.push(word);
+    const next = splitLeading(rest.slice(1), [
+      ...shapes,
+      { name: "queue", char: "q", takesValue: true },
+    ]);
+    leading = [...leading, ...next.leading];
+    rest = next.rest;
+  }
+  const spelled = [...topic, ...rest];
   const found = longestCommand(spelled, program.ids);
   if (found !== undefined) {
     return { id: found.id, words: [...leading, ...spelled.slice(found.length)], longForm };
   }
-  if (spelled.length > 0) return { id: undefined, words: spelled };
+  if (spelled.length > 0 || longForm) return { id: undefined, words: spelled };
   const isHelp = leading.length === 0 || leading.some((word) => helpWords.has(word));
   return { id: isHelp ? undefined : "serve", words: leading };
-}
-
-/** Supports the legacy order `index -n ns flush` by rewriting it to `index flush -n ns`. */
-function namespaceBehind(words: readonly string[]): readonly string[] {
-  const [topic = "", flag = "", ...behind] = words;
-  if (topic.startsWith("-")) return words;
-  if (flag.startsWith("--namespace=")) return [topic, ...behind, flag];
-  const [value, ...verb] = behind;
-  const isFlag = flag === "-n" || flag === "--namespace";
-  return isFlag && value !== undefined ? [topic, ...verb, flag, value] : words;
 }
 
 /** Splits off the flags, with their values, that precede the command. @throws UsageError */
@@ -207,20 +188,24 @@ function splitLeading(
   while (at < words.length) {
     const word = words[at] ?? "";
     if (!word.startsWith("-") || word === "--" || word === "-") break;
-    const shape = shapeOf(word, leadingFlags);
-    if (shape === undefined && !helpWords.has(word) && word !== "--version") {
+    const length = lengthOf(word, leadingFlags);
+    if (length === undefined && !helpWords.has(word) && word !== "--version") {
       throw new UsageError(`unknown flag ${word} in front of the command (see lockd --help)`);
     }
-    at += shape?.takesValue === true && !word.includes("=") ? 2 : 1;
+    at += length ?? 1;
   }
   return { leading: words.slice(0, at), rest: words.slice(at) };
 }
 
-function shapeOf(word: string, shapes: readonly FlagShape[]): FlagShape | undefined {
-  const name = word.replace(/^--?/, "").replace(/=.*$/, "");
-  const isLong = word.startsWith("--");
-  const positive = name.replace(/^no-/, "");
-  return shapes.find((shape) =>
-    isLong ? shape.name === name || shape.name === positive : shape.char === name,
-  );
+/** How many words a flag and its value are; undefined for an unknown flag. */
+function lengthOf(word: string, shapes: readonly FlagShape[]): number | undefined {
+  if (word.startsWith("--")) {
+    const name = word.slice(2).replace(/=.*$/s, "");
+    const shape = shapes.find((one) => one.name === name || `no-${one.name}` === name);
+    return shape && (shape.takesValue && !word.includes("=") ? 2 : 1);
+  }
+  const shape = shapes.find(({ char }) => char === word[1]);
+  if (shape === undefined) return undefined;
+  if (word.length === 2) return shape.takesValue ? 2 : 1;
+  return shape.takesValue || word[2] === "=" ? 1 : lengthOf(`-${word.slice(2)}`, shapes);
 }

@@ -19,7 +19,7 @@ const durationPart = /(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h|d|w)/y;
 const durationMsMax = 876_000 * 3_600_000;
 
 /** Node.js timers fire at once for longer delays. */
-const timeLimitMsMax = 2 ** 31 - 1;
+export const timeLimitMsMax = 2 ** 31 - 1;
 
 /**
  * Milliseconds of a duration such as `1m30s` or `250ms`; `0` needs no unit.
@@ -88,22 +88,8 @@ export function parseSize(text: string, what: string): number {
   return Math.round(Number(match[1]) * factor);
 }
 
-const foreverWords = new Set(["", "0", "forever", "wait-forever", "waitforever", "infinite"]);
-const neverWords = new Set(["nowait", "no-wait"]);
-
-/** Parses `--block` into the API's seconds: 0 waits forever, -1 not at all. */
-export function parseBlockSeconds(text: string): number {
-  const word = text.trim().toLowerCase();
-  if (foreverWords.has(word)) return 0;
-  if (neverWords.has(word)) return -1;
-  if (/^-\d/.test(word)) return -1;
-  if (/^\d+$/.test(word)) return parseDuration(`${word}s`, "--block") / 1000;
-  const ms = parseDuration(word, "--block");
-  return ms === 0 ? 0 : Math.max(1, Math.ceil(ms / 1000));
-}
-
-const trueWords = new Set(["1", "t", "true", "yes", "on"]);
-const falseWords = new Set(["0", "f", "false", "no", "off"]);
+const trueWords = new Set(["1", "t", "true", "y", "yes", "on"]);
+const falseWords = new Set(["0", "f", "false", "n", "no", "off"]);
 
 /** @throws UsageError */
 export function parseSwitch(text: string, what: string): boolean {
@@ -118,4 +104,16 @@ export function parseWhole(text: string, what: string, min: number): number {
   const value = /^-?\d+$/.test(text.trim()) ? Number(text) : Number.NaN;
   if (Number.isSafeInteger(value) && value >= min) return value;
   throw new UsageError(`${what} "${text}" must be a whole number of at least ${min}`);
+}
+
+/** From silent to talkative. */
+export const logLevels = "none off disabled panic fatal error warn warning info debug trace".split(
+  " ",
+);
+
+/** @throws UsageError */
+export function parseLogLevel(text: string): string {
+  const level = text.trim().toLowerCase();
+  if (logLevels.includes(level)) return level;
+  throw new UsageError(`--log-level "${text}" must be trace, debug, info, warn, error or none`);
 }

@@ -1,7 +1,7 @@
 /** `--wait`, `--no-wait` and `--block`: the same three flags on every command that waits. */
 import { Flags } from "./flags.ts";
 import { UsageError } from "./usage-error.ts";
-import { parseDuration } from "./values.ts";
+import { parseDuration, timeLimitMsMax } from "./values.ts";
 
 /** For example `waitFlags("for the key", "10s")`; pass the same default to the reader. */
 export const waitFlags = (forWhat: string, byDefault: string) => ({
@@ -43,4 +43,17 @@ export function waitSecondsOf(flags: WaitFlags, byDefault: string): number {
   const ms = waitMsOf(flags, byDefault);
   if (ms === 0) return -1;
   return Number.isFinite(ms) ? Math.ceil(ms / 1000) : 0;
+}
+
+/**
+ * For a command that has an older flag for the same, such as `--idle-exit`: the wait as that flag's
+ * value, undefined for no limit. @throws UsageError
+ */
+export function waitAs(name: string, older: string | undefined, flags: WaitFlags) {
+  if (flags.wait === undefined && flags.block === undefined && !flags["no-wait"]) return older;
+  if (older !== undefined) throw new UsageError(`give only one of ${name} and --wait`);
+  const ms = waitMsOf(flags, "forever");
+  if (!Number.isFinite(ms)) return undefined;
+  if (ms > timeLimitMsMax) throw new UsageError("--wait is too long; at most 24d, or forever");
+  return `${Math.ceil(ms)}ms`;
 }

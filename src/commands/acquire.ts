@@ -6,7 +6,8 @@ import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
 import { note, noteUnless, writeResult } from "../cli/output/output.ts";
-import { parseBlockSeconds, parseTtlSeconds } from "../cli/values.ts";
+import { parseTtlSeconds } from "../cli/values.ts";
+import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Acquire extends BaseCommand {
@@ -15,18 +16,15 @@ export default class Acquire extends BaseCommand {
     "Prints assignments for eval, so that get, update and release need no flags afterwards. " +
     "Without a key one is generated (a UUIDv7). Exit code 5: somebody else holds the key.";
   static override examples = [
-    'lease=$(lockd acquire orders --ttl 30s --block nowait) || exit; eval "$lease"',
-    "lockd acquire orders --block 1m --json",
+    'lease=$(lockd acquire orders --ttl 30s --no-wait) || exit; eval "$lease"',
+    "lockd acquire orders --wait 1m --json",
     "lockd acquire -k migrations/2026 --if-not-exists",
   ];
   static override args = keyArgs;
   static override flags = {
     ...keyFlags,
     ttl: Flags.string({ description: "lease time", default: "30s" }),
-    block: Flags.string({
-      description: "how long to wait: a duration, seconds, forever, or nowait",
-      default: "10s",
-    }),
+    ...waitFlags("for the key", "10s"),
     owner: Flags.string({ description: "who acquires; default <hostname>-<pid>" }),
     "txn-id": leaseFlags["txn-id"],
     implicit: Flags.boolean({ description: "leave the transaction id to the server" }),
@@ -45,7 +43,7 @@ export default class Acquire extends BaseCommand {
       namespace: firstGiven(flags.namespace),
       owner: firstGiven(flags.owner) ?? defaultOwner(),
       ttlSeconds: parseTtlSeconds(flags.ttl, "--ttl"),
-      blockSeconds: parseBlockSeconds(flags.block),
+      blockSeconds: waitSecondsOf(flags, "10s"),
       ifNotExists: flags["if-not-exists"],
       idempotencyKey: flags["idempotency-key"],
     };
@@ -57,6 +55,8 @@ export default class Acquire extends BaseCommand {
     const { txnId, txnLocal, island } = txn;
     const terms = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
     const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, terms);
+    const sayMade = noteUnless(flags.quiet || request.key !== undefined, "lockd acquire");
+    sayMade(`no key was given, so one was made: ${lease.key}`);
     const named = island === undefined ? firstGiven(flags["txn-id"]) : txnId;
     if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);

@@ -5,10 +5,11 @@ import { firstGiven } from "../cli/lease/lease-input.ts";
 import { jsonText, note, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
+import { queuePlaceLines } from "../cli/queue/queue-place.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
-import { parseBlockSeconds } from "../cli/values.ts";
+import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 
 export default class Dequeue extends BaseCommand {
   static override summary = "Take one message from a queue";
@@ -17,17 +18,14 @@ export default class Dequeue extends BaseCommand {
     "payload goes to a file. Exit code 5: there was no message.";
   static override hiddenAliases = ["queue:dequeue", "q:dequeue"];
   static override examples = [
-    'message=$(lockd dequeue jobs --block 30s) && eval "$message"',
-    "lockd dequeue -q jobs --block nowait --json",
+    'message=$(lockd dequeue jobs --wait 30s) && eval "$message"',
+    "lockd dequeue -q jobs --no-wait --json",
     "lockd dequeue jobs -o payload.bin --visibility 5m",
   ];
   static override args = queueArgs;
   static override flags = {
     ...takeFlags,
-    block: Flags.string({
-      description: "how long to wait: a duration, seconds, forever, or nowait",
-      default: "forever",
-    }),
+    ...waitFlags("for a message", "forever"),
     "page-size": Flags.string({ description: "has no effect: one message is taken", hidden: true }),
     "start-after": Flags.string({ description: "has no effect", hidden: true }),
     "txn-id": Flags.string({ description: "transaction to take it in, an xid" }),
@@ -43,7 +41,7 @@ export default class Dequeue extends BaseCommand {
     const txnId = firstGiven(flags["txn-id"]);
     const request = {
       ...takeInput(flags, args.queue, process.env),
-      waitSeconds: parseBlockSeconds(flags.block),
+      waitSeconds: waitSecondsOf(flags, "forever"),
       txnId,
       // The transaction must roll back if the message's lease is lost before the commit.
       txnBound: txnId === undefined ? undefined : true,
@@ -67,7 +65,8 @@ export default class Dequeue extends BaseCommand {
     }
     await noteIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
-    const lines = deliveryLines(delivery, named) + clusterLine(clusterId);
+    const place = queuePlaceLines(this.input, connection.mode);
+    const lines = deliveryLines(delivery, named) + place + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
     if (payloadPath === "-") note(text);

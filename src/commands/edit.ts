@@ -15,6 +15,7 @@ export default class Edit extends BaseCommand {
   static override strict = false;
   static override args = mutationArgs;
   static override flags = {
+    data: Flags.string({ char: "d", description: "the object as text; the result is printed" }),
     file: Flags.string({ char: "f", description: "the file to change; made when it is missing" }),
     type: Flags.string({
       options: ["auto", "json"],
@@ -25,6 +26,6 @@ export default class Edit extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Edit);
-    await editDocument(flags.file, mutationWords(argv as string[], "allow").mutations);
+    await editDocument(flags.file, mutationWords(argv as string[], "allow").mutations, flags.data);
   }
 }

@@ -10,7 +10,7 @@ import {
   payloadInput,
   typedWords,
 } from "../cli/queue/enqueue-input.ts";
-import { namedQueue, queueFlags } from "../cli/queue/queue-input.ts";
+import { namedQueue, namedQueueFlag, queueFlags } from "../cli/queue/queue-input.ts";
 import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { UsageError } from "../cli/usage-error.ts";
@@ -36,7 +36,7 @@ export default class Enqueue extends BaseCommand {
     payload: Args.string({ description: "the payload itself, - for stdin", ignoreStdin: true }),
   };
   static override flags = {
-    queue: Flags.string({ char: "q", description: "the queue, also as the first argument" }),
+    queue: namedQueueFlag,
     namespace: queueFlags.namespace,
     data: Flags.string({ char: "d", description: "the payload itself, whatever it begins with" }),
     file: Flags.string({ char: "f", description: "file with the payload, - for stdin" }),

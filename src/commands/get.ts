@@ -1,20 +1,20 @@
 import { failure } from "../api/errors.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
-import { readInput } from "../cli/lease/lease-input.ts";
+import { readerOf } from "../cli/lease/read-as.ts";
 import { note } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 
 export default class Get extends BaseCommand {
   static override summary = "Read the state of a key";
   static override description =
-    "With a lease: what the holder sees, staged changes included. With --public: what was " +
-    "committed last. An empty state prints null; with --require it is exit code 3.";
-  static override examples = ["lockd get orders --public", "lockd get -o state.yaml"];
+    "With the key's lease at hand: what its holder sees, staged changes included. Otherwise " +
+    "what was committed last. An empty state prints null; with --require it is exit code 3.";
+  static override examples = ["lockd get orders", "lockd get -o state.yaml"];
   static override args = keyArgs;
   static override flags = {
     ...leaseFlags,
-    public: Flags.boolean({ description: "the committed state, without a lease" }),
+    public: Flags.boolean({ description: "the committed state, even with a lease at hand" }),
     output: Flags.string({ char: "o", description: "file to write, - for stdout", default: "-" }),
     type: Flags.string({
       options: [...stateTypes],
@@ -28,12 +28,13 @@ export default class Get extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Get);
-    const request = readInput(flags, args.key, { env: process.env, txn: "optional" });
+    const reader = readerOf(flags, args.key, { env: process.env, txn: "optional" });
     const { lockd } = await this.connect();
-    const state = await lockd.get(request, this.call);
-    if (!state.exists && flags.require) {
+    const state = await reader(lockd, async (request) => {
+      const found = await lockd.get(request, this.call);
+      if (found.exists || !flags.require) return found;
       throw failure("state_not_found", `${request.key} has no state`);
-    }
+    });
     const type = flags.type as StateType;
     const written = await printState(state, { file: flags.output, type });
     if (flags.quiet) return;

@@ -1,8 +1,13 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
+import {
+  changeLocal,
+  givenMutations,
+  mutationArgs,
+  mutationWords,
+} from "../cli/state/mutations.ts";
 
 export default class Mutate extends BaseCommand {
   static override summary = "Change parts of a state you hold";
@@ -18,6 +23,7 @@ export default class Mutate extends BaseCommand {
   static override args = mutationArgs;
   static override flags = {
     ...leaseOnlyFlags,
+    ...dataFlags("mutations"),
     ...casFlags,
     local: Flags.boolean({
       char: "l",
@@ -28,7 +34,10 @@ export default class Mutate extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(Mutate);
-    const input = mutationWords(argv, flags.local ? "allow" : "refuse");
+    const input = mutationWords(
+      await givenMutations(argv, flags),
+      flags.local ? "allow" : "refuse",
+    );
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const cas = casInput(flags);
     const { lockd } = await this.connect();

@@ -1,5 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
+import { retiredFlags } from "../cli/serve/retired-settings.ts";
 import { serveFlags, typedSettings } from "../cli/serve/settings.ts";
 
 export default class Serve extends BaseCommand {
@@ -27,6 +28,7 @@ export default class Serve extends BaseCommand {
         "admit it anew",
     }),
     ...serveFlags,
+    ...retiredFlags,
   };
 
   protected override async run(): Promise<void> {
@@ -36,6 +38,7 @@ export default class Serve extends BaseCommand {
       bootstrap: flags.bootstrap,
       config: flags.config,
       typed: typedSettings(flags),
+      flags,
       isRestored: flags.restored === true,
       version: this.context.version,
     });

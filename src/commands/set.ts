@@ -1,8 +1,13 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { writeChange } from "../cli/state/change-output.ts";
-import { changeLocal, mutationArgs, mutationWords } from "../cli/state/mutations.ts";
+import {
+  changeLocal,
+  givenMutations,
+  mutationArgs,
+  mutationWords,
+} from "../cli/state/mutations.ts";
 
 export default class SetState extends BaseCommand {
   static override summary = "Change parts of a state you hold, applying the mutations locally";
@@ -19,6 +24,7 @@ export default class SetState extends BaseCommand {
   static override args = mutationArgs;
   static override flags = {
     ...leaseOnlyFlags,
+    ...dataFlags("mutations"),
     ...casFlags,
     "no-cas": Flags.boolean({ description: "do not check that the state is unchanged" }),
     output: outputIn("json", "text", "env"),
@@ -26,7 +32,7 @@ export default class SetState extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(SetState);
-    const { mutations } = mutationWords(argv, "allow");
+    const { mutations } = mutationWords(await givenMutations(argv, flags), "allow");
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const fetchedCas = flags["no-cas"] !== true;
     const cas = fetchedCas ? casInput(flags) : {};

@@ -4,6 +4,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
+import { atQueuePlace } from "../cli/queue/queue-place.ts";
 
 export default class Stats extends BaseCommand {
   static override summary = "Show a queue's first message and its waiting consumers";
@@ -21,7 +22,7 @@ export default class Stats extends BaseCommand {
     const { flags, args } = await this.parse(Stats);
     const address = queueInput(flags, args.queue, process.env);
     await this.onIslands(formOf(flags), async () => {
-      const { lockd } = await this.connect();
+      const { lockd } = await this.connect(atQueuePlace(this.input, address.queue));
       const stats = await lockd.queues.stats(address, this.call);
       const json = writeMembers(queueCalls.stats.answer, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };

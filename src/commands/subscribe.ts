@@ -4,7 +4,7 @@ import { note } from "../cli/output/output.ts";
 import { printDeliveries } from "../cli/queue/print-deliveries.ts";
 import { queueArgs, takeFlags, takeInput, wholeInput } from "../cli/queue/queue-input.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { parseBlockSeconds } from "../cli/values.ts";
+import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { workFlags, workTerms } from "../cli/work/work-plan.ts";
 
 export default class Subscribe extends BaseCommand {
@@ -22,7 +22,7 @@ export default class Subscribe extends BaseCommand {
     ...takeFlags,
     ...workFlags,
     prefetch: Flags.string({ description: "messages fetched ahead; not with --exec" }),
-    block: Flags.string({ description: "how long to wait for a message", default: "forever" }),
+    ...waitFlags("for a message", "forever"),
     "start-after": Flags.string({ description: "has no effect", hidden: true }),
     exec: Flags.string({ description: "command for each message" }),
     ack: Flags.boolean({ description: "ack each message once it is printed", exclusive: ["exec"] }),
@@ -30,7 +30,7 @@ export default class Subscribe extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Subscribe);
-    const waitSeconds = parseBlockSeconds(flags.block);
+    const waitSeconds = waitSecondsOf(flags, "forever");
     const idleExit = waitSeconds === 0 ? undefined : `${Math.max(0, waitSeconds)}s`;
     const terms = workTerms({ ...flags, "idle-exit": idleExit }, flags.exec);
     const take = takeInput(flags, args.queue, process.env);

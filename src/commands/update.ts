@@ -1,16 +1,19 @@
+import { existsSync } from "node:fs";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, casFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { Args, casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { formOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
+import { UsageError } from "../cli/usage-error.ts";
 
 export default class Update extends BaseCommand {
   static override summary = "Stage a new state for a key you hold";
   static override description =
-    "Reads JSON or YAML from INPUT or stdin. Nobody else sees the change before release.";
+    "Reads JSON or YAML from -d, a file or stdin. Nobody else sees the change before release.";
   static override examples = [
     "echo '{\"step\":2}' | lockd update",
+    "lockd update -k orders -d '{\"step\":3}'",
     'lockd update state.yaml --if-version "$LOCKD_CLIENT_VERSION"',
     "lockd update --metadata-only --query-hidden",
   ];
@@ -19,6 +22,7 @@ export default class Update extends BaseCommand {
   };
   static override flags = {
     ...leaseOnlyFlags,
+    ...dataFlags("the state"),
     ...casFlags,
     type: Flags.string({
       options: [...stateTypes],
@@ -32,6 +36,13 @@ export default class Update extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Update);
+    const { data, file } = flags;
+    if ([args.input, data, file].filter((one) => one !== undefined).length > 1) {
+      throw new UsageError("give only one of INPUT, --data and --file; a key is named with -k");
+    }
+    if (args.input !== undefined && /^\w[^.]*$/.test(args.input) && !existsSync(args.input)) {
+      throw new UsageError(`${args.input} cannot be read: no such file; a key is named with -k`);
+    }
     const lease = leaseInput(flags, undefined, { env: process.env, txn: "required" });
     const request = { ...lease, ...casInput(flags), queryHidden: flags["query-hidden"] };
     const call = this.call;
@@ -42,7 +53,7 @@ export default class Update extends BaseCommand {
       return;
     }
     const type = flags.type as StateType;
-    const result = await sendState(lockd, { request, call, input: args.input, type });
+    const result = await sendState(lockd, { request, call, input: file ?? args.input, data, type });
     await writeChange(flags, result);
   }
 }

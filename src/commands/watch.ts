@@ -3,6 +3,7 @@ import { keyArgs } from "../cli/flags.ts";
 import { showChanges, watchFlags, watchPlan } from "../cli/observe/watch.ts";
 import { watchedQueue, watchedQueueFlags, watchQueue } from "../cli/observe/watch-queue.ts";
 import { note } from "../cli/output/output.ts";
+import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 
 export default class Watch extends BaseCommand {
   static override summary = "Show what happens: leases, commits, queues, transactions";
@@ -19,10 +20,16 @@ export default class Watch extends BaseCommand {
     "lockd watch deploys --count 1 --for 5m",
   ];
   static override args = keyArgs;
-  static override flags = { ...watchFlags, ...watchedQueueFlags };
+  static override flags = {
+    ...watchFlags,
+    ...watchedQueueFlags,
+    ...waitFlags("for events", "forever"),
+  };
 
   protected override async run(): Promise<void> {
-    const { flags, args } = await this.parse(Watch);
+    const { flags: given, args } = await this.parse(Watch);
+    const older = given["wait-timeout"] === undefined ? "for" : "wait-timeout";
+    const flags = { ...given, [older]: waitAs(`--${older}`, given[older], given) };
     const { key, prefix, messages, txn, all } = flags;
     const queue = watchedQueue(flags, [args.key, key, prefix, messages, txn, all], process.env);
     if (queue !== undefined) {

@@ -4,6 +4,7 @@ import { note } from "../cli/output/output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { splitCommand } from "../cli/run/run-plan.ts";
+import { waitAs, waitFlags } from "../cli/wait-flags.ts";
 import { workFlags, workTerms } from "../cli/work/work-plan.ts";
 
 export default class Work extends BaseCommand {
@@ -22,20 +23,22 @@ export default class Work extends BaseCommand {
     "lockd work mail --concurrency 8 --nack-delay 30s -- ./send-mail",
     "lockd work orders --transaction -- sh -c 'wrap | lockd enqueue parcels -f -'",
     "lockd work orders --transaction --islands -- lockd enqueue parcels - --island us",
-    "lockd work nightly --idle-exit 0 -- sh -c 'jq .id | xargs ./rebuild'",
+    "lockd work nightly --no-wait -- sh -c 'jq .id | xargs ./rebuild'",
   ];
   static override args = queueArgs;
   static override flags = {
     ...takeFlags,
     ...workFlags,
-    "idle-exit": Flags.string({ description: "end when there was no message for so long" }),
+    ...waitFlags("for a message", "forever"),
+    "idle-exit": Flags.string({ description: "the same as --wait" }),
     quiet: Flags.boolean({ description: "suppress lockd's own messages on stderr" }),
   };
 
   protected override async run(): Promise<void> {
     const { own, command } = splitCommand(this.argv, "work QUEUE");
     const { flags, args } = await this.parse(Work, own);
-    const terms = workTerms(flags, command);
+    const idleExit = waitAs("--idle-exit", flags["idle-exit"], flags);
+    const terms = workTerms({ ...flags, "idle-exit": idleExit }, command);
     const take = takeInput(flags, args.queue, process.env);
     const connection = await this.connect();
     const { runWorker } = await import("../cli/work/run-worker.ts");

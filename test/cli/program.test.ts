@@ -3,8 +3,6 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { Flags } from "../../src/cli/flags.ts";
-import { plainSwitches } from "../../src/cli/launch.ts";
 import { outlineFile, outlineOf, readManifest, readProgram } from "../../src/cli/program.ts";
 
 const root = path.join(import.meta.dirname, "../..");
@@ -57,16 +55,4 @@ test("aliases resolve to their command, and serve flags may come first", () => {
       { name: "loud", takesValue: false },
     ],
   });
-});
-
-test("a switch may be given a value", () => {
-  const flags = {
-    json: Flags.boolean(),
-    tui: Flags.boolean({ allowNo: true }),
-    data: Flags.string(),
-  };
-  const spelled = (line: string) => plainSwitches(line.split(" "), flags).join(" ");
-  expect(spelled("--json=true --tui=false --data=false")).toBe("--json --no-tui --data=false");
-  expect(spelled("--json=0 key -- --json=0")).toBe("key -- --json=0");
-  expect(() => spelled("--tui=maybe")).toThrow("must be true or false");
 });

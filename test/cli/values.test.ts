@@ -7,7 +7,6 @@ import { parseCommitOn } from "../../src/cli/run/run-plan.ts";
 import { nearest } from "../../src/cli/suggestion.ts";
 import { UsageError } from "../../src/cli/usage-error.ts";
 import {
-  parseBlockSeconds,
   parseDuration,
   parseSize,
   parseSwitch,
@@ -40,18 +39,6 @@ describe("values as users type them", () => {
   test.each(["", "MB", "1.2.3kB", "5 XB", "-1"])("not a size: %j", (text) => {
     expect(() => parseSize(text, "x")).toThrow(UsageError);
   });
-
-  test.each([
-    ["", 0],
-    ["0", 0],
-    ["forever", 0],
-    ["nowait", -1],
-    ["-3", -1],
-    ["-5s", -1],
-    ["10", 10],
-    ["1500ms", 2],
-    ["1m", 60],
-  ])("block %j is %i", (text, seconds) => expect(parseBlockSeconds(text)).toBe(seconds));
 
   test("ttl is rounded up and positive; switches and whole numbers are strict", () => {
     expect(parseTtlSeconds("100ms", "--ttl")).toBe(1);
@@ -87,7 +74,7 @@ describe("the command line", () => {
     [["--server=u", "verify", "store"], "verify:store", ["--server=u"]],
     [["--store", "mem://"], "serve", ["--store", "mem://"]],
     [["-v", "acquire", "k", "--", "-x"], "acquire", ["-v", "k", "--", "-x"]],
-    [["index", "-n", "x", "flush", "-m", "wait"], "index:flush", ["-m", "wait", "-n", "x"]],
+    [["index", "-n", "x", "flush", "-m", "wait"], "index:flush", ["-n", "x", "-m", "wait"]],
     [["client", "index", "--namespace=x", "flush"], "index:flush", ["--namespace=x"]],
     [["acquire", "-n", "x", "k"], "acquire", ["-n", "x", "k"]],
     [["nope"], undefined, ["nope"]],

@@ -11,8 +11,8 @@ import {
 } from "../../security/claims.ts";
 import type { Terms } from "../../security/issue.ts";
 import { Flags, outputIn } from "../flags.ts";
+import { msUntil } from "../moments.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseDuration } from "../values.ts";
 import type { BundleKind } from "./bundle-places.ts";
 
 /** The limit of X.509. */
@@ -29,7 +29,7 @@ export function newFlags(kind: BundleKind) {
     }),
     cn: Flags.string({ description: "common name of the certificate", default: `lockd-${kind}` }),
     "valid-for": Flags.string({
-      description: "how long the certificate is valid; 8760h is a year",
+      description: "how long the certificate is valid, such as 365d, or until which date",
       default: kind === "ca" ? "87600h" : "8760h",
     }),
     force: Flags.boolean({ description: "replace the file if it exists" }),
@@ -47,7 +47,7 @@ export function termsOf(flags: { cn: string; "valid-for": string }, nowMs: numbe
   if (!new RegExp(`^\\P{C}{1,${commonNameLengthMax}}$`, "u").test(commonName)) {
     throw new UsageError(`--cn must be 1 to ${commonNameLengthMax} printable characters`);
   }
-  const validForMs = parseDuration(flags["valid-for"], "--valid-for");
+  const validForMs = msUntil(flags["valid-for"], "--valid-for", nowMs);
   if (validForMs < validForMsMin) throw new UsageError("--valid-for must be 1s or more");
   return { commonName, nowMs, validForMs };
 }

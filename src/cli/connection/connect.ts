@@ -10,7 +10,8 @@ import { note } from "../output/output.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";
 import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseSwitch, parseTimeLimit, parseWhole } from "../values.ts";
+import { parseSwitch, parseTimeLimit } from "../values.ts";
+import { clientLog } from "./client-log.ts";
 import {
   clientSetting,
   clientValue,
@@ -22,6 +23,7 @@ import {
 } from "./config-file.ts";
 import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
 import { handedOff, type Variables } from "./hand-off.ts";
+import { retriesOf, retryOptions } from "./retries.ts";
 import { routeTo } from "./server-route.ts";
 
 /** The global flags as parsed, environment included. */
@@ -41,6 +43,8 @@ export interface ConnectInput {
   readonly needsTcBundle?: boolean | undefined;
   /** True for commands that make many calls; see {@link carriage}. */
   readonly stays?: boolean;
+  /** When every call that may be repeated is: always, only with `--retries`, or (unset) never. */
+  readonly insists?: "always" | "if-asked" | undefined;
   /** Presented in place of any bundle that is named or found. */
   readonly credentials?: Credentials | undefined;
   /** Completes the credentials before they are used. */
@@ -67,6 +71,9 @@ export interface Connection {
   readonly mayFailOver?: boolean;
 }
 
+/** Handed on after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
+const inlineVariable = "LOCKD_CLIENT_INLINE";
+
 /** Loads the config file and the active context. @throws UsageError */
 export async function clientConfig({ flags, typed, env }: ConnectInput): Promise<LoadedConfig> {
   const context = activeContext(typed.has("context") ? flags.context : undefined, env);
@@ -83,15 +90,20 @@ export async function clientConfig({ flags, typed, env }: ConnectInput): Promise
 export async function connect(input: ConnectInput): Promise<Connection> {
   const config = await clientConfig(input);
   const mode = selectMode(input, config);
-  if (input.flags.verbose === true) {
+  const log = clientLog(input, config);
+  if (log !== undefined) {
     const { storeLabel } = await import("../../storage/store-url.ts");
     const place =
       mode.kind === "inline" ? `store ${storeLabel(mode.storeUrl)}` : `endpoints ${mode.endpoints}`;
-    note(`client.mode mode=${mode.kind} source=${mode.source} ${withoutSecrets(place)}`);
+    log("debug", `client.mode mode=${mode.kind} source=${mode.source} ${withoutSecrets(place)}`);
   }
-  // Validated in inline mode too, so that a bad value fails early.
+  // Validated in inline mode too, so that bad values fail early.
   const limits = timeLimits(input.flags, config);
+  retriesOf(input, config);
   if (mode.kind === "inline") return await openInline(input, config, mode);
+  if (input.typed.has("store")) {
+    note(`warning: --store is ignored, because ${mode.source} names a server; add --inline`);
+  }
   const { variables, ...route } = await routeTo(input, config, mode);
   const lockd = await openServer(input, config, { ...route, ...limits });
   const { endpoints, credentials } = route;
@@ -171,6 +183,7 @@ async function openInline(
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
+  const log = clientLog(input, config);
   let inline = true;
   const lockd = new LocalLockd({
     ...shared?.options,
@@ -184,9 +197,15 @@ async function openInline(
     onCarrier: (carrier) => {
       inline = carrier === "inline";
     },
-    onRoute: input.flags.verbose === true ? (text) => note(`client.route ${text}`) : undefined,
+    onRoute: log && ((text) => log("debug", `client.route ${text}`)),
   });
-  const variables = handedOff({ ...keys.variables, ...shared?.variables }, input.env);
+  const hasServer = firstGiven(
+    input.env.LOCKD_CLIENT_ISLAND,
+    clientValue(config, "server"),
+    clientValue(config, "island"),
+  );
+  const kept = hasServer === undefined ? {} : { [inlineVariable]: "1" };
+  const variables = handedOff({ ...keys.variables, ...shared?.variables, ...kept }, input.env);
   const mayFailOver = shared !== undefined;
   return { lockd, mode: { ...mode, variables }, mayFailOver, worksInline: () => inline };
 }
@@ -200,17 +219,15 @@ async function openServer(
   const { HttpLockd } = await import("../../http/http-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   const shuffle = clientSetting(config, "endpoint-shuffle");
-  const retries = firstGiven(flags.retries, clientSetting(config, "retries"));
   return new HttpLockd({
     ...options,
     ...carriage(input, config, stays),
+    ...retryOptions(input, config),
     traceContext: inheritedTraceContext(process.env),
     shuffle:
       typed.has("endpoint-shuffle") || shuffle === undefined
         ? (flags["endpoint-shuffle"] ?? true)
         : parseSwitch(shuffle, "endpoint-shuffle"),
-    failureRetries:
-      retries === undefined ? undefined : Math.max(0, parseWhole(retries, "--retries", -1)),
   });
 }
 
@@ -239,6 +256,7 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
   const { context } = config;
   // LOCKD_CLIENT_STORE overrides a context: `acquire` set it to where the shell's lease is.
   const envStore = context === undefined ? undefined : env.LOCKD_CLIENT_STORE;
+  const keptStore = env[inlineVariable] === "1" ? env.LOCKD_CLIENT_STORE : undefined;
   // `--island` may name a context, which is then the active one.
   const isContext =
     context?.typed && context.name === flags.island && !islandNames(config).includes(context.name);
@@ -249,6 +267,7 @@ export function selectMode(input: ConnectInput, config: LoadedConfig): Mode {
     [context !== undefined && typed.has("store") ? flags.store : undefined, "--store", "store"],
     ...(context?.typed === true ? contextPlace(context) : []),
     [env.LOCKD_CLIENT_SERVER, "LOCKD_CLIENT_SERVER", "server"],
+    [keptStore, "LOCKD_CLIENT_STORE", "store"],
     [env.LOCKD_CLIENT_ISLAND, "LOCKD_CLIENT_ISLAND", "island"],
     [envStore, "LOCKD_CLIENT_STORE", "store"],
     ...contextPlace(context),

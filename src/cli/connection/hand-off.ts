@@ -35,3 +35,9 @@ export function handedOff(given: Variables, env: Env): Variables {
   if (added.length === 0) return variables;
   return { ...variables, [addedVariable]: [...addedNames(env), ...added].join(",") };
 }
+
+/** True if the command line says where to go, or how: the next command would not know it. */
+export function namesPlace({ typed }: ConnectInput): boolean {
+  const flags = ["server", "store", "island", "context", "inline", "config", "bundle"];
+  return [...flags, "disable-mtls"].some((flag) => typed.has(flag));
+}

@@ -1,7 +1,7 @@
 /** What a command presents to the servers at some endpoints. */
 import type { HttpLockdOptions } from "../../http/http-options.ts";
-import { note } from "../output/output.ts";
 import { parseSwitch } from "../values.ts";
+import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
 import { addedNames, leavesExports, type Variables } from "./hand-off.ts";
@@ -34,7 +34,7 @@ export async function routeTo(
     const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
     return { endpoints, bundleAdvice, variables: {} };
   }
-  if (input.flags.verbose === true) note(`client.bundle source=${source} ${credentials.source}`);
+  clientLog(input, config)?.("debug", `client.bundle source=${source} ${credentials.source}`);
   return { endpoints, credentials, variables: { LOCKD_CLIENT_BUNDLE: credentials.source } };
 }
 
@@ -46,10 +46,12 @@ function isMtlsDisabled(
   const { flags, typed, env } = input;
   const { island } = mode;
   const isOfOtherServer =
-    !typed.has("disable-mtls") &&
-    leavesExports(input, config, mode) &&
-    addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+    leavesExports(input, config, mode) && addedNames(env).includes("LOCKD_CLIENT_DISABLE_MTLS");
+  if (typed.has("disable-mtls")) return flags["disable-mtls"] === true;
   if (flags["disable-mtls"] === true && !isOfOtherServer) return true;
+  // An explicit `false` in the environment wins over the file.
+  if (flags["disable-mtls"] === false && island === undefined && !config.context?.typed)
+    return false;
   const key = `islands.${island}.disable-mtls`;
   const ofIsland = island === undefined ? undefined : clientValue(config, key);
   if (ofIsland !== undefined) return parseSwitch(ofIsland, `client.${key}`);

@@ -1,4 +1,5 @@
 /** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
+import { withoutRetries } from "../../api/carrier-call.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import type { Connection } from "../connection/connect.ts";
@@ -107,7 +108,12 @@ export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): 
 async function isOver(lockd: Lockd, txnId: string, env: NodeJS.ProcessEnv): Promise<boolean> {
   try {
     return (
-      (await txnState(lockd.transactions, txnId, {}, txnLocalOf(undefined, env))) !== "pending"
+      (await txnState(
+        lockd.transactions,
+        txnId,
+        withoutRetries({}),
+        txnLocalOf(undefined, env),
+      )) !== "pending"
     );
   } catch (error) {
     // Not recorded yet, or unknown to this server; the acquire will report any real problem.

@@ -8,7 +8,7 @@ import { type IslandFlags, leaseOf, leaseOfIsland, refuseElsewhere } from "./lis
 type Env = NodeJS.ProcessEnv;
 
 type KeyInput = Given<typeof keyFlags>;
-type LeaseFlags = Given<typeof leaseFlags> & IslandFlags;
+export type LeaseFlags = Given<typeof leaseFlags> & IslandFlags;
 
 /** The first value that is not blank, trimmed. */
 export function firstGiven(...values: readonly (string | undefined)[]): string | undefined {
@@ -20,13 +20,9 @@ function required(value: string | undefined, flag: string, variable: string): st
   throw new UsageError(`--${flag} is required (or set ${variable})`);
 }
 
-/**
- * The key from the command line. An empty one is usually an unset shell variable, so it must not
- * fall back to another key. @throws UsageError for an empty key, or two different ones
- */
+/** The key from the command line. @throws UsageError for two different ones */
 export function typedKey(flags: KeyInput, argument: string | undefined): string | undefined {
   const typed = [argument, flags.key].filter((key) => key !== undefined);
-  if (typed.some((key) => key.trim() === "")) throw new UsageError("the key is empty");
   const [first, second = first] = typed;
   if (first !== second)
     throw new UsageError(`the key is given twice: ${first} and --key ${second}`);
@@ -41,7 +37,7 @@ export function keyInput(flags: KeyInput, argument: string | undefined, env: Env
 }
 
 /** As `keyInput`; an island on which one key is held stands for that key. */
-function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): KeyAddress {
+export function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): KeyAddress {
   const only = typedKey(flags, argument) === undefined ? leaseOfIsland(flags, env) : undefined;
   if (only === undefined) return keyInput(flags, argument, env);
   return { namespace: only.namespace, key: only.key };
@@ -50,19 +46,6 @@ function heldKey(flags: LeaseFlags, argument: string | undefined, env: Env): Key
 interface LeaseInputOptions {
   readonly env: Env;
   readonly txn: "required" | "optional";
-  /** Hint appended to the error for a missing lease: how to do without one. */
-  readonly without?: string;
-}
-
-/** Addresses the committed state with `--public`, else the lease holder's view. */
-export function readInput(
-  flags: LeaseFlags & { readonly public?: boolean | undefined },
-  argument: string | undefined,
-  options: LeaseInputOptions,
-): LeaseAddress & { readonly public?: boolean } {
-  if (flags.public === true) return { ...heldKey(flags, argument, options.env), public: true };
-  const without = ", or read what everybody sees with --public";
-  return leaseInput(flags, argument, { ...options, without });
 }
 
 /** Key, lease id and token; the transaction id when `txn` says it is needed. */
@@ -71,7 +54,7 @@ export function leaseInput(
   argument: string | undefined,
   options: LeaseInputOptions,
 ): LeaseAddress {
-  const { env, without = "" } = options;
+  const { env } = options;
   const address = heldKey(flags, argument, env);
   const known = leaseOf(address, env, flags);
   if (known !== undefined && flags.lease === undefined) refuseElsewhere(known, flags, env);
@@ -83,7 +66,7 @@ export function leaseInput(
   );
   if (leaseId === undefined) {
     const first = "--lease is required (or set LOCKD_CLIENT_LEASE): take it first with ";
-    throw new UsageError(`${first}eval "$(lockd acquire ${address.key})"${without}`);
+    throw new UsageError(`${first}eval "$(lockd acquire ${address.key})"`);
   }
   const token = required(
     firstGiven(flags["fencing-token"], known?.token, env.LOCKD_CLIENT_FENCING_TOKEN),

@@ -10,25 +10,32 @@ import { leaseEntry, leasesVariable, listedLeases } from "./listed-leases.ts";
 
 /** @param isStoreTyped false if the shell's next command finds the store as this one did */
 export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boolean): string {
-  const place =
-    mode.kind === "inline"
-      ? [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")]
-      : [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
   const lines = [
     exportLine("LOCKD_CLIENT_LEASE", lease.leaseId),
     exportLine("LOCKD_CLIENT_KEY", lease.key),
     exportLine("LOCKD_CLIENT_OWNER", lease.owner),
     exportLine("LOCKD_CLIENT_FENCING_TOKEN", lease.fencingToken),
     exportLine("LOCKD_CLIENT_TXN_ID", lease.txnId),
-    ...place,
+    ...placeLines(mode, isStoreTyped),
     exportLine("LOCKD_CLIENT_VERSION", lease.version),
     exportLine("LOCKD_CLIENT_ETAG", lease.stateEtag ?? ""),
     exportLine("LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix),
     exportLine("LOCKD_CLIENT_NAMESPACE", lease.namespace),
     exportLine("LOCKD_CLIENT_CORRELATION_ID", lease.correlationId),
-    ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
+    ...variableLines(mode),
   ];
   return `${lines.join("\n")}\n`;
+}
+
+/** Leads the shell's next command to the same server or store. */
+export function placeLines(mode: Mode, isStoreTyped: boolean): string[] {
+  if (mode.kind === "server") return [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
+  return [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")];
+}
+
+/** What it needs there, such as a bundle. */
+export function variableLines({ variables = {} }: Mode): string[] {
+  return Object.entries(variables).map(([name, value]) => exportLine(name, value));
 }
 
 interface TxnKind {

@@ -1,4 +1,5 @@
 /** `lockd release`: reports effects that a script might not expect, and implements `--dry-run`. */
+import { withoutRetries } from "../../api/carrier-call.ts";
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
@@ -20,8 +21,9 @@ export async function releaseLease(
   call: LockdCall,
 ): Promise<ReleasedLease> {
   // Only for the notes below, which are not worth an overview; the release reports any error.
-  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, call);
-  const before = await wouldRelease(lockd, request, call, explain).catch(() => undefined);
+  const look = withoutRetries(call);
+  const explain: LookUp = (_lockd, txnId) => lockd.transactions.explain({ txnId }, look);
+  const before = await wouldRelease(lockd, request, look, explain).catch(() => undefined);
   const { released, lost } = await lockd.release(request, call);
   if (lost === true) return { released, lost };
   if (before?.held === false) note(`${before.key} was not held under this lease any more`);

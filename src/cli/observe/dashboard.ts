@@ -26,6 +26,7 @@ export const dashboardFlags = {
   "screen-reader": Flags.boolean({
     env: "LOCKD_SCREEN_READER",
     description: "sentences instead of tables, for screen readers",
+    allowNo: true,
   }),
 } as const;
 

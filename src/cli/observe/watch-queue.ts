@@ -78,7 +78,7 @@ export async function watchQueue(
     const message = "what was waited for did not happen within --wait-timeout";
     limit.abort(new LockdTimeoutError("timeout", message, { operation: "watch" }));
   };
-  const timer = waitTimeoutMs === undefined ? undefined : setTimeout(timeUp, waitTimeoutMs);
+  const timer = !waitTimeoutMs ? undefined : setTimeout(timeUp, waitTimeoutMs);
   const signal = AbortSignal.any([call.signal, limit.signal]);
   let seen = 0;
   let last = "";
@@ -97,10 +97,15 @@ export async function watchQueue(
             await writeOut(`${asText ? `${changedAtUnix} ${state}` : json()}\n`);
           }
           if ((watched.untilAvailable && available) || seen >= count) return;
+          // Who does not wait has now seen how things are.
+          if (waitTimeoutMs !== 0) continue;
+          if (!watched.untilAvailable && watched.count === undefined) return;
+          timeUp();
+          signal.throwIfAborted();
         }
       } catch (error) {
         signal.throwIfAborted();
-        if (!mayRetry(error)) throw error;
+        if (!mayRetry(error) || waitTimeoutMs === 0) throw error;
         if (failures === 0) note(`lockd watch: ${reasonOf(error)}`);
       }
       await pauseOrAbort(reconnectPauseMs(failures), signal);

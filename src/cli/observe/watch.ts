@@ -78,7 +78,7 @@ export async function showChanges(
   ]);
   const { request, count, limitMs, keepsStates, asJson } = plan;
   const over = new AbortController();
-  const limit = limitMs === undefined ? undefined : setTimeout(() => over.abort(), limitMs);
+  const limit = !limitMs ? undefined : setTimeout(() => over.abort(), limitMs);
   const follow = {
     clock: new SystemClock(),
     signal: AbortSignal.any([call.signal, over.signal]),
@@ -90,6 +90,8 @@ export async function showChanges(
   try {
     for await (const event of followChanges(observation, request, follow)) {
       if (event.kind === "ready") {
+        // Who does not wait has now seen the states that `--from-version` asks for.
+        if (limitMs === 0) break;
         onReady();
         continue;
       }

@@ -7,6 +7,7 @@ import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
 import type { Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { lineText, utf8Chunks } from "../input/input-text.ts";
+import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note, writeOut } from "../output/output.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
@@ -112,15 +113,15 @@ type Fields = Readonly<Record<string, unknown>>;
 /** Maps each optional field of a line to its request member and parser. */
 const termFields = {
   content_type: ["payloadContentType", textOf],
-  delay: ["delaySeconds", secondsOf],
-  visibility: ["visibilityTimeoutSeconds", secondsOf],
-  ttl: ["ttlSeconds", secondsOf],
+  delay: ["delaySeconds", secondsBy(delaySeconds)],
+  visibility: ["visibilityTimeoutSeconds", secondsBy(secondsInput)],
+  ttl: ["ttlSeconds", secondsBy(lifetimeSeconds)],
   max_attempts: ["maxAttempts", wholeOf],
   max_deliveries: ["maxDeliveries", wholeOf],
   priority: ["priority", wholeOf],
   group: ["group", textOf],
   dedupe_key: ["dedupeKey", textOf],
-  dedupe_window: ["dedupeWindowSeconds", secondsOf],
+  dedupe_window: ["dedupeWindowSeconds", secondsBy(secondsInput)],
   attributes: ["attributes", objectOf],
 } as const satisfies Readonly<
   Record<string, [keyof MessageTerms, (value: unknown, name: string) => unknown]>
@@ -186,11 +187,13 @@ function wholeOf(value: unknown, name: string): unknown {
   throw new UsageError(`${name} must be a whole number`);
 }
 
-/** Accepts a number of seconds or a duration such as `1m30s`. */
-function secondsOf(value: unknown, name: string): number | undefined {
-  if (typeof value === "number" && value >= 0) return Math.ceil(value);
-  if (typeof value === "string") return secondsInput(value, name);
-  throw new UsageError(`${name} must be seconds, or a duration such as "1m30s"`);
+/** Accepts a number of seconds, or text as the flag of that name takes it. */
+function secondsBy(parse: typeof secondsInput) {
+  return (value: unknown, name: string): number | undefined => {
+    if (typeof value === "number" && value >= 0) return Math.ceil(value);
+    if (typeof value === "string") return parse(value, name);
+    throw new UsageError(`${name} must be seconds, or a duration such as "1m30s"`);
+  };
 }
 
 function objectOf(value: unknown, name: string): unknown {

@@ -15,14 +15,14 @@ import type {
 import { abortLater } from "../../host/pause.ts";
 import { damagedLetters } from "../../sdk/queue/queue-terms.ts";
 import { BaseCommand } from "../base-command.ts";
-import { Args, destructiveFlags, Flags, outputIn } from "../flags.ts";
+import { destructiveFlags, Flags, outputIn } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartlyDone } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
 import { isoTime, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
-import { queueFlags, queueInput } from "./queue-input.ts";
+import { namedQueueFlag, queueAndRest, queueArgs, queueFlags } from "./queue-input.ts";
 import { closePayload } from "./take-message.ts";
 
 /**
@@ -40,10 +40,9 @@ const members = { redrive: "redriven", purge: "purged" } as const;
 /** Redrive or purge: all dead letters of a queue, or those that are named. */
 export abstract class LettersCommand extends BaseCommand {
   static override strict = false;
-  static override args = {
-    queue: Args.string({ description: "the queue", required: true, ignoreStdin: true }),
-  };
+  static override args = queueArgs;
   static override flags = {
+    queue: namedQueueFlag,
     namespace: queueFlags.namespace,
     all: Flags.boolean({ description: "all dead letters of the queue" }),
     ...destructiveFlags,
@@ -53,10 +52,10 @@ export abstract class LettersCommand extends BaseCommand {
   protected abstract readonly kind: "redrive" | "purge";
 
   protected override async run(): Promise<void> {
-    const { flags, args, argv } = await this.parse(this.constructor as typeof LettersCommand);
+    const { flags, argv } = await this.parse(this.constructor as typeof LettersCommand);
     const { kind } = this;
-    const address = queueInput(flags, args.queue, process.env);
-    const chosen = chosenLetters((argv as string[]).slice(1), flags.all);
+    const { address, rest } = queueAndRest(flags, argv, process.env);
+    const chosen = chosenLetters(rest, flags.all);
     if (kind === "purge" && !flags["dry-run"]) {
       const what = chosen === undefined ? "all dead letters" : `${chosen.length} named`;
       await confirm(`delete ${what} of ${address.queue} for good?`, flags.yes);

@@ -2,6 +2,7 @@
 import type { Delivery } from "../../api/queues.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
+import { queuePlaceNames } from "./queue-place.ts";
 
 type Exported = (delivery: Delivery, payloadPath: string) => string | number | undefined;
 
@@ -28,12 +29,13 @@ export function deliveryVariables(delivery: Delivery, payloadPath: string) {
   );
 }
 
-/** Exports non-empty variables; without a state, unsets an earlier delivery's state variables. */
+/** Exports non-empty variables; unsets an earlier delivery's state and transaction. */
 export function deliveryLines(delivery: Delivery, payloadPath: string): string {
   const lines = deliveryVariables(delivery, payloadPath).flatMap(([name, value]) => {
     if (value !== "") return [`${exportLine(name, value)}\n`];
     const isOfState = delivery.state === undefined && name.startsWith("LOCKD_QUEUE_STATE_");
-    return isOfState ? [`${unsetLine(name)}\n`] : [];
+    const isOldTxn = name === "LOCKD_QUEUE_TXN_ID" && name in process.env;
+    return isOfState || isOldTxn ? [`${unsetLine(name)}\n`] : [];
   });
   return lines.join("");
 }
@@ -45,7 +47,7 @@ export function clusterLine(clusterId: string | undefined): string {
 
 /** Unsets everything that a delivery exported. */
 export function settledLines(): string {
-  return Object.keys(variables)
+  return [...Object.keys(variables), ...queuePlaceNames.filter((name) => name in process.env)]
     .map((name) => `${unsetLine(name)}\n`)
     .join("");
 }

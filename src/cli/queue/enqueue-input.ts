@@ -9,6 +9,7 @@ import { maxDeliveriesDefault } from "../../sdk/queue/queue-terms.ts";
 import { Flags, type Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";
+import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note } from "../output/output.ts";
 import { UsageError } from "../usage-error.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
@@ -17,9 +18,9 @@ export const enqueueFlags = {
   "content-type": Flags.string({
     description: "type of the payload; default application/octet-stream",
   }),
-  delay: Flags.string({ description: "delay before it can be delivered" }),
+  delay: Flags.string({ description: "deliver it later: a duration such as 30d, or a date" }),
   visibility: Flags.string({ description: "visibility timeout, unless the consumer sets one" }),
-  ttl: Flags.string({ description: "how long it is kept; default for ever" }),
+  ttl: Flags.string({ description: "how long it is kept, or until which date; default for ever" }),
   "max-attempts": Flags.string({ description: "failures until it is a dead letter; default 5" }),
   "max-deliveries": Flags.string({
     description: "deliveries until it is a dead letter; 0: no limit; default 100",
@@ -53,9 +54,9 @@ export function enqueueTerms(flags: Given<typeof enqueueFlags>): MessageTerms {
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
   return {
     payloadContentType: firstGiven(flags["content-type"]),
-    delaySeconds: secondsInput(flags.delay, "--delay"),
+    delaySeconds: delaySeconds(flags.delay, "--delay"),
     visibilityTimeoutSeconds: secondsInput(flags.visibility, "--visibility"),
-    ttlSeconds: secondsInput(flags.ttl, "--ttl"),
+    ttlSeconds: lifetimeSeconds(flags.ttl, "--ttl"),
     maxAttempts: wholeInput(flags["max-attempts"], "--max-attempts", 1),
     maxDeliveries: maxDeliveries ?? maxDeliveriesDefault,
     priority: wholeInput(flags.priority, "--priority", -100),

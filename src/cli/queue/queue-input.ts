@@ -22,6 +22,12 @@ export const queueFlags = {
   }),
 } as const;
 
+/** For commands that take no queue from the environment. */
+export const namedQueueFlag = Flags.string({
+  char: "q",
+  description: "the queue, also as the first argument",
+});
+
 /** Identity of one delivery; dequeue prints these. */
 export const deliveryFlags = {
   ...queueFlags,
@@ -92,6 +98,16 @@ export function namedQueue(
   return queueInput(flags, argument, env);
 }
 
+/** For a command whose arguments go on after the queue; `--queue` takes the place of the first. */
+export function queueAndRest(flags: Given<typeof queueFlags>, words: readonly string[], env: Env) {
+  const hasQueue = flags.queue === undefined || flags.queue === words[0];
+  if (flags.queue === undefined && words.length === 0) {
+    throw new UsageError("QUEUE is missing: name it as the first argument, or with -q");
+  }
+  const address = queueInput(flags, hasQueue ? words[0] : undefined, env);
+  return { address, rest: words.slice(hasQueue ? 1 : 0) };
+}
+
 /** Builds the dequeue request. @throws UsageError */
 export function takeInput(
   flags: Given<typeof takeFlags>,
@@ -110,6 +126,7 @@ export function takeInput(
 export function deliveryInput(
   flags: Given<typeof deliveryFlags> & { readonly "state-etag"?: string | undefined },
   env: Env,
+  argument?: string,
 ): AckRequest {
   const given = (flag: keyof typeof flags, variable: string): string | undefined =>
     firstGiven(flags[flag], env[`LOCKD_QUEUE_${variable}`]);
@@ -123,7 +140,7 @@ export function deliveryInput(
   const token = (flag: "fencing-token" | "state-fencing-token", variable: string): number =>
     parseWhole(required(flag, variable), `--${flag}`, 1);
   return {
-    queue: required("queue", "NAME"),
+    queue: argument ? queueInput(flags, argument, env).queue : required("queue", "NAME"),
     namespace: queueNamespace(flags, env),
     messageId: required("message", "MESSAGE_ID"),
     leaseId: required("lease", "LEASE"),

@@ -7,6 +7,7 @@ import type { Delivery } from "../../api/queues.ts";
 import type { ConnectFlags, Mode } from "../connection/connect.ts";
 import { leaseEntry, leasesVariable } from "../lease/listed-leases.ts";
 import { deliveryVariables } from "../queue/delivery-output.ts";
+import { queuePlaceNames } from "../queue/queue-place.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 import type { CommandTransaction } from "./command-transaction.ts";
 import { inheritedVariable } from "./inherited.ts";
@@ -68,6 +69,7 @@ const outerNames = [
   ownTxnVariable,
   ownClusterVariable,
   ownKeysVariable,
+  ...queuePlaceNames,
 ];
 
 /**

@@ -4,6 +4,7 @@ import { loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";
 import { type Override, overridesOf } from "./overrides.ts";
+import { missedSettings } from "./retired-settings.ts";
 import { runServer } from "./run-server.ts";
 import { type ServePlan, servePlan } from "./serve-plan.ts";
 import { readSettings, type SettingName, type SettingValues, unknownKeys } from "./settings.ts";
@@ -12,6 +13,8 @@ export interface ServeInput {
   readonly bootstrap: string | undefined;
   readonly config: string | undefined;
   readonly typed: Partial<Record<SettingName, string>>;
+  /** All flags, also the retired ones. */
+  readonly flags: Readonly<Record<string, unknown>>;
   readonly isRestored: boolean;
   readonly version: string;
 }
@@ -31,6 +34,9 @@ export async function serve(input: ServeInput): Promise<number> {
   const overrides = await overridesOf(settings, config, env);
   for (const override of overrides) {
     logAt(plan.logLevel).warn("cli.root", "config.overridden", { ...override });
+  }
+  for (const key of missedSettings(input.flags, env, config)) {
+    logAt(plan.logLevel).warn("cli.root", "config.no_effect", { key });
   }
   return await runServer({
     plan,

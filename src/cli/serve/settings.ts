@@ -10,10 +10,11 @@ import {
   serverValue,
   variableOf,
 } from "../connection/config-file.ts";
-import { Flags } from "../flags.ts";
+import { Flags, globalFlags } from "../flags.ts";
 import { withoutSecrets } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseSwitch, parseWhole } from "../values.ts";
+import { retiredFlags } from "./retired-settings.ts";
 
 /** The default (which also gives the type), the help text, and optionally the allowed values. */
 type ServerSetting = readonly [
@@ -276,7 +277,8 @@ const otherKeys = /^(client|mcp|mtls|ha|tc|s3|aws|azure|storage|disk|logstore|qu
 /** Top-level keys that no lockd version knows. */
 export function unknownKeys(config: LoadedConfig): string[] {
   const keys = Object.keys(config.values);
-  return keys.filter((key) => !Object.hasOwn(settings, key) && !otherKeys.test(key));
+  const isKnown = (key: string) => Object.hasOwn(settings, key) || Object.hasOwn(retiredFlags, key);
+  return keys.filter((key) => !isKnown(key) && !otherKeys.test(key));
 }
 
 const shortFlags: Readonly<Partial<Record<SettingName, "b" | "n">>> = {
@@ -288,13 +290,14 @@ const shortFlags: Readonly<Partial<Record<SettingName, "b" | "n">>> = {
 function flagOf(name: SettingName, [value, help, options]: ServerSetting) {
   const shown = value === "" ? "" : `; default ${value}`;
   const description = `${help}${shown} [env: ${variableOf(name)}]`;
-  if (typeof value === "boolean") return Flags.boolean({ description, allowNo: true });
+  const hidden = help.startsWith("accepted for existing");
+  if (typeof value === "boolean") return Flags.boolean({ description, hidden, allowNo: true });
   if (name === joinFlag.setting) {
     return Flags.string({ description, multiple: true, multipleNonGreedy: true, aliases: [name] });
   }
   const short = shortFlags[name];
   const char = short === undefined ? {} : { char: short };
-  return Flags.string({ ...char, ...(options && { options: [...options] }), description });
+  return Flags.string({ ...char, ...(options && { options: [...options] }), description, hidden });
 }
 
 /** Hold secrets: their values are never shown. */
@@ -314,10 +317,15 @@ export const serveFlags = Object.fromEntries(
   serverSettings.map(([name, setting]) => [flagNameOf(name), flagOf(name, setting)]),
 ) as Record<Exclude<SettingName, "tc-join"> | "join", Interfaces.Flag<unknown>>;
 
-/** Those of `serve` that say how to reach a shared store. */
-export const sharedStoreFlags = Object.fromEntries(
-  Object.entries(serveFlags).filter(([name]) => /^(s3-(sse|kms)|aws-|azure-|ha-lease)/.test(name)),
-);
+/** All flags of `serve`; help shows only those that say how to reach a shared store. */
+export const storeFlags = Object.fromEntries(
+  Object.entries({ ...serveFlags, ...retiredFlags })
+    .filter(([name]) => !Object.hasOwn(globalFlags, name))
+    .map(([name, flag]) => {
+      const hidden = !/^(s3-(sse|kms)|aws-|azure-|ha-lease)/.test(name);
+      return [name, { ...flag, hidden }];
+    }),
+) as Interfaces.FlagInput;
 
 /** The settings given on the command line, as strings. */
 export function typedSettings(

@@ -32,6 +32,16 @@ export const mutationArgs = {
 /** Detects a key given in place of a mutation, which always has an operator. */
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;
 
+/** The arguments, and what `--data` and `--file` hold. @throws UsageError */
+export async function givenMutations(
+  words: readonly string[],
+  { data = "", file }: { readonly data?: string | undefined; readonly file?: string | undefined },
+): Promise<readonly string[]> {
+  if (file === undefined) return [...words, data];
+  const input = commandInput(file);
+  return [...words, data, fileText(await input.bytes(), input.name)];
+}
+
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */
 export function mutationWords(words: readonly string[], files: "refuse" | "allow"): MutationInput {
   const given = words.filter((word) => word.trim() !== "");
@@ -85,10 +95,15 @@ export async function changeLocal(
 export async function editDocument(
   file: string | undefined,
   mutations: readonly Mutation[],
+  data?: string,
 ): Promise<void> {
   const isFile = file !== undefined && file !== "-";
-  const name = isFile ? file : "stdin";
-  const raw = isFile ? await fileBytes(file) : await commandInput(file).bytes();
+  if (file !== undefined && data !== undefined) {
+    throw new UsageError("give only one of --data and --file");
+  }
+  const name = isFile ? file : data === undefined ? "stdin" : "--data";
+  const read = isFile ? () => fileBytes(file) : commandInput(file).bytes;
+  const raw = data === undefined ? await read() : Buffer.from(data);
   // An empty or missing file starts as `{}`; empty stdin suggests that its writer failed.
   if (!isFile && raw.length === 0) throw emptyInput(name);
   const text = fileText(raw, name);

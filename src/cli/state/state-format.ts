@@ -130,11 +130,19 @@ export async function sendState(
     readonly request: UpdateRequest;
     readonly call: LockdCall;
     readonly input: string | undefined;
+    /** The text of `--data`, in place of the input. */
+    readonly data?: string | undefined;
     readonly type: StateType;
   },
 ): Promise<UpdateResult> {
-  const input = commandInput(parts.input);
   const type = resolvedType(parts.type, parts.input);
+  if (parts.data !== undefined) {
+    if (parts.data.trim() === "") throw emptyInput("--data");
+    const bytes = Buffer.from(parts.data);
+    const state = type === "raw" ? bytes : await compactInput(bytes, type, "--data");
+    return lockd.update(parts.request, state, parts.call);
+  }
+  const input = commandInput(parts.input);
   const body =
     type === "raw"
       ? textChunks(input.stream(), input.name)

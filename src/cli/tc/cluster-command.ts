@@ -10,6 +10,7 @@ import { describeFailure } from "../output/failure-report.ts";
 import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
+import { waitFlags } from "../wait-flags.ts";
 import { IslandNames, type KnownBackend } from "./island-names.ts";
 import { clusterInput, connectPeer, inputAt, type ReachFlags } from "./reach.ts";
 
@@ -26,10 +27,12 @@ export const serverBundleFlag = Flags.string({
   description: "default: the server's bundle setting, else <config-dir>/server.pem",
 });
 
+export const leaderWait = "90s";
+
 /** Flags of the commands that the leader carries out. */
 export const leaderFlags = {
   ...clusterFlags,
-  wait: Flags.string({ description: "how long to wait for a leader", default: "90s" }),
+  ...waitFlags("for a leader", leaderWait),
 };
 
 export const yesFlag = Flags.boolean({

@@ -10,6 +10,8 @@ import type {
 } from "../../api/transactions.ts";
 import { doublingPauses } from "../../host/backoff.ts";
 import { BaseCommand } from "../base-command.ts";
+import { type ConnectInput, clientConfig } from "../connection/connect.ts";
+import { retriesOf } from "../connection/retries.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
@@ -86,7 +88,11 @@ export async function decide(
   call: Call,
   flags: FormFlags,
 ): Promise<void> {
-  const result = await withRetries(() => sendDecision(asked, request, call), call.signal);
+  const result = await withRetries(
+    () => sendDecision(asked, request, call),
+    call.signal,
+    asked.input,
+  );
   await writeOutcome(flags, result);
   if (result.state === "pending") return;
   if (formOf(flags) !== "json") await noteParticipants(asked, result, call);
@@ -158,7 +164,12 @@ const retryPauseMs = doublingPauses(100, 1_000);
 const retryMsMax = 10_000;
 
 /** Retries on transient errors; `send` must be idempotent, as decisions are. */
-export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal): Promise<T> {
+export async function withRetries<T>(
+  send: () => Promise<T>,
+  signal: AbortSignal,
+  input?: ConnectInput,
+): Promise<T> {
+  const retries = input && retriesOf(input, await clientConfig(input));
   const endMs = performance.now() + retryMsMax;
   for (let retry = 1; ; retry += 1) {
     try {
@@ -166,6 +177,9 @@ export async function withRetries<T>(send: () => Promise<T>, signal: AbortSignal
     } catch (error) {
       const pauseMs = retryPauseMs(retry);
       const late = performance.now() + pauseMs > endMs;
+      // With `--retries` the connection has repeated all but the troubles of the islands.
+      const isOfIslands = error instanceof LockdError && /^(tc|txn)_/.test(error.code);
+      if (retries !== undefined && (retry > retries || !isOfIslands)) throw error;
       if (late || !isTransient(error) || !(await pauseOrAbort(pauseMs, signal))) throw error;
     }
   }

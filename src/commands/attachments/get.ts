@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../../cli/flags.ts";
-import { readInput } from "../../cli/lease/lease-input.ts";
+import { readerOf } from "../../cli/lease/read-as.ts";
 import { progressFlag } from "../../cli/output/progress.ts";
 import {
   publicFlag,
@@ -15,7 +15,7 @@ export default class AttachmentsGet extends BaseCommand {
     "Streams it to a file or stdout and checks its length and SHA-256. A file is there whole or " +
     "not at all; a broken download is exit code 8.";
   static override examples = [
-    "lockd attachments get -k orders --public --name report.pdf -o report.pdf",
+    "lockd attachments get orders --name report.pdf -o report.pdf",
     "lockd attachments get --name rows.csv | head",
   ];
   static override args = keyArgs;
@@ -29,11 +29,13 @@ export default class AttachmentsGet extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsGet);
-    const read = readInput(flags, args.key, { env: process.env, txn: "required" });
-    const request = { ...read, ...selectorInput(flags) };
+    const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
+    const selector = selectorInput(flags);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
-    const retrieved = await lockd.attachments.retrieve(request, call);
+    const retrieved = await reader(lockd, (address) =>
+      lockd.attachments.retrieve({ ...address, ...selector }, call),
+    );
     const file = flags.output === "-" ? undefined : flags.output;
     const { progress, json } = flags;
     await saveAttachment(retrieved, { file, signal: call.signal, progress, json });

@@ -1,16 +1,16 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { keyArgs, leaseFlags, outputIn } from "../../cli/flags.ts";
-import { readInput } from "../../cli/lease/lease-input.ts";
+import { readerOf } from "../../cli/lease/read-as.ts";
 import { formOf, writeOut } from "../../cli/output/output.ts";
 import { listText, publicFlag } from "../../cli/state/attachments.ts";
 
 export default class AttachmentsList extends BaseCommand {
   static override summary = "List the attachments of a key";
   static override description =
-    "With a lease: what the holder sees, staged changes included. With --public: what is " +
+    "With a lease: what the holder sees, staged changes included. Without one: what is " +
     "committed. Text is name, size and id with tabs between them.";
   static override examples = [
-    "lockd attachments list -k orders --public --output text",
+    "lockd attachments list orders --output text",
     "lockd attachments list",
   ];
   static override args = keyArgs;
@@ -22,9 +22,9 @@ export default class AttachmentsList extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsList);
-    const request = readInput(flags, args.key, { env: process.env, txn: "required" });
+    const reader = readerOf(flags, args.key, { env: process.env, txn: "required" });
     const { lockd } = await this.connect();
-    const list = await lockd.attachments.list(request, this.call);
+    const list = await reader(lockd, (request) => lockd.attachments.list(request, this.call));
     await writeOut(listText(list, formOf(flags)));
   }
 }

@@ -1,9 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, keyArgs, leaseFlags } from "../../cli/flags.ts";
+import { dataFlags, Flags, keyArgs, leaseFlags } from "../../cli/flags.ts";
 import { leaseInput } from "../../cli/lease/lease-input.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
 import { progressFlag } from "../../cli/output/progress.ts";
 import { attachmentJson, knownVersion, sendAttachment } from "../../cli/state/attachments.ts";
+import { UsageError } from "../../cli/usage-error.ts";
 import { parseSize } from "../../cli/values.ts";
 
 export default class AttachmentsPut extends BaseCommand {
@@ -20,7 +21,7 @@ export default class AttachmentsPut extends BaseCommand {
     ...leaseFlags,
     ...progressFlag,
     name: Flags.string({ description: "name of the attachment", required: true }),
-    file: Flags.string({ char: "f", description: "file, or - for stdin", required: true }),
+    ...dataFlags("the content"),
     "content-type": Flags.string({
       description: "type of the content",
       default: "application/octet-stream",
@@ -31,6 +32,10 @@ export default class AttachmentsPut extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsPut);
+    const { data, file = "-", progress, json } = flags;
+    if ((data === undefined) === (flags.file === undefined)) {
+      throw new UsageError("give one of --file and --data; --file - reads stdin");
+    }
     const limit = flags["max-bytes"];
     const request = {
       ...leaseInput(flags, args.key, { env: process.env, txn: "required" }),
@@ -41,8 +46,10 @@ export default class AttachmentsPut extends BaseCommand {
     };
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
-    const { file, progress, json } = flags;
-    const result = await sendAttachment(lockd, { request, call, file, progress, json });
+    const result =
+      data === undefined
+        ? await sendAttachment(lockd, { request, call, file, progress, json })
+        : await lockd.attachments.attach(request, Buffer.from(data), call);
     const { attachment, noop, version } = result;
     await writeOut(
       jsonText({

@@ -1,6 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags } from "../../cli/flags.ts";
+import { Flags, keyArgs } from "../../cli/flags.ts";
 import { fenceInput, withReplacement } from "../../cli/lease/fence-input.ts";
+import { typedKey } from "../../cli/lease/lease-input.ts";
 import { writeResult } from "../../cli/output/output.ts";
 
 export default class FenceCheck extends BaseCommand {
@@ -17,8 +18,9 @@ export default class FenceCheck extends BaseCommand {
     "lockd fence check --file /srv/report.json --token 7",
     "./make | lockd fence check --file report.json --token 7 --replace - --json",
   ];
+  static override args = keyArgs;
   static override flags = {
-    file: Flags.string({ description: "the file that is guarded; need not exist" }),
+    file: Flags.string({ char: "f", description: "the file that is guarded; need not exist" }),
     token: Flags.string({
       description: "fencing token, an integer > 0 [env: LOCKD_CLIENT_FENCING_TOKEN]",
     }),
@@ -37,8 +39,8 @@ export default class FenceCheck extends BaseCommand {
   };
 
   protected override async run(): Promise<void> {
-    const { flags } = await this.parse(FenceCheck);
-    const input = fenceInput(flags, process.env);
+    const { flags, args } = await this.parse(FenceCheck);
+    const input = fenceInput({ ...flags, key: typedKey(flags, args.key) }, process.env);
     const { checkFence } = await import("../../storage/fence/token-guard.ts");
     const verdict = await withReplacement(input.file, flags.replace, (replacement) =>
       checkFence({ ...input, replacement }, new Date()),

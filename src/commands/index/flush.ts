@@ -2,6 +2,9 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyFlags, outputIn } from "../../cli/flags.ts";
 import { firstGiven } from "../../cli/lease/lease-input.ts";
 import { memberLines, writeResult } from "../../cli/output/output.ts";
+import { UsageError } from "../../cli/usage-error.ts";
+import { timeLimitMsMax } from "../../cli/values.ts";
+import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 
 export default class IndexFlush extends BaseCommand {
   static override summary = "Make what was committed findable by the index";
@@ -16,16 +19,20 @@ export default class IndexFlush extends BaseCommand {
     mode: Flags.string({
       char: "m",
       options: ["async", "wait"],
-      default: "async",
-      description: "start it, or wait for it",
+      description: "start it, or wait for it; default async",
     }),
+    ...waitFlags("for the flush", "0"),
     output: outputIn("json", "text"),
   };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(IndexFlush);
-    const request = { namespace: firstGiven(flags.namespace), mode: flags.mode };
-    const call = this.interruptibleCall();
+    const waitMs = waitMsOf(flags, flags.mode === "wait" ? "forever" : "0");
+    const mode = waitMs > 0 ? "wait" : "async";
+    if ((flags.mode ?? mode) !== mode) throw new UsageError("--mode contradicts --wait");
+    const request = { namespace: firstGiven(flags.namespace), mode };
+    const timeoutMs = waitMs > 0 && waitMs <= timeLimitMsMax ? waitMs : undefined;
+    const call = { ...this.interruptibleCall(), timeoutMs };
     const { lockd } = await this.connect();
     const result = await lockd.queries.flushIndex(request, call);
     const value = {

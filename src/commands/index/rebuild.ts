@@ -22,6 +22,7 @@ export default class IndexRebuild extends BaseCommand {
     all: Flags.boolean({ description: "every namespace of the store" }),
     cleanup: Flags.boolean({
       description: "no effect: a rebuild leaves nothing behind",
+      hidden: true,
       allowNo: true,
       default: true,
     }),
@@ -29,6 +30,7 @@ export default class IndexRebuild extends BaseCommand {
     ...progressFlag,
     "cleanup-delay": Flags.string({
       description: "no effect: a rebuild leaves nothing behind",
+      hidden: true,
       default: "30s",
     }),
   };

@@ -1,11 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags } from "../../cli/flags.ts";
 import { formOf, note } from "../../cli/output/output.ts";
 import { numbered, plainText } from "../../cli/output/plain-text.ts";
 import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { IslandNames } from "../../cli/tc/island-names.ts";
 import { announceFlags, announcement, join } from "../../cli/tc/join.ts";
-import { parseTimeLimit } from "../../cli/values.ts";
+import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
 
 export default class TcJoin extends BaseCommand {
   static override summary = "Join a running server's island to the cluster of another";
@@ -19,12 +18,12 @@ export default class TcJoin extends BaseCommand {
   ];
   static override flags = {
     ...announceFlags,
-    wait: Flags.string({ description: "how long the island may take", default: "45s" }),
+    ...waitFlags("for the island", "45s"),
   };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcJoin);
-    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const waitMs = waitMsOf(flags, "45s");
     const told = await announcement(this.input, flags);
     const signal = this.interruptible();
     const { lockd } = await this.connect(told.input);

@@ -8,11 +8,12 @@ import {
   ClusterCommand,
   checkIsIsland,
   leaderFlags,
+  leaderWait,
   yesFlag,
 } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../cli/tc/recover.ts";
-import { parseTimeLimit } from "../../cli/values.ts";
+import { waitMsOf } from "../../cli/wait-flags.ts";
 
 const ids = (description: string) => Flags.string({ description, multiple: true, helpValue: "ID" });
 
@@ -37,7 +38,7 @@ export default class TcRecover extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcRecover);
-    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const waitMs = waitMsOf(flags, leaderWait);
     const choices = choicesInput(flags);
     const view = await this.view(flags);
     checkIsIsland(view.status);

@@ -6,10 +6,11 @@ import {
   ClusterCommand,
   checkIsIsland,
   leaderFlags,
+  leaderWait,
   yesFlag,
 } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
-import { parseTimeLimit } from "../../cli/values.ts";
+import { waitMsOf } from "../../cli/wait-flags.ts";
 
 export default class TcRemove extends ClusterCommand {
   static override summary = "Give up an island that will not come back";
@@ -32,7 +33,7 @@ export default class TcRemove extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcRemove);
-    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const waitMs = waitMsOf(flags, leaderWait);
     const view = await this.view(flags, { withRegistry: true });
     checkIsIsland(view.status);
     const backendHash = await view.names.hashOf(args.member, this.input);

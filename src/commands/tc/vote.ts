@@ -5,10 +5,11 @@ import {
   ClusterCommand,
   checkIsIsland,
   leaderFlags,
+  leaderWait,
 } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
-import { parseTimeLimit } from "../../cli/values.ts";
+import { waitMsOf } from "../../cli/wait-flags.ts";
 
 export default class TcVote extends ClusterCommand {
   static override summary = "Name the voters: an odd number of islands and witnesses";
@@ -34,7 +35,7 @@ export default class TcVote extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(TcVote);
-    const waitMs = parseTimeLimit(flags.wait, "--wait");
+    const waitMs = waitMsOf(flags, leaderWait);
     if (argv.length % 2 === 0) {
       const way = "add a witness, such as aws://BUCKET/PREFIX, or leave one out";
       throw new UsageError(`${argv.length} voters are named, and it takes an odd number; ${way}`);

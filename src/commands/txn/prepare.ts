@@ -1,5 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
+import { msUntil } from "../../cli/moments.ts";
 import { decide, withIslands } from "../../cli/txn/decide.ts";
 import {
   participantFlags,
@@ -25,7 +26,9 @@ export default class TxnPrepare extends BaseCommand {
   static override flags = {
     ...txnFlags,
     ...participantFlags,
-    "expires-unix": Flags.string({ description: "deadline, Unix seconds" }),
+    "expires-unix": Flags.string({
+      description: "deadline: Unix seconds, a date, or a duration from now",
+    }),
   };
 
   protected override async run(): Promise<void> {
@@ -35,14 +38,18 @@ export default class TxnPrepare extends BaseCommand {
       state: "pending" as const,
       participants: participantsInput(flags),
       txnLocal: txnLocalOf(args.txn ?? flags["txn-id"], process.env),
-      expiresAtUnix:
-        flags["expires-unix"] === undefined
-          ? undefined
-          : parseWhole(flags["expires-unix"], "--expires-unix", 0),
+      expiresAtUnix: deadlineOf(flags["expires-unix"]),
     };
     const call = this.interruptibleCall();
     const input = txnConnectInput(this.input, request.txnLocal);
     const asked = { input, connection: await this.connect(input) };
     await decide(asked, await withIslands(asked, request), call, flags);
   }
+}
+
+function deadlineOf(text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  if (/^\s*-?\d+\s*$/.test(text)) return parseWhole(text, "--expires-unix", 0);
+  const nowMs = Date.now();
+  return Math.ceil((nowMs + msUntil(text, "--expires-unix", nowMs)) / 1000);
 }

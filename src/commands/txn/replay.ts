@@ -19,7 +19,11 @@ export default class TxnReplay extends BaseCommand {
     const call = this.interruptibleCall();
     const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
     const { lockd } = await this.connect(txnConnectInput(this.input, txnLocal));
-    const result = await withRetries(() => lockd.transactions.replay({ txnId }, call), call.signal);
+    const result = await withRetries(
+      () => lockd.transactions.replay({ txnId }, call),
+      call.signal,
+      this.input,
+    );
     await writeOutcome(flags, result);
   }
 }

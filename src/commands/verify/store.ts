@@ -1,8 +1,9 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { loadConfig } from "../../cli/connection/config-file.ts";
+import { outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haPlan } from "../../cli/serve/ha-plan.ts";
-import { readSettings, sharedStoreFlags, typedSettings } from "../../cli/serve/settings.ts";
+import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
 import { blobSettingsOf } from "../../cli/store/blob-settings.ts";
 import { serverPlace } from "../../cli/store/store-place.ts";
 import { verifiedStore, verifyText } from "../../cli/store/verified-store.ts";
@@ -26,7 +27,7 @@ export default class VerifyStore extends BaseCommand {
     "lockd verify store --store aws://bucket/lockd --aws-region eu-north-1",
     "LOCKD_AZURE_ACCOUNT_KEY=KEY lockd verify store --store azure://account/container/lockd",
   ];
-  static override flags = sharedStoreFlags;
+  static override flags = { ...storeFlags, output: outputIn("text", "json") };
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(VerifyStore);

@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, vi } from "vitest";
 import type { BundleFacts } from "../../../src/cli/auth/bundle-facts.ts";
-import { plainSwitches } from "../../../src/cli/launch.ts";
 import type { loadCommand } from "../../../src/cli/program.ts";
 import { formatPem, type PemBlock, parsePem } from "../../../src/security/pem.ts";
 import { commandClass } from "../../support/command-class.ts";
@@ -49,8 +48,7 @@ export async function run(id: string, ...words: string[]) {
   );
   try {
     const Command = (await commandClass(id)) as unknown as Awaited<ReturnType<typeof loadCommand>>;
-    const spelled = plainSwitches(words, { ...Command.baseFlags, ...Command.flags });
-    await new Command(spelled, { id, version: "0", longForm: false }).execute();
+    await new Command(words, { id, version: "0", longForm: false }).execute();
     return { code: Number(process.exitCode ?? 0), ...written };
   } finally {
     process.exitCode = undefined;

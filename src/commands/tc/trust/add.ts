@@ -15,7 +15,11 @@ export default class TcTrustAdd extends BaseCommand {
     "lockd tc trust add --ca eu.crt --trust-dir /etc/lockd/tc-trust.d",
   ];
   static override flags = {
-    ca: Flags.string({ description: "file made by lockd tc ca-export there", required: true }),
+    ca: Flags.string({
+      char: "f",
+      description: "file made by lockd tc ca-export there",
+      required: true,
+    }),
     ...trustFlags,
   };
 

@@ -22,7 +22,7 @@ export default class TcTrustRemove extends BaseCommand {
   ];
   static override flags = {
     fingerprint: Flags.string({ description: "as lockd tc trust list shows", exclusive: ["file"] }),
-    file: Flags.string({ description: "name of a file in the trust directory" }),
+    file: Flags.string({ char: "f", description: "name of a file in the trust directory" }),
     ...trustFlags,
   };
 

@@ -1,0 +1,43 @@
+/** What `--verbose` and `--log-level` tell about the way to a store or server. */
+import { appendFileSync } from "node:fs";
+import { firstGiven } from "../lease/lease-input.ts";
+import { note, writeOut } from "../output/output.ts";
+import { reasonOf, UsageError } from "../usage-error.ts";
+import { logLevels, parseLogLevel } from "../values.ts";
+import { clientValue, expandHome, type LoadedConfig } from "./config-file.ts";
+import type { ConnectInput } from "./connect.ts";
+
+type ClientLog = (level: "warn" | "debug", text: string) => void;
+
+/** Undefined when off. @throws UsageError for an unknown level, or an unwritable file */
+export function clientLog(
+  { flags, env }: ConnectInput,
+  config: LoadedConfig,
+): ClientLog | undefined {
+  const given = firstGiven(flags["log-level"], clientValue(config, "log_level"));
+  const wanted = flags.verbose === true ? "trace" : parseLogLevel(given ?? "none");
+  if (wanted === "none") return undefined;
+  const output = firstGiven(flags["log-output"], clientValue(config, "log_output"));
+  const write = writerTo(output ?? "stderr", env);
+  const mark = given === undefined ? "" : " app=lockd sys=client.cli";
+  return (level, text) => {
+    if (logLevels.indexOf(level) <= logLevels.indexOf(wanted)) write(text + mark);
+  };
+}
+
+function writerTo(output: string, env: NodeJS.ProcessEnv): (line: string) => void {
+  if (output === "stderr") return note;
+  if (output === "stdout" || output === "-") return (line) => void writeOut(`${line}\n`);
+  const append = (text: string): void => {
+    try {
+      appendFileSync(expandHome(output, env), text, { mode: 0o644 });
+    } catch (error) {
+      const message = `--log-output ${output} cannot be written: ${reasonOf(error)}`;
+      // Once the command is under way, its log must not make it fail.
+      if (text === "") throw new UsageError(message, error);
+      note(message);
+    }
+  };
+  append("");
+  return (line) => append(`${new Date().toISOString()} ${line}\n`);
+}

@@ -1,0 +1,151 @@
+/**
+ * The grammar that all commands share. Scripts are written for getopt and Go's pflag, which take
+ * more than oclif's parser does, so a command line is first rewritten into a form that it knows.
+ */
+import type { Interfaces } from "@oclif/core";
+import { ownWords } from "./output/eval-output.ts";
+import { UsageError } from "./usage-error.ts";
+import { parseSwitch } from "./values.ts";
+
+export interface Grammar {
+  readonly flags: Interfaces.FlagInput;
+  readonly args: Interfaces.ArgInput;
+  /** The flags are a server's settings, where an empty value turns something off. */
+  readonly hasSettings?: boolean;
+}
+
+/** An argument has no name; a switch has a boolean value; other flags have text. */
+interface Token {
+  readonly name?: string;
+  readonly value: string | boolean;
+  /** The repeatable flag that an argument follows. */
+  readonly follows?: string | undefined;
+}
+
+/** Where empty is a value, or is what a script gets from lockd itself. Elsewhere it is a slip. */
+const mayBeEmpty: ReadonlySet<string> = new Set([
+  ...["data", "payload", "mutation", "reason", "content-type", "owner", "prefix", "filter"],
+  ...["namespace", "wait", "block", "cursor", "after", "start-after", "log-level", "log-output"],
+  ...["if-etag", "if-match", "state-lease", "state-etag", "state-fencing-token"],
+]);
+
+/** Of other flags the last one counts, so that a command line can override an alias. */
+const onlyOnce: ReadonlySet<string> = new Set(["key", "queue", "data", "file"]);
+
+/** Their values are free text, which may look like a flag: `--reason "-bash: not found"`. */
+const freeText: ReadonlySet<string> = new Set(["data", "reason"]);
+
+/**
+ * Arguments first, then each flag as `--name` or `--name=value`, then `--` and the rest unchanged.
+ * What is no flag of the command is left for the parser to refuse. @throws UsageError
+ */
+export function plainWords(words: readonly string[], grammar: Grammar): string[] {
+  const own = ownWords(words);
+  const tokens = withLists(tokensOf(own, grammar.flags), grammar);
+  const given = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));
+  for (const [at, name] of Object.keys(grammar.args).entries()) {
+    if (given[at]?.trim() === "" && !mayBeEmpty.has(name)) throw isEmpty(`the ${name}`);
+  }
+  const flags = tokens.flatMap(({ name, value }, at) => {
+    if (name === undefined) return [];
+    const flag = grammar.flags[name];
+    const isLast = !tokens.slice(at + 1).some((later) => later.name === name);
+    if (typeof value === "boolean") {
+      if (!isLast) return [];
+      if (value) return `--${name}`;
+      return flag?.type === "boolean" && flag.allowNo ? `--no-${name}` : [];
+    }
+    if (!isLast && !onlyOnce.has(name) && !isRepeatable(flag)) return [];
+    if (value.trim() === "") refuseEmpty(name, grammar);
+    return `--${name}=${value}`;
+  });
+  return [...given, ...flags, ...words.slice(own.length)];
+}
+
+function refuseEmpty(name: string, { flags, hasSettings }: Grammar): void {
+  // A message outside a transaction exports no id.
+  const isOptional = name === "txn-id" && "meta-etag" in flags;
+  if (mayBeEmpty.has(name) || isOptional || hasSettings === true) return;
+  throw isEmpty(name === "key" || name === "queue" ? `the ${name}` : `--${name}`);
+}
+
+function isEmpty(what: string): UsageError {
+  return new UsageError(`${what} is empty; is a variable not set?`);
+}
+
+function isRepeatable(flag: Interfaces.FlagInput[string] | undefined): boolean {
+  return flag?.type === "option" && flag.multiple === true;
+}
+
+/** A repeatable flag takes the words behind it too, unless the command lacks them as arguments. */
+function withLists(tokens: readonly Token[], { args }: Grammar): Token[] {
+  const [first, arg] = Object.entries(args)[0] ?? [];
+  const isGiven = tokens.some((one) => (one.name ? one.name === first : !one.follows));
+  const isNeeded = arg?.required === true || first === "key" || first === "queue";
+  const isArgument = (word: string, follows: string): boolean => {
+    if (follows.startsWith("attr")) return !word.includes("=");
+    if (first === "txn") return !isGiven && /^[0-9a-v]{20}$/.test(word);
+    return !isGiven && (isNeeded || arg?.options?.includes(word) === true);
+  };
+  return tokens.map(({ follows, ...token }) =>
+    follows === undefined || isArgument(String(token.value), follows)
+      ? token
+      : { name: follows, value: token.value },
+  );
+}
+
+function tokensOf(words: readonly string[], flags: Grammar["flags"]): Token[] {
+  const tokens: Token[] = [];
+  const left = [...words];
+  let follows: string | undefined;
+  for (let word = left.shift(); word !== undefined; word = left.shift()) {
+    const found = flagIn(word, flags);
+    if (found === undefined) {
+      // Every command has `--json`; scripts also ask for it as they do where there are more forms.
+      const isApart = /^(--output|-o)$/.test(word) && left[0] === "json";
+      if (isApart) left.shift();
+      if (isApart || /^(--output=|-o=?)json$/.test(word)) {
+        tokens.push({ name: "json", value: true });
+      } else tokens.push({ value: word, follows: /^-\D/.test(word) ? undefined : follows });
+      continue;
+    }
+    const { name, flag, attached, isNegated } = found;
+    if (flag.type === "boolean") {
+      const isCluster = attached !== undefined && !word.startsWith("--") && word[2] !== "=";
+      if (isCluster) left.unshift(`-${attached}`);
+      const isOn = attached === undefined || isCluster || parseSwitch(attached, `--${name}`);
+      tokens.push({ name, value: isOn !== isNegated });
+      continue;
+    }
+    const value = attached ?? valueIn(left, name, flags);
+    tokens.push({ name, value });
+    follows = flag.multiple === true && !flag.multipleNonGreedy ? name : undefined;
+  }
+  return tokens;
+}
+
+/** Takes the next word. A flag there means that an unquoted variable was empty. */
+function valueIn(left: string[], name: string, flags: Grammar["flags"]): string {
+  const word = left.shift();
+  const next = word === undefined ? undefined : flagIn(word, flags);
+  const isText = next === undefined || (freeText.has(name) && next.attached !== undefined);
+  if (word !== undefined && isText) return word;
+  const flag = flags[name];
+  const options = flag?.type === "option" ? flag.options : undefined;
+  throw new UsageError(`--${name} expects ${options ? `one of ${options.join(", ")}` : "a value"}`);
+}
+
+/** The flag that a word names, and the value attached to it: `--ttl=1m`, `-k=a`, `-ka`. */
+function flagIn(word: string, flags: Grammar["flags"]) {
+  const [, long, value] = /^--([^=]+)(?:=(.*))?$/s.exec(word) ?? [];
+  const [, char, rest] = /^-([^-])(.+)?$/s.exec(word) ?? [];
+  const named = (spelled: string | undefined) =>
+    Object.entries(flags).find(
+      ([name, flag]) => name === spelled || flag.aliases?.includes(spelled ?? "") === true,
+    );
+  const plain = char ? Object.entries(flags).find(([, flag]) => flag.char === char) : named(long);
+  const [name, flag] = plain ?? named(long?.match(/^no-(.+)/)?.[1]) ?? [];
+  if (name === undefined || flag === undefined) return undefined;
+  if (plain === undefined && flag.type !== "boolean") return undefined;
+  return { name, flag, attached: value ?? rest?.replace(/^=/, ""), isNegated: plain === undefined };
+}

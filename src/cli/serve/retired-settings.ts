@@ -1,0 +1,53 @@
+/** Settings of older configurations that have no effect here. They are checked, and accepted. */
+import { type LoadedConfig, serverValue, variableOf } from "../connection/config-file.ts";
+import { Flags } from "../flags.ts";
+import { parseDuration, parseSize, parseSwitch, parseWhole } from "../values.ts";
+
+const parseCount = (text: string, what: string) => parseWhole(text, what, Number.MIN_SAFE_INTEGER);
+
+const parsers: Readonly<Record<string, (text: string, what: string) => unknown>> = {
+  "pprof-listen": (text) => text,
+  "attachment-max": parseSize,
+  "state-cache-bytes": parseSize,
+  "query-doc-prefetch": parseCount,
+  "idle-sweep-op-delay": parseDuration,
+  "indexer-flush-docs": parseCount,
+  "indexer-flush-interval": parseDuration,
+  "disk-retention": parseDuration,
+  "disk-janitor-interval": parseDuration,
+  "disk-lock-file-cache-size": parseCount,
+  "logstore-commit-max-ops": parseCount,
+  "logstore-segment-size": parseSize,
+  "logstore-compaction": parseSwitch,
+  "logstore-compaction-interval": parseDuration,
+  "logstore-compaction-min-segments": parseCount,
+  "logstore-compaction-min-reclaim-size": parseSize,
+  "logstore-compaction-delete-grace": parseDuration,
+  "logstore-compaction-max-io-bytes-per-sec": parseSize,
+  "disable-logstore-compaction-throttling": parseSwitch,
+};
+
+/** These do more than tune: whoever sets one counts on it. */
+const missed = ["pprof-listen", "attachment-max", "disk-retention"];
+
+export const retiredFlags = Object.fromEntries(
+  Object.entries(parsers).map(([name, parse]) => {
+    const common = { description: "has no effect", hidden: true };
+    return [name, parse === parseSwitch ? Flags.boolean(common) : Flags.string(common)];
+  }),
+);
+
+/** The retired settings that are set and deserve a warning. @throws UsageError for a bad flag */
+export function missedSettings(
+  flags: Readonly<Record<string, unknown>>,
+  env: NodeJS.ProcessEnv,
+  config: LoadedConfig,
+): string[] {
+  for (const [name, parse] of Object.entries(parsers)) {
+    if (flags[name]) parse(String(flags[name]), name);
+  }
+  return missed.filter((name) => {
+    const text = flags[name] ?? (env[variableOf(name)] || serverValue(config, name));
+    return /[1-9:]/.test(String(text ?? ""));
+  });
+}

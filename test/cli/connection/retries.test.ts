@@ -1,0 +1,95 @@
+/** `--retries`, by the requests that a failing server gets. */
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { afterAll, beforeAll, test, vi } from "vitest";
+import { commandClass } from "../../support/command-class.ts";
+import { cut, failed, ScriptedServer, type Step } from "../../support/scripted-server.ts";
+
+vi.mock("../../../src/cli/output/output.ts", async (original) => ({
+  ...(await original<object>()),
+  note: () => {},
+}));
+
+const id = "c5v9d0sl70b3m3q8ndg0";
+const lease = `-k a --lease ${id} --fencing-token 1 --txn-id ${id}`;
+const message = `jobs --message m --lease ${id} --meta-etag e --fencing-token 1`;
+const signals = ["SIGINT", "SIGTERM"] as const;
+
+beforeAll(() => {
+  vi.stubEnv("LOCKD_CONFIG_DIR", path.join(tmpdir(), `lockd-none-${process.pid}`));
+  // The commands run in this process, which is not theirs to end.
+  const once = process.once.bind(process);
+  vi.spyOn(process, "once").mockImplementation((name, listener) =>
+    signals.some((signal) => signal === name) ? process : once(name, listener),
+  );
+});
+
+afterAll(() => {
+  vi.unstubAllEnvs();
+  vi.restoreAllMocks();
+  process.exitCode = undefined;
+});
+
+/** How often the most frequent request came. */
+async function requestsOf(line: string, step: Step): Promise<number> {
+  const server = await ScriptedServer.start(() => step);
+  try {
+    const [name = "", ...words] = line.split(" ");
+    const Command = (await commandClass(name)) as unknown as new (
+      words: string[],
+      context: object,
+    ) => { execute(): Promise<void> };
+    await new Command([...words, "--json", "-s", server.url], { id: name }).execute();
+    const paths = server.requests.map((request) => request.path);
+    return Math.max(...paths.map((one) => paths.filter((other) => other === one).length));
+  } finally {
+    await server.close();
+  }
+}
+
+const repeatable = [
+  "acquire a --no-wait",
+  "acquire a",
+  "status a",
+  "describe a",
+  "get a",
+  `keepalive ${lease}`,
+  `release ${lease}`,
+  `remove ${lease}`,
+  `update ${lease} -d 1`,
+  `mutate ${lease} /a=1`,
+  `attachments:put ${lease} --name n -d x`,
+  "attachments:list a",
+  "query /a=1",
+  "dequeue jobs --no-wait",
+  `ack ${message}`,
+  `nack ${message}`,
+  `extend ${message}`,
+  "stats jobs",
+  "queue:ls",
+  "namespace:get",
+  "index:flush",
+  `txn:commit ${id}`,
+  `txn:explain ${id}`,
+];
+
+const draining = failed(503, "shutdown_draining");
+
+test.concurrent.for(repeatable)("%s is repeated as often as it says", async (line, { expect }) => {
+  const counts = await Promise.all([
+    requestsOf(`${line} --retries 1`, cut),
+    requestsOf(`${line} --retries 1`, failed(500, "internal_error")),
+    requestsOf(`${line} --retries -1`, draining),
+    requestsOf(`${line} --retries 1`, failed(403, "namespace_forbidden")),
+  ]);
+  expect(counts).toEqual([2, 2, 1, 1]);
+});
+
+test.concurrent.for(["enqueue jobs -d x", `mutate ${lease} /n++`])(
+  "%s is repeated only when it is known not to have happened",
+  async (line, { expect }) => {
+    const steps = [cut, failed(502, "bad_gateway"), draining, failed(429, "throttled")];
+    const counts = await Promise.all(steps.map((step) => requestsOf(`${line} --retries 1`, step)));
+    expect(counts).toEqual([1, 1, 2, 2]);
+  },
+);
