@@ -52,11 +52,16 @@ export type MessageTerms = Omit<EnqueueRequest, "namespace" | "queue">;
 /** @throws UsageError */
 export function enqueueTerms(flags: Given<typeof enqueueFlags>): MessageTerms {
   const maxDeliveries = wholeInput(flags["max-deliveries"], "--max-deliveries", 0);
+  const delay = delaySeconds(flags.delay, "--delay");
+  const ttlSeconds = lifetimeSeconds(flags.ttl, "--ttl");
+  if (ttlSeconds && ttlSeconds <= (delay ?? 0)) {
+    note("warning: --ttl counts from now and ends before --delay; the message is never delivered");
+  }
   return {
     payloadContentType: firstGiven(flags["content-type"]),
-    delaySeconds: delaySeconds(flags.delay, "--delay"),
+    delaySeconds: delay,
     visibilityTimeoutSeconds: secondsInput(flags.visibility, "--visibility"),
-    ttlSeconds: lifetimeSeconds(flags.ttl, "--ttl"),
+    ttlSeconds,
     maxAttempts: wholeInput(flags["max-attempts"], "--max-attempts", 1),
     maxDeliveries: maxDeliveries ?? maxDeliveriesDefault,
     priority: wholeInput(flags.priority, "--priority", -100),

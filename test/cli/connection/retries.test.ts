@@ -10,23 +10,22 @@ vi.mock("../../../src/cli/output/output.ts", async (original) => ({
   note: () => {},
 }));
 
+// The commands run in this process, whose signals are not theirs.
+vi.mock("../../../src/cli/run/signals.ts", async (original) => ({
+  ...(await original<object>()),
+  interruption: () => new AbortController().signal,
+}));
+
 const id = "c5v9d0sl70b3m3q8ndg0";
 const lease = `-k a --lease ${id} --fencing-token 1 --txn-id ${id}`;
 const message = `jobs --message m --lease ${id} --meta-etag e --fencing-token 1`;
-const signals = ["SIGINT", "SIGTERM"] as const;
 
 beforeAll(() => {
   vi.stubEnv("LOCKD_CONFIG_DIR", path.join(tmpdir(), `lockd-none-${process.pid}`));
-  // The commands run in this process, which is not theirs to end.
-  const once = process.once.bind(process);
-  vi.spyOn(process, "once").mockImplementation((name, listener) =>
-    signals.some((signal) => signal === name) ? process : once(name, listener),
-  );
 });
 
 afterAll(() => {
   vi.unstubAllEnvs();
-  vi.restoreAllMocks();
   process.exitCode = undefined;
 });
 
