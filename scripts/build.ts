@@ -61,9 +61,15 @@ const databaseWhenUsed: Plugin = {
   },
 };
 
-/** Entry points: the library, and everything that starts as a separate process or thread. */
+/** Not minified: Node.js prints the source line of an uncaught error, and people debug into it. */
+const library: BuildOptions = {
+  entryPoints: { index: "src/index.ts" },
+  minifyWhitespace: false,
+  minifySyntax: false,
+};
+
+/** Everything that starts as a separate process or thread. */
 const programs = {
-  index: "src/index.ts",
   "lock-contender": "src/storage/disk/lock-contender.ts",
   "mover-worker": "src/storage/disk/journal/mover-worker.ts",
   "index-worker": "src/indexing/index-worker.ts",
@@ -109,13 +115,13 @@ async function bundle(): Promise<void> {
   const banner = { js: libraryBanner };
   const plugins = [loadedByOldNode, databaseWhenUsed];
   await build({ ...common, entryPoints: programs, lineLimit, banner, plugins });
+  await build({ ...common, ...library, banner, plugins });
   // For `require` where only CommonJS can be loaded, as in Jest.
   await build({
     ...common,
-    entryPoints: { index: programs.index },
+    ...library,
     format: "cjs",
     outExtension: { ".js": ".cjs" },
-    lineLimit,
     banner: { js: 'const lockdUrl = require("node:url").pathToFileURL(__filename).href;' },
     define: { ...plainWebSockets, "import.meta.url": "lockdUrl" },
     plugins: [loadedByOldNode],
@@ -191,7 +197,7 @@ function nameBuild(): void {
 /** Emits the type declarations, and deletes those that the library's entry does not reach. */
 function declarations(): void {
   const tsc = path.join(root, "node_modules", "typescript", "bin", "tsc");
-  const options = ["--emitDeclarationOnly", "--outDir", "dist"];
+  const options = ["--emitDeclarationOnly", "--outDir", "dist/types"];
   execFileSync(process.execPath, [tsc, "-p", "tsconfig.json", ...options], {
     cwd: root,
     stdio: "inherit",
@@ -204,10 +210,13 @@ function declarations(): void {
       want(path.join(path.dirname(file), `${name}.d.ts`));
     }
   };
-  want(path.join(root, "dist", "index.d.ts"));
+  want(path.join(root, "dist/types/index.d.ts"));
   for (const name of globSync("dist/**/*.d.ts", { cwd: root })) {
     if (!wanted.has(path.join(root, name))) rmSync(path.join(root, name));
   }
+  // Types that count as CommonJS serve both kinds of module; those of an ES module only one.
+  writeFileSync(path.join(root, "dist/types/package.json"), '{"type":"commonjs"}\n');
+  writeFileSync(path.join(root, "dist/index.d.ts"), 'export * from "./types/index.js";\n');
 }
 
 /** oclif's list of commands, shipped so that none has to be loaded to be found. */

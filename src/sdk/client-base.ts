@@ -4,7 +4,6 @@ import { LockdConfigError } from "../api/errors.ts";
 import type { Lockd } from "../api/lockd.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { needClientNode } from "./old-node.ts";
 import { type ExtendingCarrier, ExtendingThread } from "./queue/extending-thread.ts";
 import type { Session } from "./session.ts";
 import type { Call, LockdClient } from "./types.ts";
@@ -35,7 +34,6 @@ export class ClientShared {
     options: ResolvedSessionOptions,
     extending?: ExtendingCarrier,
   ) {
-    needClientNode();
     this.options = options;
     this.extending = extending === undefined ? undefined : new ExtendingThread(extending);
     this.namespace = options.namespace;

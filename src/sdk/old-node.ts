@@ -4,9 +4,10 @@ import { LockdError } from "../api/errors.ts";
 /** The Node-API version that the embedded database is built for. */
 const nativeVersionMin = 10;
 
-/** Talking to a server works on later releases of Node.js 20, too. @throws node_too_old */
+/** Asks for features, as most of Node.js 22 can talk to a server. @throws node_too_old */
 export function needClientNode(): void {
-  if (typeof process.getBuiltinModule !== "function") throw tooOld();
+  const needed: unknown[] = [process.getBuiltinModule, Promise.withResolvers];
+  if (needed.includes(undefined)) throw tooOld();
 }
 
 /** On an older Node.js the database would crash with a segfault. @throws node_too_old */

@@ -1,5 +1,5 @@
 /** The packed package can be imported, required and bundled, with its types. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import {
   cpSync,
   mkdirSync,
@@ -47,7 +47,9 @@ test("the package has the program, the library and its types, and nothing else",
   expect(files).toContain("oclif.manifest.json");
   expect(files).toContain("dist/index.d.ts");
   expect(files.filter((file) => /^(src|test|bench|scripts)\//.test(file))).toEqual([]);
-  expect(files.filter((file) => /^dist\/(engine|server|tui)\/.*\.d\.ts$/.test(file))).toEqual([]);
+  expect(
+    files.filter((file) => /^dist\/types\/(engine|server|tui)\/.*\.d\.ts$/.test(file)),
+  ).toEqual([]);
   const { version } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8")) as {
     version: string;
   };
@@ -83,6 +85,9 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
     path.join(directory, "node_modules", "@types"),
   );
   writeFileSync(path.join(directory, "program.ts"), program);
+  const required = `import { type Lockd, openLockd } from "lockd";
+    export const open: (options: never) => Promise<Lockd> = openLockd;`;
+  writeFileSync(path.join(directory, "required.cts"), required);
   const compilerOptions = {
     module: "node16",
     target: "es2022",
@@ -93,11 +98,22 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
     noEmit: true,
     skipLibCheck: false,
   };
-  const config = { compilerOptions, files: ["program.ts"] };
+  const config = { compilerOptions, files: ["program.ts", "required.cts"] };
   writeFileSync(path.join(directory, "tsconfig.json"), JSON.stringify(config));
   const tsc = path.join(root, "node_modules/typescript/bin/tsc");
   execFileSync(process.execPath, [tsc, "-p", directory], { stdio: "inherit" });
   expect(JSON.parse(run("program.ts"))).toEqual({ version: 1, n: 1, code: "transport" });
+});
+
+test("an uncaught error shows a line that people can read: theirs, if they await", () => {
+  const printed = (call: string): string => {
+    const text = `import { openLockd } from "lockd";
+      const lockd = await openLockd({ store: "mem://" });\n${call}`;
+    writeFileSync(path.join(directory, "fails.mjs"), text);
+    return spawnSync(process.execPath, ["fails.mjs"], { cwd: directory }).stderr.toString();
+  };
+  expect(printed('await lockd.load("k");')).toMatch(/^\S+fails.mjs:3\nawait lockd.load/);
+  expect(printed('lockd.load("k");')).toMatch(/^\S+\n +throw new StateNotFoundError\(/);
 });
 
 /** A program that uses a server, the index and a consumer, and prints each outcome. */

@@ -1,10 +1,9 @@
 /** A Node.js that is too old is recognised by its missing features, and refused clearly. */
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { connect, LockdError, openLockd } from "../../src/index.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();
-  vi.unstubAllGlobals();
 });
 
 const refusal = expect.objectContaining({
@@ -23,8 +22,16 @@ test("a disk store is refused on a Node.js that its database would crash", async
   await connect({ endpoints: "http://127.0.0.1:1" }).close();
 });
 
-test("clients are refused on a Node.js that lacks what they need", async () => {
-  vi.stubGlobal("process", Object.create(process, { getBuiltinModule: { value: undefined } }));
-  expect(() => connect({ endpoints: "http://127.0.0.1:1" })).toThrow(refusal);
-  await expect(openLockd({ store: "mem://" })).rejects.toEqual(refusal);
-});
+test.each([
+  ["process", process, "getBuiltinModule"],
+  ["Promise", Promise, "withResolvers"],
+])(
+  "clients are refused on a Node.js whose %s lacks what they need",
+  async (_name, whole, lacks) => {
+    const own = Object.getOwnPropertyDescriptor(whole, lacks) ?? {};
+    onTestFinished(() => void Object.defineProperty(whole, lacks, own));
+    Object.defineProperty(whole, lacks, { value: undefined });
+    expect(() => connect({ endpoints: "http://127.0.0.1:1" })).toThrow(refusal);
+    await expect(openLockd({ store: "mem://" })).rejects.toEqual(refusal);
+  },
+);

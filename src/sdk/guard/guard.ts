@@ -7,6 +7,9 @@ type Method = (this: unknown, ...args: unknown[]) => unknown;
 /** Errors that came out of a caller's function; their stacks lead into it already. */
 const passedOn = new WeakSet<object>();
 
+/** Except these: the function returned our promise without awaiting it, and so left no frame. */
+const unplaced = new WeakSet<object>();
+
 /**
  * Replaces the methods of `target` that `signatures` names. They then refuse wrong arguments, and
  * their errors point at the caller. Those in `atOnce` return no promise.
@@ -69,17 +72,9 @@ async function runCallersWork(work: Method, args: unknown[]): Promise<unknown> {
   try {
     return await work(...args);
   } catch (error) {
-    // Work that returns one of our promises without awaiting it leaves no frame of its own.
-    const hasFrame =
-      error instanceof LockdError && !firstFrame(error)?.includes(runCallersWork.name);
-    if (hasFrame) passedOn.add(error);
+    if (error instanceof LockdError && !unplaced.delete(error)) passedOn.add(error);
     throw error;
   }
-}
-
-/** The first one that is not of Node.js itself. */
-function firstFrame({ stack }: { stack?: unknown }): string | undefined {
-  return /\n\s+at (?!.*node:internal).*/.exec(String(stack))?.[0];
 }
 
 /**
@@ -91,11 +86,19 @@ export function atCaller(error: unknown, entry: (...args: never[]) => unknown): 
   if (!(error instanceof LockdError) || passedOn.has(error)) return error;
   const probe: { stack?: unknown } = {};
   Error.captureStackTrace(probe, entry);
-  // Nobody awaits the call: our frames are better than none.
-  if (firstFrame(probe) !== undefined) Error.captureStackTrace(error, entry);
+  // Read from a probe: once the error's own stack was read, Node.js no longer finds its line.
+  const [frame] = /\n\s+at (?!.*node:internal).*/.exec(String(probe.stack)) ?? [];
+  // If nobody awaits the call, our frames are better than none.
+  if (frame !== undefined) Error.captureStackTrace(error, entry);
+  if (frame?.includes(runCallersWork.name)) unplaced.add(error);
+  hideAbsent(error);
+  if (error.cause instanceof LockdError) hideAbsent(error.cause);
+  return error;
+}
+
+/** A printed error need not list what it does not have. */
+function hideAbsent(error: LockdError): void {
   for (const [name, value] of Object.entries(error)) {
-    // A printed error need not list what it does not have.
     if (value === undefined) Object.defineProperty(error, name, { enumerable: false });
   }
-  return error;
 }
