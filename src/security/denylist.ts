@@ -38,7 +38,9 @@ export function readDenylist(file: string): Denylist {
     const text = lenientText(bytes, file);
     const list = parseDenylist(text);
     // Comments may be in any encoding, but no serial must be missed because of one.
-    const mayHide = list.ignoredLines.length > 0 || text.includes("\0");
+    const lines = text.split(/\r\n?|\n/);
+    const isGarbled = (line: number) => lines[line - 1]?.includes("\ufffd");
+    const mayHide = list.ignoredLines.some(isGarbled) || text.includes("\0");
     return mayHide ? parseDenylist(readText(bytes, file)) : list;
   } catch (cause) {
     if (cause instanceof NotText) {

@@ -53,7 +53,8 @@ function textOf(content: string | Uint8Array, source: string): string {
   try {
     const text = lenientText(content, source);
     // Remarks between blocks mean nothing, whatever their encoding; but a block must not be missed.
-    const isSuspect = (line: string) => /-\0+-/.test(line) || /^(?=.*\ufffd).*-----/.test(line);
+    const isSuspect = (line: string): boolean =>
+      /-\0+-/.test(line) || (line.includes("\ufffd") && /-----(BEGIN|END)/.test(line));
     return text.split("\n").some(isSuspect) ? readText(content, source) : text;
   } catch (cause) {
     if (!(cause instanceof NotText)) throw cause;

@@ -62,7 +62,7 @@ test.each([
 
 test("a denylist may have comments in any encoding, but no serial is lost to one", () => {
   const old = (text: string) => place({ denylist: Buffer.from(text, "latin1") }).open;
-  expect(old("1f # Müller\n")().inUse().denied).toEqual(["1f"]);
+  expect(old("1f # Müller\nnonsense\n")().inUse().denied).toEqual(["1f"]);
   expect(old("1f\n\xa02f\n")).toThrow(/denylist, line 2, column 1: .*Windows-1252/);
   expect(old("1f\n# two\n2\0f\0\r\0\n\0")).toThrow(/line 3, .*UTF-16/);
 });
