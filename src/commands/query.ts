@@ -37,7 +37,7 @@ export default class Query extends BaseCommand {
       noteEnd(pages.end, { asMeta, wantsAll });
       // With --print-meta, stderr is JSON.
       if (asMeta || request.cursor !== undefined) return;
-      const odd = await oddTimeNote(lockd.queries, request, call);
+      const odd = await oddTimeNote(lockd.queries, request, call, pages.rows > 0);
       if (odd !== undefined) note(odd);
     });
   }

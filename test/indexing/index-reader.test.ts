@@ -117,3 +117,10 @@ test("a document that several lookups of one query find is named once", async ()
     { keys: ["moves", "stays"] },
   ]);
 });
+
+test("an index of the first format is not read: it lacks times as databases write them", () => {
+  const open = () => openForReading(path.join(directory, "1.db"), place).close();
+  open();
+  writer.exec("UPDATE meta SET value = 1 WHERE key = 'format'");
+  expect(open).toThrow(/has format 1/);
+});

@@ -10,17 +10,18 @@ import { parseTemporal } from "../../lql/temporal.ts";
 import { plainText } from "../output/plain-text.ts";
 
 /** Finding none means reading every document, which a hint is not worth in a large namespace. */
-const searchMsMax = 1_000;
+const searchMsMax = { afterRows: 250, afterNone: 1_000 };
 
 /** A note about a document whose time cannot be compared, if one is found. Never rejects. */
 export async function oddTimeNote(
   queries: Pick<Queries, "keys">,
   { namespace, engine, selector }: QueryRequest,
   call: LockdCall,
+  hasRows = false,
 ): Promise<string | undefined> {
   const fields = new Set(timeFields(checkSelector(selector).root));
   if (fields.size === 0) return undefined;
-  const limit = AbortSignal.timeout(searchMsMax);
+  const limit = AbortSignal.timeout(hasRows ? searchMsMax.afterRows : searchMsMax.afterNone);
   const signal = call.signal === undefined ? limit : AbortSignal.any([call.signal, limit]);
   for (const field of fields) {
     // Without a digit, as in "" or "never", it is not meant as a time.

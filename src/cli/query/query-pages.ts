@@ -8,10 +8,12 @@ const pageRowsMax = 1_000;
 export class QueryPages {
   /** Of the last page that was read, with the counts of all pages. */
   end: QueryEnd | undefined;
+  /** How many have been read. */
+  rows = 0;
   readonly #queries: Pick<Queries, "keys" | "documents">;
   readonly #request: QueryRequest;
   readonly #call: LockdCall;
-  #rowsLeft: number;
+  readonly #rowsMax: number;
 
   constructor(
     queries: Pick<Queries, "keys" | "documents">,
@@ -21,14 +23,14 @@ export class QueryPages {
   ) {
     this.#queries = queries;
     this.#request = request;
-    this.#rowsLeft = rowsMax;
+    this.#rowsMax = rowsMax;
     this.#call = call;
   }
 
   async *keys(): AsyncGenerator<readonly string[]> {
     for (const request of this.#requests()) {
       const page = await this.#queries.keys(request, this.#call);
-      this.#rowsLeft -= page.keys.length;
+      this.rows += page.keys.length;
       this.#ended(page);
       yield page.keys;
     }
@@ -39,7 +41,7 @@ export class QueryPages {
       const page = await this.#queries.documents(request, this.#call);
       try {
         for await (const row of page) {
-          this.#rowsLeft -= 1;
+          this.rows += 1;
           yield row;
         }
       } finally {
@@ -50,9 +52,9 @@ export class QueryPages {
   }
 
   *#requests(): Generator<QueryRequest> {
-    const limit = (): number => Math.min(this.#rowsLeft, pageRowsMax);
+    const limit = (): number => Math.min(this.#rowsMax - this.rows, pageRowsMax);
     yield { ...this.#request, limit: limit() };
-    while (this.#rowsLeft > 0 && this.end?.cursor !== undefined) {
+    while (limit() > 0 && this.end?.cursor !== undefined) {
       // The first page has waited for the index.
       yield { ...this.#request, limit: limit(), cursor: this.end.cursor, refresh: undefined };
     }
