@@ -72,24 +72,25 @@ done
 
 # The ignored signals (nohup, background jobs), as a hexadecimal mask.
 lockd_ignored=0
-if [ -r "/proc/$$/status" ]; then
-  # Some shells ignore SIGQUIT for themselves. A trap undoes that, but not the caller's choice.
-  trap 'exit 131' QUIT
-  while read -r lockd_name lockd_number; do
-    [ "$lockd_name" = SigIgn: ] && lockd_ignored=$lockd_number && break
-  done <"/proc/$$/status"
-  trap - QUIT
-else
-  case " $* " in *" run "* | *" work "* | *" subscribe "* | *" watch "* | *" serve "* | \
-    *" acquire "* | *" dequeue "* | *" keepalive "*)
+case $1 in
+  # Not worth a millisecond for commands that are over at once.
+  ack | complete | get | mutate | nack | release | remove | set | status | update | version) ;;
+  *) if [ -r "/proc/$$/status" ]; then
+    # Some shells ignore SIGQUIT for themselves. A trap undoes that, but not the caller's choice.
+    trap 'exit 131' QUIT
+    while read -r lockd_name lockd_number; do
+      [ "$lockd_name" = SigIgn: ] && lockd_ignored=$lockd_number && break
+    done <"/proc/$$/status"
+    trap - QUIT
+  else
     # A shell cannot trap a signal that was ignored when it started.
     lockd_ignored=$(/bin/sh -c 'mask=0
       for number in 1 2 3 13 14 15; do
         bit=$((1 << (number - 1))); trap bit=0 $number; kill -$number $$; mask=$((mask | bit))
       done
       printf %x $mask')
-  esac
-fi
+  fi
+esac
 
 # For the commands that lockd starts: the soft limit on open files, which Node.js raises, and the
 # descriptors opened for them (`9>log`, `<(...)`, make's jobserver).

@@ -56,6 +56,15 @@ describe.skipIf(process.platform !== "linux")("on Linux", () => {
     expect((await watching.ended).code).toBe(143);
   });
 
+  test("a pipe that is being read stays blocking", async () => {
+    // More than a pipe holds, so that lockd is reading when the writer looks.
+    const { stderr } = await place.runScript(`
+      { head -c 200000 /dev/zero; grep flags "/proc/$(cat reader)/fdinfo/0" >&2; } |
+        sh -c 'echo $$ >reader; exec lockd enqueue piped --file -'`);
+    // The one flag is close-on-exec.
+    expect(stderr).toBe("flags:\t02000000\n");
+  });
+
   test("a full pipe stays blocking, and holds up neither a server nor its log", async () => {
     const [pipe, socket] = [path.join(place.directory, "log"), path.join(place.directory, "s")];
     execFileSync("mkfifo", [pipe]);

@@ -1,12 +1,12 @@
 /**
- * Standard output and error on a pipe or socket. Node.js makes those non-blocking, for every
+ * The standard streams on a pipe or socket. Node.js makes those non-blocking, for every
  * process that shares them: the next write of another program to a full pipe then fails, and its
  * output is cut. Blocking writes will not do either, since a slow reader would hold up renewals,
  * requests and signals. So the mode is left alone: on Linux a pipe is opened once more, with a mode
  * of its own, and elsewhere a write that may block is left to a thread.
  */
-import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
-import { Writable } from "node:stream";
+import { constants, fstatSync, openSync, readlinkSync, write, writeSync } from "node:fs";
+import { type Readable, Writable } from "node:stream";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 
@@ -19,7 +19,7 @@ const retryMs = 2;
 
 type Done = (error?: Error | null) => void;
 
-/** Call this before anything touches `process.stdout` or `process.stderr`. */
+/** Call this before anything touches one of the streams. */
 export function leavePipesBlocking(): void {
   for (const [at, name] of ["stdout", "stderr"].entries()) {
     const stats = orUndefined(() => fstatSync(at + 1));
@@ -28,6 +28,24 @@ export function leavePipesBlocking(): void {
     Object.defineProperty(process, name, { value, configurable: true, enumerable: true });
     process.prependListener("exit", (code) => value.flush(code));
   }
+  const usual = Object.getOwnPropertyDescriptor(process, "stdin")?.get;
+  let input: unknown;
+  const get = (): unknown => {
+    input ??= ownInput() ?? usual?.call(process);
+    return input;
+  };
+  Object.defineProperty(process, "stdin", { get, configurable: true, enumerable: true });
+}
+
+/** Not for a named pipe: opened after its writer has left, that would never report its end. */
+function ownInput(): Readable | undefined {
+  const file = "/proc/self/fd/0";
+  if (!orUndefined(() => readlinkSync(file))?.startsWith("pipe:")) return undefined;
+  const fd = orUndefined(() => openSync(file, constants.O_RDONLY | constants.O_NONBLOCK));
+  if (fd === undefined) return undefined;
+  // As Node.js opens its own: nothing is read until somebody asks.
+  const options = { fd, readable: true, writable: false, manualStart: true };
+  return new (process.getBuiltinModule("node:net").Socket)(options);
 }
 
 class SharedPipe extends Writable {
