@@ -9,6 +9,7 @@
  */
 
 import { AssertionError } from "node:assert";
+import { LockdError } from "../../api/errors.ts";
 import { type Hold, LeaseKeeper } from "../../sdk/lease-keeper.ts";
 import { reasonOf } from "../usage-error.ts";
 import type { Clearing } from "./child-process.ts";
@@ -251,7 +252,11 @@ class Supervisor {
       isEndless: true,
       renew: (limitMs) => held.renew(AbortSignal.timeout(limitMs)),
       isLost: (error) => held.isLost(error),
-      lost: () => this.#step({ kind: "stop", reason: "lease_lost" }),
+      lost: (error) => {
+        // Nobody would guess this cause.
+        if (error instanceof LockdError && error.code === "store_replaced") this.#failed(error);
+        this.#step({ kind: "stop", reason: "lease_lost" });
+      },
       renewed: (renewed) => this.#renewed(renewed),
       failed: (error) => this.#failed(error),
     });
