@@ -57,7 +57,9 @@ export function startPlan(
   const odd = Object.keys(env).filter((name) => !identifier.test(name));
   const isBash = odd.length > 0 && hasBash();
   const carried = isBash ? [] : odd.map((name) => `${name}=${env[name]}`);
-  const words = carried.length > 0 ? ["/usr/bin/env", "--", ...carried, ...command] : command;
+  // `env` would take a program with "=" in its name for one more variable.
+  const last = file.includes("=") ? ["nice", "-n", "0", ...command] : command;
+  const words = carried.length > 0 ? ["/usr/bin/env", "--", ...carried, ...last] : command;
   steps.push(isText ? 'exec "$@"' : `eval "exec $(printf '%b ' "$@")"`);
   const script = ["-c", steps.join("\n"), "lockd", ...(isText ? words : words.map(escaped))];
   const bytes = [...withBytes.values()].map(escaped).join(" ");

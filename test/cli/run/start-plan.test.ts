@@ -30,7 +30,8 @@ test("every byte of an argument arrives, and so do the arguments around it", () 
 });
 
 test.each([true, false])("variables of any name survive the shell (bash: %s)", (hasBash) => {
-  const plan = startPlan(["env"], { ...env, "db.url": "a b" }, nohup, () => hasBash);
+  writeFileSync(path.join(directory, "a=b"), "#!/bin/bash\nenv", { mode: 0o755 });
+  const plan = startPlan(["a=b"], { ...env, "db.url": "a b" }, nohup, () => hasBash);
   expect(output(plan).split("\n")).toContain("db.url=a b");
   expect(plan.args.join().includes("a b")).toBe(!hasBash);
 });
