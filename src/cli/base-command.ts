@@ -1,7 +1,7 @@
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
-import { type ConnectInput, type Connection, connect, type Mode } from "./connection/connect.ts";
+import { type ConnectInput, type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import { globalFlags } from "./flags.ts";
 import {
@@ -52,9 +52,6 @@ function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed
   return Object.fromEntries(entries) as Record<string, boolean>;
 }
 
-/** Commands that rely on their leases being exclusive. */
-const excluding: ReadonlySet<string> = new Set(["acquire", "dequeue", "run", "subscribe", "work"]);
-
 /** Commands that make many calls or follow a stream. */
 const staying: ReadonlySet<string> = new Set([
   "bench",
@@ -70,15 +67,6 @@ const staying: ReadonlySet<string> = new Set([
 function insistsOf(id: string): ConnectInput["insists"] {
   if (id === "work" || id === "subscribe") return undefined;
   return staying.has(id) || /^(check:|tc:|doctor$)/.test(id) ? "if-asked" : "always";
-}
-
-/** Warns when the store is on a network file system, where leases may not be exclusive. */
-async function noteUnreliable(mode: Mode): Promise<void> {
-  if (mode.kind !== "inline") return;
-  const { whyUnreliable } = await import("./store/verified-store.ts");
-  const reason = await whyUnreliable(mode.storeUrl).catch(() => undefined);
-  if (reason === undefined) return;
-  note(`warning: ${reason}; lockd serve turns it into a shared log, which is safe there`);
 }
 
 export interface CommandContext {
@@ -189,7 +177,6 @@ export abstract class BaseCommand {
     const connection = await connect({ ...input, takesTcBundle });
     await this.#connection?.lockd.close();
     this.#connection = connection;
-    if (excluding.has(this.context.id)) await noteUnreliable(this.#connection.mode);
     return this.#connection;
   }
 

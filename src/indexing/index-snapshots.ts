@@ -15,6 +15,7 @@ import { StoreFailure } from "../engine/ports/store.ts";
 import type { StorageKeys } from "../security/storage-keys.ts";
 import { fileSystemOf } from "../storage/disk/file-systems.ts";
 import { openBody } from "../storage/disk/kept-bodies.ts";
+import { storeFailureOf } from "../storage/disk/sqlite-failure.ts";
 import { removeAbandoned, writeWhole } from "../storage/disk/whole-file.ts";
 import { BodyCipher } from "../storage/encryption/body-cipher.ts";
 import { makeStorePart } from "../storage/make-directory.ts";
@@ -124,7 +125,11 @@ export class IndexSnapshots {
   async write(number: number, index: MemoryIndex): Promise<void> {
     const { directory, keys, bytesMax } = this.#parts;
     const temporaries = this.#temporaries;
-    makeStorePart(temporaries);
+    try {
+      makeStorePart(temporaries);
+    } catch (error) {
+      throw storeFailureOf(error, temporaries);
+    }
     await this.tidy();
     const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
     if ((await fileSystemOf(directory)).freeBytes < needed) {

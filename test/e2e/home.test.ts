@@ -49,6 +49,14 @@ test("root with a user's HOME leaves nothing of its own, and others are told who
   expect(names.filter((name) => statSync(path.join(home, name)).uid !== nobody)).toEqual([]);
 });
 
+test("only a default store in a missing home gets a note", async () => {
+  const HOME = path.join(place.directory, "missing");
+  const env = { HOME, LOCKD_CONFIG_DIR: "" };
+  const asked = await place.run(["status", "k", "--store", `disk://${HOME}-not`], { env });
+  const made = await place.run(["status", "k"], { env });
+  expect([asked.stderr, made.stderr]).toEqual(["", expect.stringContaining("is a new store")]);
+});
+
 test("the socket of a server is open to the group of its store", async () => {
   const store = path.join(place.directory, "shared");
   mkdirSync(store);

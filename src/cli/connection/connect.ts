@@ -1,4 +1,5 @@
 /** Chooses how a command reaches a key: inline, a server, or an island. */
+
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Credentials } from "../../api/credentials.ts";
@@ -25,6 +26,7 @@ import { type ActiveContext, activeContext, readContexts } from "./contexts.ts";
 import { handedOff, type Variables } from "./hand-off.ts";
 import { retriesOf, retryOptions } from "./retries.ts";
 import { routeTo } from "./server-route.ts";
+import { doubtAboutHome, noteOnce } from "./store-notes.ts";
 
 /** The global flags as parsed, environment included. */
 export type ConnectFlags = Given<typeof globalFlags>;
@@ -180,6 +182,9 @@ async function openInline(
     noteClientBundle(input, config, ignored);
   }
   noteServersMemory(input, config, mode.storeUrl);
+  const named = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
+  const doubt = named === undefined ? doubtAboutHome(input.env) : undefined;
+  if (doubt !== undefined) noteOnce(doubt);
   const { LocalLockd } = await import("../../local/local-lockd.ts");
   const { inheritedTraceContext } = await import("../../host/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
@@ -187,6 +192,7 @@ async function openInline(
   let inline = true;
   const lockd = new LocalLockd({
     ...shared?.options,
+    onNotice: noteOnce,
     store: mode.storeUrl,
     encryption,
     owner: {

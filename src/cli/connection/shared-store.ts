@@ -5,10 +5,9 @@ import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
 import type { Variables } from "./hand-off.ts";
 import { routeTo } from "./server-route.ts";
-import { noteOnce } from "./store-notes.ts";
 
 interface SharedStore {
-  readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess" | "onNotice">;
+  readonly options: Pick<LocalLockdOptions, "log" | "takesTurn" | "ownerAccess">;
   readonly variables: Variables;
 }
 
@@ -33,7 +32,6 @@ export function sharedStore(
       const { credentials, bundleAdvice } = await routeTo(asClient, config, server);
       return { credentials, bundleAdvice };
     },
-    onNotice: noteOnce,
   };
   return { options, variables: client === undefined ? {} : { LOCKD_CLIENT_BUNDLE: client } };
 }

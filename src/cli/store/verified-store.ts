@@ -2,7 +2,6 @@
 
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
-import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
 import { plainLines } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
@@ -102,21 +101,4 @@ function headLines(report: StoreReport): string[] {
     Hint: hint,
   };
   return Object.entries(facts).flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
-}
-
-/**
- * Why the store's leases cannot exclude other machines; undefined when they can. `look` replaces
- * the file system check in tests, and is called with an existing directory.
- */
-export async function whyUnreliable(
-  storeUrl: string,
-  look?: (directory: string) => Promise<FileSystem>,
-): Promise<string | undefined> {
-  const { placeOf } = await import("../../storage/store-place.ts");
-  const parsed = await placeOf(storeUrl);
-  if (parsed.kind !== "sqlite") return undefined;
-  const { fileSystemOf, whyNoDatabase } = await import("../../storage/disk/file-systems.ts");
-  const { existingAbove } = await import("../../storage/disk/store-directory.ts");
-  const system = await (look ?? fileSystemOf)(existingAbove(parsed.directory));
-  return whyNoDatabase(parsed.directory, system);
 }

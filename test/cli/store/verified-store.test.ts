@@ -1,6 +1,6 @@
-/** The transaction check of `verify store`, and the warning about network file systems. */
+/** The transaction check of `verify store`. */
 import { expect, test } from "vitest";
-import { checkTransactions, whyUnreliable } from "../../../src/cli/store/verified-store.ts";
+import { checkTransactions } from "../../../src/cli/store/verified-store.ts";
 
 /** A transaction list of `pages` pages, each with `damagedEach` damaged records. */
 function listOf(pages: number, damagedEach: number) {
@@ -35,24 +35,4 @@ test("the first damaged transactions are named, the rest counted", async () => {
   expect(few).toMatchObject({ ok: false, error: "page 0, record 0; page 1, record 0" });
   const many = await checkTransactions(listOf(101, 1));
   expect(many.error).toMatch(/^there are more than 100000; .*; page 18, record 0; and 81 more$/);
-});
-
-test("leases of a store on a network file system do not keep other machines out", async () => {
-  const looked: string[] = [];
-  const on = (fault: string | undefined) => async (directory: string) => {
-    looked.push(directory);
-    return {
-      name: "NFS",
-      trait: "network",
-      fault,
-      freeBytes: 1,
-      freeFiles: 1,
-    } as const;
-  };
-  const url = `disk://${import.meta.dirname}/not/there/yet`;
-  const reason = await whyUnreliable(url, on("locks may be lost"));
-  expect(reason).toMatch(/\/not\/there\/yet is on NFS: locks may be lost$/);
-  expect(looked).toEqual([import.meta.dirname]);
-  expect(await whyUnreliable(url, on(undefined))).toBeUndefined();
-  expect(await whyUnreliable("mem://", on("locks may be lost"))).toBeUndefined();
 });
