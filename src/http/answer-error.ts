@@ -49,9 +49,10 @@ export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails):
     // A page that a proxy has compressed is no text.
     const isText = headerText(headers, "content-encoding") === undefined;
     const body = isText ? utf8Text(bytes.subarray(0, errorBodyBytesMax)) : "";
+    const doubt = details.outcomeUnknown ? "; the request may have been carried out" : "";
     const [code, detail] = isPassiveAnswer(answer)
       ? ["node_passive", "the answer has no body"]
-      : [`http_${status}`, describeForeign(answer, body)];
+      : [`http_${status}`, describeForeign(answer, body) + doubt];
     return apiErrorOf(code, detail, { ...common, body });
   }
   return apiErrorOf(text(envelope.error) ?? "", text(envelope.detail) ?? "", {

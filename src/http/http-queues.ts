@@ -52,20 +52,23 @@ export class HttpQueues extends CarriedQueues implements Queues {
     const { repeatKey = mayFailOver ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(given, this.#dedupes === false ? undefined : repeatKey);
     const { enqueue } = queueCalls;
+    // A repetition that finds its own first attempt is no duplicate to the caller.
+    const own = (result: EnqueueResult): EnqueueResult =>
+      result.duplicate && request !== given ? { ...result, duplicate: false } : result;
     const read = (answer: HttpAnswer): EnqueueResult => {
       // Servers that support dedupe keys always send `duplicate`; old ones never do.
       if (request.dedupeKey !== undefined) {
         this.#dedupes = "duplicate" in jsonObject(smallBody(answer));
       }
-      return staged(request, readAnswer(enqueue.answer, answer));
+      return own(staged(request, readAnswer(enqueue.answer, answer)));
     };
     const framed = (result: EnqueueResult): EnqueueResult => {
       this.#dedupes = true;
-      return result;
+      return own(result);
     };
     const envelope = () => enqueueForm(request);
+    const body = new OutgoingBody(payload);
     const send = (repeatable: boolean): Promise<EnqueueResult> => {
-      const body = new OutgoingBody(payload);
       const details = {
         body,
         envelope,
@@ -77,13 +80,15 @@ export class HttpQueues extends CarriedQueues implements Queues {
       };
       return this.#carrier.send(enqueue, request, details);
     };
-    const mayRepeat = enqueue.repeatable?.(request) === true && isReplayable(payload);
-    if (mayRepeat && this.#dedupes === true) return await send(true);
+    const mayRepeat = enqueue.repeatable?.(request) === true;
+    if (mayRepeat && body.replayable && this.#dedupes === true) return await send(true);
     try {
       return await send(false);
     } catch (error) {
       const lost = progress.outcomeUnknown || (error instanceof LockdError && error.outcomeUnknown);
-      if (!lost || !mayRepeat || !(await this.#findDedupes())) throw error;
+      // A short stream has been kept.
+      const isAtHand = body.replayable || body.whole !== undefined;
+      if (!lost || !mayRepeat || !isAtHand || !(await this.#findDedupes())) throw error;
     }
     return await send(true);
   }
@@ -170,17 +175,18 @@ export class HttpQueues extends CarriedQueues implements Queues {
     return deliveries;
   }
 
-  /** Ends when the server ends it. After a cut connection, the current state comes once more. */
+  /** Ends when the server ends it. */
   readonly watch: Queues["watch"] = async (request, call) => {
     const { longPolls, closing } = this.#carrier;
+    const seen = { state: "" };
     const open = (progress: CallProgress, waits: boolean) =>
       this.#carrier.send(queueCalls.watch, request, {
         ...streamedAnswer,
         headers: ["accept", "text/event-stream"],
         progress,
         waits,
-        read: (answer) => watchEvents(eventsIn(answer)),
-        framed: watchEvents,
+        read: (answer) => watchEvents(eventsIn(answer), seen),
+        framed: (frames: FrameStream) => watchEvents(frames, seen),
       });
     const first = this.#carrier.begin(call, closing);
     return longPolls.unbroken(await open(first, false), first, (progress) => {
@@ -242,9 +248,19 @@ type Taking = Omit<DequeueRequest, "withState">;
 
 type Json = Readonly<Record<string, unknown>>;
 
-async function* watchEvents(events: AsyncIterable<Json>): AsyncGenerator<QueueWatchEvent> {
+/** Each connection begins with the current state; `seen` has the last one of those before it. */
+async function* watchEvents(
+  events: AsyncIterable<Json>,
+  seen: { state: string },
+): AsyncGenerator<QueueWatchEvent> {
+  let before: string | undefined = seen.state;
   try {
-    for await (const event of events) yield readMembers(queueCalls.watch.answer, event);
+    for await (const json of events) {
+      const event = readMembers(queueCalls.watch.answer, json);
+      seen.state = `${event.available} ${event.headMessageId}`;
+      if (seen.state !== before) yield event;
+      before = undefined;
+    }
   } catch (error) {
     // After a failure of the server a watch just ends, on the wire as over HTTP.
     if (serversReason(error) === undefined) throw error;

@@ -76,11 +76,12 @@ export class LongPolls {
         const isPartOver = isPart && isEmpty(error) && heldMs >= most * heldMsMin;
         const isLost = progress.lostAnswers > lostAnswers && isUnreached(error);
         const isCut = isLost && this.#isImpatience(error, heldMs) && waitsFor !== "transaction";
-        const isAway = wasCut && !insistence && waitsFor === "messages" && isUnreached(error);
+        const isFailure = wasCut ? isUnreached(error) : isGatewayFailure(error);
+        const isAway = isFailure && !insistence && waitsFor === "messages";
         if (!(isPartOver || isCut || isAway) || left === -1) throw error;
         failures = isPartOver || isCut ? 0 : failures + 1;
         if (failureRetries >= 0 && failures > failureRetries) throw error;
-        wasCut = true;
+        wasCut ||= !isPartOver;
         const pauseMs = failures === 0 ? roundMsMin - heldMs : comebackPauseMs(failures);
         if (clock.monotonicMs() + pauseMs >= (progress.deadlineMs ?? Infinity)) throw error;
         if (pauseMs > 0) await pause(clock, pauseMs, progress.signal);

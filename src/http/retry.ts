@@ -104,7 +104,9 @@ export async function acquireWaiting<T>(
     if (leftMs <= 0) throw failure;
     progress.takeoverEndsMs = undefined;
     const hasSuccessor = (endpoints.length > 1 || owner !== undefined) && isLeaving(failure);
-    const pauseMs = hasSuccessor ? successorPollMs : pauses.next(hintOf(failure));
+    // The lease may be ours already, with only its answer lost.
+    const mayHaveIt = isGatewayFailure(failure) && progress.lostAnswers === 1;
+    const pauseMs = hasSuccessor || mayHaveIt ? successorPollMs : pauses.next(hintOf(failure));
     await pause(clock, Math.min(pauseMs, leftMs), progress.signal);
     if (clock.monotonicMs() >= endMs) throw failure;
   }

@@ -1,5 +1,6 @@
 /** What browsers send for web pages, links and preflights. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { once } from "node:events";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { queueCalls } from "../../src/api/operations/queues.ts";
 import { routes } from "../../src/server/router.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -99,4 +100,57 @@ test.each(changing.map(({ path }) => path))("%s wants a POST", async (path) => {
     const answer = await ask(path, { method, headers: {} });
     expect(answer).not.toMatch(/^HTTP\/1\.1 405 /);
   }
+});
+
+test("HEAD and OPTIONS reach nothing that can change something", async () => {
+  for (const [path, endpoint] of routes) {
+    if (!endpoint.changes("POST")) continue;
+    for (const method of ["HEAD", "OPTIONS"]) {
+      expect(await ask(path, { method, headers: {} }), path).toMatch(/^HTTP\/1\.1 405 /);
+    }
+  }
+});
+
+test.each<readonly [Readonly<Record<string, string>>, number]>([
+  [{}, 403],
+  [{ "Content-Type": "text/plain;charset=UTF-8" }, 403],
+  [{ "Content-Type": "multipart/form-data; boundary=b" }, 403],
+  [{ "Content-Type": "application/json;a=,text/plain" }, 403],
+  [{ "X-Forwarded-Host": "locks.example" }, 403],
+  [{ "X-Forwarded-Host": "page.example" }, 400],
+  [{ "Content-Type": "application/json" }, 400],
+  [{ "X-Fencing-Token": "1" }, 400],
+])("behind nginx without TLS, a page's POST with %o gets %i", async (more, status) => {
+  const headers = { Origin: "http://page.example", ...more };
+  expect(await ask("/v1/acquire", { version: "1.0", headers })).toContain(` ${status} `);
+});
+
+test("a stored page is served in a sandbox, and no cache may keep an answer", async () => {
+  const { lockd } = server;
+  const lease = await lockd.acquire({ key: "site", owner: "w", ttlSeconds: 600 });
+  const stored = { ...lease, name: "a", contentType: "text/html" };
+  await lockd.attachments.attach(stored, Buffer.from("<script></script>"));
+  await lockd.update({ ...lease, release: "commit" }, Buffer.from("{}"));
+  const get = (path: string) => ask(path, { method: "GET", headers: {} });
+  const attachment = await get("/v1/attachment?key=site&name=a&public=1");
+  expect(attachment).toMatch(/text\/html.*Content-Security-Policy: sandbox\r.*nosniff.*no-store/s);
+  for (const path of ["/v1/get?key=site&public=1", "/v1/get?key=none&public=1", "/nothing"]) {
+    expect(await get(path)).toContain("\r\nCache-Control: no-store\r\n");
+  }
+});
+
+test("an answer of HTTP/1.0 that breaks off resets its connection", async () => {
+  const fails = Promise.withResolvers<never>();
+  vi.spyOn(server.lockd.backups, "save").mockResolvedValueOnce({
+    async *[Symbol.asyncIterator]() {
+      yield Buffer.from("begun");
+      await fails.promise;
+    },
+    close: async () => {},
+  });
+  const raw = new RawConnection(server.url);
+  raw.say("GET /v1/x/backup HTTP/1.0\r\n\r\n");
+  await raw.until(/begun/);
+  fails.reject(new Error("the disk is gone"));
+  await expect(once(raw.socket, "end")).rejects.toMatchObject({ code: "ECONNRESET" });
 });

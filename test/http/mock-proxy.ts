@@ -1,0 +1,71 @@
+import { once } from "node:events";
+import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { onTestFinished } from "vitest";
+
+function page(response: ServerResponse, status: number, title: string): void {
+  response.writeHead(status, { "content-type": "text/html", server: "nginx" });
+  response.end(`<html>\r\n<head><title>${status} ${title}</title></head>\r\n</html>\r\n`);
+}
+
+/** Like nginx with a plain `proxy_pass` below /lockd, but the test says when it gives up. */
+export class MockProxy {
+  url = "";
+  /** Path and body of the requests so far. */
+  readonly requests: { readonly path: string; readonly body: string }[] = [];
+  /** The next request for this path is carried out, and then answered with 502. */
+  loses: { readonly path: string; readonly after?: Promise<void> } | undefined;
+  /** Passes on only this many lines of an answer, as if that were all. */
+  linesMax: number | undefined;
+  /** So many of the next requests have their connection closed at once. */
+  downFor = 0;
+  readonly #open = new Set<ServerResponse>();
+
+  static async before(target: string): Promise<MockProxy> {
+    const proxy = new MockProxy();
+    const server = createServer((asked, response) => void proxy.#pass(target, asked, response));
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => server.close().closeAllConnections());
+    proxy.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/lockd`;
+    return proxy;
+  }
+
+  /** Answers the open requests with 504, or cuts them if their answer has begun. */
+  timeOut(): void {
+    for (const response of this.#open) {
+      if (response.headersSent) response.destroy();
+      else page(response, 504, "Gateway Time-out");
+    }
+  }
+
+  cut(): void {
+    for (const response of this.#open) response.destroy();
+  }
+
+  async #pass(target: string, asked: IncomingMessage, response: ServerResponse): Promise<void> {
+    const url = asked.url?.replace(/^\/lockd/, "") ?? "";
+    const body = await buffer(asked);
+    const [path = ""] = url.split("?");
+    this.requests.push({ path, body: String(body) });
+    if (this.downFor-- > 0) return void response.destroy();
+    const lost = this.loses?.path === path ? this.loses : undefined;
+    if (lost !== undefined) this.loses = undefined;
+    const { "transfer-encoding": _chunked, host: _host, ...headers } = asked.headers;
+    const options = { method: asked.method, headers, agent: false };
+    const sent = request(target + url, options, async (answer) => {
+      const { "transfer-encoding": _chunks, connection: _closes, ...passed } = answer.headers;
+      if (lost !== undefined) {
+        await Promise.all([buffer(answer), lost.after]);
+        return page(response, 502, "Bad Gateway");
+      }
+      response.writeHead(answer.statusCode ?? 0, passed).flushHeaders();
+      if (this.linesMax === undefined) return void answer.on("error", () => {}).pipe(response);
+      const lines = String(await buffer(answer)).split(/(?<=\n)/);
+      response.end(lines.slice(0, this.linesMax).join(""));
+    });
+    this.#open.add(response);
+    response.on("close", () => this.#open.delete(response) && sent.destroy());
+    sent.on("error", () => {}).end(body);
+  }
+}
