@@ -28,7 +28,7 @@ async function behindProxy(failureRetries = 5) {
   const proxy = await MockProxy.before(server.url);
   const clock = new HastyClock();
   const engine = server.lockd;
-  const lockd = carrier(proxy.url, { clock, failureRetries });
+  const lockd = carrier(proxy.url, { clock, failureRetries, keepAliveTimeoutMs: 60_000 });
   return {
     proxy,
     engine,
