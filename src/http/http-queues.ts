@@ -48,8 +48,10 @@ export class HttpQueues extends CarriedQueues implements Queues {
     call: CarrierCall = {},
   ): Promise<EnqueueResult> {
     const progress = this.#carrier.begin(call);
-    const mayFailOver = this.#carrier.options.endpoints.length > 1 && isReplayable(payload);
-    const { repeatKey = mayFailOver ? mintRepeatKey() : undefined } = call;
+    const { endpoints, insistence, isStoresOwn, failureRetries } = this.#carrier.options;
+    const mayFailOver = endpoints.length > 1 && isReplayable(payload);
+    const insists = insistence !== undefined && !isStoresOwn && failureRetries !== 0;
+    const { repeatKey = mayFailOver || insists ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(given, this.#dedupes === false ? undefined : repeatKey);
     const { enqueue } = queueCalls;
     // A repetition that finds its own first attempt is no duplicate to the caller.

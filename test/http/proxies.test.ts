@@ -16,7 +16,7 @@ const ask = { ...queue, owner: "w", visibilityTimeoutSeconds: 600 };
 /** Skips the client's pauses; time passes only when a test says so. */
 class HastyClock extends ManualClock {
   override schedule(delayMs: number, run: () => void) {
-    if (delayMs > 5_000) return super.schedule(delayMs, run);
+    if (delayMs >= 5_000) return super.schedule(delayMs, run);
     const soon = setImmediate(run);
     return { cancel: () => clearImmediate(soon) };
   }
@@ -28,7 +28,7 @@ async function behindProxy(failureRetries = 5) {
   const proxy = await MockProxy.before(server.url);
   const clock = new HastyClock();
   const engine = server.lockd;
-  const lockd = carrier(proxy.url, { clock, failureRetries, keepAliveTimeoutMs: 60_000 });
+  const lockd = carrier(proxy.url, { clock, failureRetries, closeTimeoutMs: 5_000 });
   return {
     proxy,
     engine,

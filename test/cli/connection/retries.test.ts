@@ -1,13 +1,17 @@
 /** `--retries`, by the requests that a failing server gets. */
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, beforeAll, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { MockProxy } from "../../http/mock-proxy.ts";
 import { commandClass } from "../../support/command-class.ts";
+import { startRealServer } from "../../support/real-server.ts";
 import { cut, failed, ScriptedServer, type Step } from "../../support/scripted-server.ts";
 
 vi.mock("../../../src/cli/output/output.ts", async (original) => ({
   ...(await original<object>()),
   note: () => {},
+  writeOut: async () => {},
+  writeResult: async () => {},
 }));
 
 // The commands run in this process, whose signals are not theirs.
@@ -29,16 +33,20 @@ afterAll(() => {
   process.exitCode = undefined;
 });
 
+async function execute(name: string, words: string[]): Promise<void> {
+  const Command = (await commandClass(name)) as unknown as new (
+    words: string[],
+    context: object,
+  ) => { execute(): Promise<void> };
+  await new Command(words, { id: name }).execute();
+}
+
 /** How often the most frequent request came. */
 async function requestsOf(line: string, step: Step): Promise<number> {
   const server = await ScriptedServer.start(() => step);
   try {
     const [name = "", ...words] = line.split(" ");
-    const Command = (await commandClass(name)) as unknown as new (
-      words: string[],
-      context: object,
-    ) => { execute(): Promise<void> };
-    await new Command([...words, "--json", "-s", server.url], { id: name }).execute();
+    await execute(name, [...words, "--json", "-s", server.url]);
     const paths = server.requests.map((request) => request.path);
     return Math.max(...paths.map((one) => paths.filter((other) => other === one).length));
   } finally {
@@ -84,7 +92,7 @@ test.concurrent.for(repeatable)("%s is repeated as often as it says", async (lin
   expect(counts).toEqual([2, 2, 1, 1]);
 });
 
-test.concurrent.for(["enqueue jobs -d x", `mutate ${lease} /n++`])(
+test.concurrent.for([`mutate ${lease} /n++`])(
   "%s is repeated only when it is known not to have happened",
   async (line, { expect }) => {
     const steps = [cut, failed(502, "bad_gateway"), draining, failed(429, "throttled")];
@@ -92,3 +100,27 @@ test.concurrent.for(["enqueue jobs -d x", `mutate ${lease} /n++`])(
     expect(counts).toEqual([1, 1, 2, 2]);
   },
 );
+
+test("enqueue, extend, nack and ack end well when a proxy loses their first answer", async () => {
+  const server = await startRealServer({});
+  onTestFinished(() => server.stop());
+  const proxy = await MockProxy.before(server.url);
+  const { queues } = server.lockd;
+  const losing = async (name: string, ...words: string[]) => {
+    proxy.loses = { path: `/v1/queue/${name}` };
+    process.exitCode = 0;
+    await execute(name, ["jobs", ...words, "-s", proxy.url]);
+    expect([name, process.exitCode, proxy.loses]).toEqual([name, 0, undefined]);
+  };
+  await losing("enqueue", "-d", "x");
+  for (const name of ["nack", "ack", "extend"]) {
+    if (name === "extend") {
+      expect((await queues.list({})).queues).toEqual([]);
+      await queues.enqueue({ queue: "jobs" }, Buffer.from("y"));
+    }
+    const [taken] = await queues.dequeue({ queue: "jobs", owner: "w", waitSeconds: -1 });
+    const { messageId = "", leaseId = "", fencingToken, metaEtag = "" } = taken ?? {};
+    const ids = ["--message", messageId, "--lease", leaseId, "--fencing-token", `${fencingToken}`];
+    await losing(name, ...ids, "--meta-etag", metaEtag);
+  }
+});
