@@ -55,7 +55,9 @@ export async function acquireLease(
       joined: txnId !== undefined,
       correlationId: result.correlationId || undefined,
     };
-    return { lease: new HeldLease(client, facts), state };
+    const lease = new HeldLease(client, facts);
+    lease.heldFor(sentAt, hold.ttlMs);
+    return { lease, state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }

@@ -5,7 +5,7 @@ import type { LeaseAddress, Lockd } from "../api/lockd.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
+import { clockRateShare, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 import { SerialQueue } from "./serial-queue.ts";
 import type { Call } from "./types.ts";
 
@@ -102,7 +102,17 @@ export class HeldLease {
 
   /** Records a grant or renewal whose request was sent at `sentAt`. */
   heldFor(sentAt: number, ttlMs: number): Hold {
-    this.hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
+    const { clock } = this.options;
+    const hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
+    const nowMs = clock.monotonicMs();
+    // A server that names the exact end does not round it down. The second that is set aside for
+    // that is a welcome margin on a fast line, but a slow one needs it for its round trips.
+    const exactUntil = Math.min(
+      hold.sureUntil + 2 * (nowMs - sentAt),
+      sentAt + hold.ttlMs * (1 - clockRateShare),
+      nowMs + (this.expiresAtMs ?? 0) - clock.wallMs(),
+    );
+    this.hold = { ...hold, sureUntil: Math.max(hold.sureUntil, exactUntil) };
     return this.hold;
   }
 

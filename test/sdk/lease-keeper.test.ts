@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { apiErrorOf, LeaseLostError, LockdTransportError } from "../../src/api/errors.ts";
 import { heldSince, type KeeperOptions, LeaseKeeper } from "../../src/sdk/lease-keeper.ts";
 import { ManualClock } from "../support/manual-clock.ts";
-import { leaseExpired } from "./session-fixture.ts";
+import { advancing, leaseExpired, sessionFixture } from "./session-fixture.ts";
 
 const away = new LockdTransportError("transport", "connection refused");
 
@@ -233,4 +233,20 @@ describe("a process that was paused", () => {
     await clock.advance(100);
     expect(losses).toEqual([]);
   });
+});
+
+test("a session of 3 s outlasts a slow start: handshakes, then a second connection", async () => {
+  const { client, lockd, clock } = sessionFixture();
+  for (const verb of ["acquire", "keepAlive"] as const) {
+    lockd.next(verb, async (_probed, through) => {
+      await new Promise<void>((resolve) => clock.schedule(800, resolve));
+      const answer = await through();
+      await new Promise<void>((resolve) => clock.schedule(200, resolve));
+      return answer;
+    });
+  }
+  const acquiring = client.acquire({ key: "k", owner: "w", ttlMs: 3_000, autoKeepAlive: true });
+  const session = await advancing(clock, acquiring, 100);
+  await clock.advance(10_000);
+  expect(session.signal.aborted).toBe(false);
 });
