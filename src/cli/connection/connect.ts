@@ -71,6 +71,8 @@ export interface Connection {
   readonly worksInline: () => boolean;
   /** True if another server, or this process, may go on when a server is lost. */
   readonly mayFailOver?: boolean;
+  /** As configured for a server, for callers that repeat a call themselves. */
+  readonly failureRetries?: number | undefined;
 }
 
 /** Handed on after `--inline`: `LOCKD_CLIENT_STORE` then wins over a configured server. */
@@ -101,7 +103,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   }
   // Validated in inline mode too, so that bad values fail early.
   const limits = timeLimits(input.flags, config);
-  retriesOf(input, config);
+  const failureRetries = retriesOf(input, config);
   if (mode.kind === "inline") return await openInline(input, config, mode);
   if (input.typed.has("store")) {
     note(`warning: --store is ignored, because ${mode.source} names a server; add --inline`);
@@ -111,7 +113,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const { endpoints, credentials } = route;
   const used = { ...mode, endpoints, variables: handedOff(variables, input.env) };
   const mayFailOver = endpoints.includes(",");
-  return { lockd, mode: used, credentials, mayFailOver, worksInline: () => false };
+  return { lockd, mode: used, credentials, mayFailOver, failureRetries, worksInline: () => false };
 }
 
 /** `serve --bootstrap` writes `store: mem://`, which is meant for the server alone. */

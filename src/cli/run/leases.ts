@@ -6,6 +6,7 @@
 import { failure, LockdError } from "../../api/errors.ts";
 import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
+import { failureRetriesDefault } from "../../host/common-options.ts";
 import { LeaseClock } from "../../host/lease-clock.ts";
 import { abortLater } from "../../host/pause.ts";
 import { blockSecondsLeft } from "../../sdk/call-options.ts";
@@ -330,7 +331,7 @@ interface TakingParts extends LeaseParts {
   readonly signal: AbortSignal;
   /** When the wait began. */
   readonly startedAt: number;
-  readonly failureRetries: number;
+  readonly failureRetries?: number | undefined;
   readonly sayWaiting: (text: string) => void;
 }
 
@@ -389,7 +390,7 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
 }
 
 async function takeOne(
-  { lockd, clock, signal, failureRetries }: TakingParts,
+  { lockd, clock, signal, failureRetries = failureRetriesDefault }: TakingParts,
   { slots, ...request }: Omit<RunAcquire, "isMain">,
 ): Promise<GrantedLease> {
   const sentAt = clock.nowMs();

@@ -5,7 +5,7 @@ import { Flags, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseTimeLimit, parseTtlSeconds, parseWhole } from "../values.ts";
+import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../values.ts";
 import { type WaitFlags, waitFlags, waitSecondsOf } from "../wait-flags.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
 import type { TxnIsland } from "./txn-islands.ts";
@@ -49,7 +49,6 @@ interface RunFlags extends WaitFlags {
   readonly "conflict-exit-code"?: string | undefined;
   readonly "at-most-once-per"?: string | undefined;
   readonly limit?: string | undefined;
-  readonly retries?: string | undefined;
 }
 
 /** @throws UsageError */
@@ -73,7 +72,6 @@ export function runPlan(flags: RunFlags) {
     limit: limit && { ...limit, graceMs: graceMs ?? termGraceMsMax },
     period: positiveTime(flags["at-most-once-per"], "--at-most-once-per", parseDuration),
     busyExitCode: busy === undefined ? undefined : wholeWithin(busy, "-E", 0, 255),
-    failureRetries: Math.max(0, parseWhole(flags.retries || "5", "--retries", -1)),
   };
 }
 

@@ -56,13 +56,12 @@ export interface RunParts {
   readonly period: Period | undefined;
   /** The exit code of a run that is skipped, if not 0. */
   readonly busyExitCode: number | undefined;
-  readonly failureRetries: number;
   readonly say: (text: string) => void;
   /** For notes before the command starts, which must not precede a failure in JSON. */
   readonly sayWaiting: (text: string) => void;
 }
 
-interface Run extends RunParts, Pick<Connection, "mode" | "mayFailOver"> {
+interface Run extends RunParts, Pick<Connection, "mode" | "mayFailOver" | "failureRetries"> {
   readonly lockd: Lockd;
   /** In the order in which they are taken. */
   readonly acquires: readonly RunAcquire[];
