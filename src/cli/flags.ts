@@ -134,7 +134,7 @@ export const keyFlags = {
   namespace: Flags.string({
     char: "n",
     env: "LOCKD_CLIENT_NAMESPACE",
-    description: "namespace of the key; default: the store's or server's default",
+    description: "namespace; default: that of the store or server",
   }),
 } as const;
 

@@ -2,7 +2,7 @@ import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { firstGiven } from "../cli/lease/lease-input.ts";
-import { jsonText, note, writeOut } from "../cli/output/output.ts";
+import { jsonText, note, noteIfForm, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { queuePlaceLines } from "../cli/queue/queue-place.ts";
@@ -31,7 +31,7 @@ export default class Dequeue extends BaseCommand {
     "txn-id": Flags.string({ description: "transaction to take it in, an xid" }),
     "payload-out": Flags.string({
       char: "o",
-      description: "file for the payload, - for stdout; default a new one in the temp directory",
+      description: "file for the payload, - for stdout; default a new one",
     }),
     output: Flags.string({ options: ["text", "json"], default: "text" }),
   };
@@ -69,6 +69,7 @@ export default class Dequeue extends BaseCommand {
     const lines = deliveryLines(delivery, named) + place + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
+    else noteIfForm(file, "--json");
     if (payloadPath === "-") note(text);
     else await writeOut(text);
   }

@@ -2,7 +2,7 @@ import { failure } from "../api/errors.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
 import { readerOf } from "../cli/lease/read-as.ts";
-import { note } from "../cli/output/output.ts";
+import { note, noteIfForm } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 
 export default class Get extends BaseCommand {
@@ -37,6 +37,7 @@ export default class Get extends BaseCommand {
     });
     const type = flags.type as StateType;
     const written = await printState(state, { file: flags.output, type });
+    noteIfForm(flags.output, "--type");
     if (flags.quiet) return;
     const version = state.exists ? String(state.version) : "";
     note(JSON.stringify({ bytes: written, etag: state.exists ? state.etag : undefined, version }));

@@ -6,8 +6,14 @@ const place = new Place();
 afterAll(() => place.remove());
 
 test("the next command reaches the same server, and reads with or without a lease", async () => {
-  const server = await place.serve(["--store", `disk://${place.directory}/far`]);
+  const server = await place.serve([
+    "--store",
+    `disk://${place.directory}/far`,
+    "--disk-retention=7d",
+    "--logstore-compaction=false",
+  ]);
   try {
+    expect(server.stderr()).toMatch(/"config.no_effect".*"key":"disk-retention"/);
     const far = `-s ${server.url.replace("http://", "")} --disable-mtls=true`;
     const { stdout, stderr, code } = await place.runScript(`
       lockd enqueue jobs -d "-bash: hello" ${far} >/dev/null
@@ -23,8 +29,8 @@ test("the next command reaches the same server, and reads with or without a leas
       lockd get -q 2>/dev/null || echo "lost $?"`);
     const lines = ["-bash: hello stays", "acknowledged", "null", '"staged"', "lost 6", ""];
     expect({ code, stderr, stdout }).toEqual({ code: 0, stderr: "", stdout: lines.join("\n") });
-    const seen = await place.run(["get", "a", "-q", ...far.split(" ")]);
-    expect(seen.stdout).toBe('"staged"\n');
+    const watch = ["watch", "a", "--from-version=0", "--no-wait", ...far.split(" ")];
+    expect((await place.run(watch)).stdout).toContain("committed");
   } finally {
     server.child.kill("SIGKILL");
     await server.ended;
@@ -36,7 +42,8 @@ test("a lease taken --inline stays there although a server is configured", async
     echo 'client: {server: "unix://${place.directory}/none.sock", retries: -1}' >config.yaml
     export LOCKD_CONFIG=config.yaml
     eval "$(lockd acquire --inline)"
-    lockd release -o text`);
-  expect(stdout).toBe("released: true\n");
+    lockd release -o text --log-level=debug --log-output=log
+    grep -c "client.mode mode=inline" log`);
+  expect(stdout).toBe("released: true\n1\n");
   expect(stderr).toMatch(/^lockd acquire: no key was given, so one was made: [\da-f-]{36}\n$/);
 });

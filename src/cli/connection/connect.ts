@@ -105,7 +105,7 @@ export async function connect(input: ConnectInput): Promise<Connection> {
   const limits = timeLimits(input.flags, config);
   const failureRetries = retriesOf(input, config);
   if (mode.kind === "inline") return await openInline(input, config, mode);
-  if (input.typed.has("store")) {
+  if (input.typed.has("store") && mode.source !== "--island") {
     note(`warning: --store is ignored, because ${mode.source} names a server; add --inline`);
   }
   const { variables, ...route } = await routeTo(input, config, mode);

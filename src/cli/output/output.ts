@@ -79,6 +79,12 @@ export function note(text: string): void {
   process.stderr.write(text.endsWith("\n") ? text : `${text}\n`);
 }
 
+/** Most commands take a form with `-o`; where it names a file, `-o json` is likely a habit. */
+export function noteIfForm(file: string, flag: string): void {
+  if (!["json", "yaml", "text"].includes(file)) return;
+  note(`note: -o wrote a file named ${file}; the form is chosen with ${flag}`);
+}
+
 /** A `note` in the name of a command, or silence. */
 export function noteUnless(isQuiet: boolean | undefined, command: string): (text: string) => void {
   return (text) => (isQuiet === true ? undefined : note(`${command}: ${text}`));

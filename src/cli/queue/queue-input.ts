@@ -17,8 +17,8 @@ export const queueFlags = {
   namespace: Flags.string({
     char: "n",
     description:
-      "namespace of the queue [env: LOCKD_QUEUE_NAMESPACE, LOCKD_CLIENT_NAMESPACE]; " +
-      "default: the store's or server's default",
+      "namespace; default: that of the store or server " +
+      "[env: LOCKD_QUEUE_NAMESPACE, LOCKD_CLIENT_NAMESPACE]",
   }),
 } as const;
 
@@ -53,7 +53,7 @@ export const takeFlags = {
   ...queueFlags,
   owner: Flags.string({ description: "who takes it; default <hostname>-<pid>" }),
   visibility: Flags.string({
-    description: "how long a message is leased; default what its producer set, else 30s",
+    description: "lease time; default the producer's, else 30s",
   }),
   stateful: Flags.boolean({ description: "take each message with the lease of its state" }),
 } as const;
