@@ -3,6 +3,7 @@
  */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
+import type { StatusResult } from "../src/api/lockd.ts";
 import type { OverviewLease } from "../src/api/observation.ts";
 import { cellWidth } from "../src/cli/output/cells.ts";
 import type { Look } from "../src/tui/source/dashboard-source.ts";
@@ -40,8 +41,25 @@ const leases = [
     version: 6,
     staged: true,
   }),
-  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000, waiters: 3 }),
+  lease("deploy/production", "ci-runner-9", { fencingToken: 88, remainingMs: 53_000, waiters: 2 }),
 ];
+
+function awaited(key: string, waits: Readonly<Record<string, number>>): StatusResult[] {
+  const waiting = Object.entries(waits).map(([owner, seconds]) => {
+    return { owner, sinceUnixMs: nowMs - seconds * 1000 };
+  });
+  const state = { held: true, stateEtag: undefined, updatedAtUnix: undefined, metadata: {} };
+  return leases.filter((one) => one.key === key).map((one) => ({ ...one, ...state, waiting }));
+}
+
+function letter(seconds: number, lastError: string) {
+  return {
+    ...{ namespace: "default", queue: "emails", messageId: String(seconds), lastError },
+    ...{ attempts: 5, failureAttempts: 5, maxAttempts: 5, attributes: {}, correlationId: "" },
+    ...{ enqueuedAtUnix: 0, diedAtUnix: nowMs / 1000 - seconds },
+    ...{ payloadContentType: "", payloadBytes: 0 },
+  };
+}
 
 function queue(name: string, counts: readonly [number, number, number, number], age: number) {
   const [ready, delayed, inFlight, dead] = counts;
@@ -56,10 +74,18 @@ const look: Look = {
   uptimeMs: 273_600_000,
   draining: false,
   nowUnixMs: nowMs,
-  counts: { keysHeld: 3, keysMatching: 3, staged: 1, liveLeases: 11, waiters: 4 },
+  counts: { keysHeld: 3, keysMatching: 3, staged: 1, liveLeases: 11, waiters: 3 },
   complete: true,
   leases,
   cursor: undefined,
+  awaited: [
+    ...awaited("deploy/production", { "ci-runner-4": 81, "anna@laptop": 12 }),
+    ...awaited("backup/nightly", { "cron@db-2": 34 }),
+  ],
+  letters: [
+    letter(1_260, "552 the mailbox of bo is full"),
+    letter(185, "no such template: welcome-2"),
+  ],
   queues: [queue("emails", [1_204, 3, 8, 2], 95), queue("thumbnails", [38, 0, 4, 0], 6)],
   moreQueues: false,
   transactions: [],
@@ -71,7 +97,7 @@ const look: Look = {
 
 /** The first screen after a minute of work. */
 function liveFrame(): readonly Line[] {
-  const size = { columns: 100, rows: 21 };
+  const size = { columns: 100, rows: 30 };
   const state = initialState({ ...settings, labels: [label], size, nowMs: nowMs - 60_000 });
   const question = questionOf(lookRequest(state, 0));
   const events = Array.from({ length: 31 }, (_, at): readonly DashboardEvent[] => {
@@ -98,7 +124,7 @@ const colours: Readonly<Record<Tone, string>> = {
   strong: "#ffffff",
   accent: "#56d4dd",
   good: "#6cb6ff",
-  caution: "#e3b341",
+  caution: "#f0883e",
   bad: "#f778ba",
 };
 
@@ -124,7 +150,7 @@ export function dashboardSvg(): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" ` +
       `font-family="ui-monospace, Menlo, Consolas, monospace" font-size="14" xml:space="preserve">`,
-    "<title>The dashboard of lockd: keys with their holders and the time left, and queues</title>",
+    "<title>The dashboard of lockd: what is stuck, then leases and queues</title>",
     `<rect width="${width}" height="${height}" rx="8" fill="#0d1117"/>`,
     ...texts,
     "</svg>\n",

@@ -1,6 +1,6 @@
 /** The last error of a message, in the form in which it is stored. */
 import { LockdError } from "./errors.ts";
-import { keptJson, mapStrings, printJson } from "./json-text.ts";
+import { keptJson, mapStrings, plainJson, printJson } from "./json-text.ts";
 
 /** Limit of a last error as JSON: it is part of a record that is written often. */
 const lastErrorBytesMax = 16 * 1024;
@@ -45,6 +45,29 @@ export function lastErrorOf(given: unknown): unknown {
     if (isShort(shorter)) return keptJson(shorter);
   }
   return { message: cutText(text, summaryLength) };
+}
+
+/** A message's last error on one line, unwrapping the objects that lockd's CLI and SDK store. */
+export function reasonText(given: unknown): string {
+  const error = plainJson(given);
+  if (typeof error !== "object" || error === null) return oneLine(error);
+  const { reason, previous, detail, message } = error as Readonly<Record<string, unknown>>;
+  const inner = previous ?? detail ?? message;
+  if (inner === undefined) return oneLine(reason ?? error);
+  const text = reasonText(inner);
+  return reason === undefined ? text : `${oneLine(reason)}: ${text}`;
+}
+
+function oneLine(value: unknown): string {
+  if (value === undefined || value === null) return "-";
+  const text = typeof value === "string" ? value : JSON.stringify(value);
+  return text.replace(/\s+/g, " ").trim();
+}
+
+/** Why a message failed: what its consumer said, or else why lockd gave it up. */
+export function causeText(given: unknown): string {
+  const error = plainJson(given) as { readonly previous?: unknown } | null | undefined;
+  return reasonText(error?.previous ?? error);
 }
 
 /** Truncates to `length` characters and appends a note if anything was cut. */

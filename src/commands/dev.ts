@@ -1,13 +1,15 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { dashboardFlags, dashboardSettings, needTerminal } from "../cli/observe/dashboard.ts";
+import { addSamples, linesToTry, sampleNamespace } from "../cli/observe/samples.ts";
+import { note } from "../cli/output/output.ts";
 import { readSettings } from "../cli/serve/settings.ts";
 
 export default class Dev extends BaseCommand {
   static override summary = "Try things out: a server in memory with the dashboard in front of it";
   static override description =
-    "Nothing is kept: when the dashboard is quit, the server and all it knew are gone. Other " +
-    "terminals reach it with -s http://127.0.0.1:9341. --no-tui serves without the dashboard.";
+    'It begins with sample data in the namespace "sample", and shows lines to type in another ' +
+    "shell. Nothing is kept: when the dashboard is quit, the server and all it knew are gone.";
   static override examples = ["lockd dev", "lockd dev --listen 127.0.0.1:0", "lockd dev --no-tui"];
   static override flags = {
     ...dashboardFlags,
@@ -17,6 +19,7 @@ export default class Dev extends BaseCommand {
       allowNo: true,
       default: true,
     }),
+    empty: Flags.boolean({ description: "begin without the sample data" }),
   };
 
   protected override async run(): Promise<void> {
@@ -36,22 +39,28 @@ export default class Dev extends BaseCommand {
     const { terminalLooks } = await import("../tui/terminal.ts");
     const looks = terminalLooks(process.env, flags["screen-reader"]);
     const { version } = this.context;
+    const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
+    const namespace = flags.empty ? undefined : (options.namespaces[0] ?? sampleNamespace);
     process.exitCode = await runServer({
       plan: servePlan(settings, process.env, { isPlain: true }),
       version,
-      logMode: process.env.LOCKD_LOG_MODE === "json" ? "json" : "console",
+      logMode,
       configPath: undefined,
       unknownKeys: [],
       endsAtHangUp: true,
-      beside: !flags.tui
-        ? undefined
-        : async ({ lockd, endpoints }) => {
-            const [label = "dev"] = endpoints;
-            const about = { mode: "server", store: "mem://", version } as const;
-            const sources = [{ label, source: lockdSource(lockd, about) }];
-            const { runDashboard } = await import("../tui/main.tsx");
-            return runDashboard({ sources, options, looks });
-          },
+      beside: async ({ lockd, endpoints: [label = "dev"] }) => {
+        if (namespace !== undefined) await addSamples(lockd, namespace);
+        const tips = linesToTry(label, namespace);
+        if (!flags.tui) {
+          if (logMode === "console")
+            for (const text of ["try in another shell:", ...tips]) note(text);
+          return new Promise<number>(() => {});
+        }
+        const about = { mode: "server", store: "mem://", version } as const;
+        const sources = [{ label, source: lockdSource(lockd, about) }];
+        const { runDashboard } = await import("../tui/main.tsx");
+        return runDashboard({ sources, options: { ...options, tips }, looks });
+      },
     });
   }
 }

@@ -1,3 +1,4 @@
+import { overviewLeasesMax } from "../api/observation.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { topLoop } from "../cli/observe/top.ts";
@@ -30,7 +31,7 @@ export default class Top extends BaseCommand {
       default: "expiry",
       description: "order of the keys",
     }),
-    limit: Flags.string({ default: "20", description: "keys to show, at most 200" }),
+    limit: Flags.string({ description: "keys, at most 200; default: 20, or as many as fit" }),
     refresh: Flags.string({ default: "2s", description: "refresh interval, at least 250ms" }),
     once: Flags.boolean({ description: "one table, then end" }),
   };
@@ -42,12 +43,21 @@ export default class Top extends BaseCommand {
       throw new UsageError(`--refresh ${flags.refresh} is below ${refreshMsMin}ms`);
     }
     const { filter, order } = flags;
-    const limit = parseWhole(flags.limit, "--limit", 0);
-    const request = { namespaces: flags.namespace, filter, order, limit };
+    const given = flags.limit === undefined ? undefined : parseWhole(flags.limit, "--limit", 0);
+    const isDrawn = process.stdout.isTTY && !flags.once && !flags.json;
+    const fitting = () => (isDrawn ? Math.min(process.stdout.rows, overviewLeasesMax) : 0);
+    const request = () => {
+      return {
+        namespaces: flags.namespace,
+        filter,
+        order,
+        limit: given ?? Math.max(20, fitting()),
+      };
+    };
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     await topLoop({
-      poll: () => lockd.observation.overview(request, call),
+      poll: () => lockd.observation.overview(request(), call),
       refreshMs: flags.once ? undefined : refreshMs,
       asJson: flags.json,
       signal: call.signal,

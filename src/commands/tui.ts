@@ -5,7 +5,7 @@ import { dashboardFlags, dashboardSettings, needTerminal } from "../cli/observe/
 import { writeOut } from "../cli/output/output.ts";
 
 export default class Tui extends BaseCommand {
-  static override summary = "Watch keys, queues and transactions in the terminal";
+  static override summary = "See what is stuck, and watch keys, queues and transactions";
   static override description =
     "Reads only, unless --write is given; press ? for the keys. Several servers stand side by " +
     "side with --each or --all-islands. --once prints one frame and needs no terminal.";
@@ -39,16 +39,19 @@ export default class Tui extends BaseCommand {
     const input = { ...this.input, flags: { ...flags, retries: flags.retries ?? "-1" } };
     const { each = false, "all-islands": allIslands = false } = flags;
     const connections = await connectEach(input, { each, allIslands, max: serversMax });
+    const { ownerProbes } = await import("../cli/observe/ha-report.ts");
+    const probes = await Promise.all(connections.map(ownerProbes));
     try {
       const { lockdSource } = await import("../tui/source/lockd-source.ts");
       const { terminalLooks } = await import("../tui/terminal.ts");
-      const sources = connections.map(({ label, lockd, mode, credentials }) => {
+      const sources = connections.map(({ label, lockd, mode, credentials }, at) => {
         const isInline = mode.kind === "inline";
         const store = isInline ? label : "";
         const version = isInline ? this.context.version : undefined;
         const isNarrow = settings.namespaces.length === 1 && credentials?.readable !== undefined;
         const eventsOf = isNarrow ? settings.namespaces[0] : undefined;
-        return { label, source: lockdSource(lockd, { mode: mode.kind, store, version, eventsOf }) };
+        const about = { mode: mode.kind, store, version, eventsOf, probes: probes[at] };
+        return { label, source: lockdSource(lockd, about) };
       });
       const dashboard = { sources, options: settings };
       const looks = terminalLooks(process.env, flags["screen-reader"]);
@@ -62,7 +65,8 @@ export default class Tui extends BaseCommand {
       const { runDashboard } = await import("../tui/main.tsx");
       process.exitCode = await runDashboard({ ...dashboard, looks });
     } finally {
-      await Promise.allSettled(connections.map(({ lockd }) => lockd.close()));
+      const open = [...connections.map(({ lockd }) => lockd), ...probes];
+      await Promise.allSettled(open.map((one) => one?.close()));
     }
   }
 }

@@ -156,19 +156,22 @@ function AnyLine({ line, hasColour }: ScreenLineProps) {
 const ScreenLine = memo(AnyLine, (before, now) => sameLine(before.line, now.line));
 
 /**
- * The style of each tone. Blue, yellow and magenta are distinguishable with every common kind of
+ * The style of each tone. Blue, orange and magenta are distinguishable with every common kind of
  * colour blindness; red against green is avoided. Without colour, only bold and dim remain.
  */
 type Looks = Readonly<Record<Tone, Pick<TextProps, "color" | "bold" | "dimColor">>>;
+
+/** Middle tones, which can be read on a dark and on a light background; yellow and cyan cannot. */
+const has256 = (process.stdout.getColorDepth?.() ?? 0) >= 8;
 
 const coloured: Looks = {
   plain: {},
   faint: { dimColor: true },
   strong: { bold: true },
-  accent: { color: "cyan", bold: true },
-  good: { color: "blueBright" },
-  caution: { color: "yellow" },
-  bad: { color: "magentaBright", bold: true },
+  accent: { color: has256 ? "ansi256(31)" : "cyan", bold: true },
+  good: { color: has256 ? "ansi256(32)" : "blueBright" },
+  caution: { color: has256 ? "ansi256(166)" : "yellow" },
+  bad: { color: has256 ? "ansi256(198)" : "magentaBright", bold: true },
 };
 
 const bold = { bold: true };

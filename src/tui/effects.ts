@@ -4,6 +4,7 @@ import { describeFailure } from "../cli/output/failure-report.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
 import type { DashboardEvent, Effect } from "./view-model/state.ts";
+import { inTime } from "./watching.ts";
 
 /** Terminals limit OSC 52; all that support it accept this much (75,000 base64 characters). */
 const clipboardBytesMax = 56_000;
@@ -56,11 +57,13 @@ async function resultOf(
       }
       // OSC 52 sets the terminal's clipboard, which also works over ssh.
       writeTerminal(`\u001b]52;c;${bytes.toString("base64")}\u0007`);
-      return { kind: "copied", text: cut(effect.text.split("\n")[0] ?? "", 60) };
+      const { length } = effect.text.split("\n");
+      return { kind: "copied", text: length > 1 ? `${length} lines` : cut(effect.text, 70) };
     }
     case "detail": {
       const { server, subject } = effect;
-      return { kind: "detailed", subject, detail: await sourceAt(server).detail(subject, signal) };
+      const detail = await inTime((limited) => sourceAt(server).detail(subject, limited), signal);
+      return { kind: "detailed", subject, detail };
     }
     case "act":
       return { kind: "acted", text: await sourceAt(effect.server).act(effect.action, signal) };

@@ -1,9 +1,12 @@
 /** Prints one plain frame or one JSON document, for scripts and non-interactive output. */
+import type { Overview } from "../api/observation.ts";
 import { writeMembers } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
+import { deadLetter } from "../api/operations/queues.ts";
+import { clean } from "../cli/output/cells.ts";
 import { jsonText } from "../cli/output/output.ts";
 import type { DashboardSource } from "./source/dashboard-source.ts";
-import { islandLines } from "./view/cluster.ts";
+import { islandLines, ownerLines } from "./view/cluster.ts";
 import { headLines } from "./view/frame.ts";
 import {
   asciiGlyphs,
@@ -14,7 +17,8 @@ import {
   lineText,
   unicodeGlyphs,
 } from "./view/line.ts";
-import { listBody, serverTable, troubleLine } from "./view/lists.ts";
+import { listBody, noticeLines, serverTable, troubleOf } from "./view/lists.ts";
+import { stuckLines } from "./view/overview.ts";
 import { focusedOn } from "./view-model/keys.ts";
 import { reduce } from "./view-model/reduce.ts";
 import { rowsOf } from "./view-model/rows.ts";
@@ -30,7 +34,7 @@ import { lookAt, lookFailure } from "./watching.ts";
 export interface OnceOptions {
   readonly sources: readonly {
     readonly label: string;
-    readonly source: Pick<DashboardSource, "look">;
+    readonly source: Pick<DashboardSource, "look" | "owners">;
   }[];
   readonly options: Omit<InitialState, "labels" | "size" | "nowMs">;
   readonly output: "text" | "json";
@@ -51,22 +55,35 @@ export async function lookOnce(once: OnceOptions): Promise<string> {
   if (first?.status === "rejected" && looks.every(({ status }) => status === "rejected")) {
     throw first.reason;
   }
-  const state = looks.reduce((before, look, server) => {
+  const looked = looks.reduce((before, look, server) => {
     const event = look.status === "fulfilled" ? look.value : lookFailure(server, look.reason);
     return reduce(before, event).state;
   }, initial);
+  if (once.output === "json") return jsonText(overviewJson(looked));
+  const { signal } = new AbortController();
+  const asked = looked.servers.map(async (server, at) => {
+    const source = server.phase === "lost" ? undefined : sources[at]?.source;
+    return { ...server, owners: await source?.owners?.(server.phase === "live", signal) };
+  });
+  const state = { ...looked, servers: await Promise.all(asked) };
   const glyphs = once.hasUnicode ? unicodeGlyphs : asciiGlyphs;
-  return once.output === "json"
-    ? jsonText(overviewJson(state))
-    : `${onceLines({ state, glyphs }).map(lineText).join("\n")}\n`;
+  return `${onceLines({ state, glyphs }).map(lineText).join("\n")}\n`;
 }
 
-/** The shape of `/v1/x/overview`, one for each server. */
+/** The shape of `/v1/x/overview` plus the oldest dead letters, one for each server. */
 function overviewJson({ servers }: DashboardState): unknown {
   const all = servers.map(({ label, look, failure }) =>
     look === undefined
       ? { server: label, error: failure?.code, detail: failure?.detail }
-      : { server: label, ...writeMembers(observationCalls.overview.answer, look) },
+      : {
+          server: label,
+          ...writeMembers(observationCalls.overview.answer, look as Overview),
+          dead_letters: look.letters?.map((letter) => ({
+            namespace: letter.namespace,
+            queue: letter.queue,
+            ...writeMembers(deadLetter, letter),
+          })),
+        },
   );
   return all.length === 1 ? all[0] : { servers: all };
 }
@@ -80,9 +97,12 @@ const parts = [
 /** All lists at their full length, one server after the other. */
 function onceLines({ state, glyphs }: Drawing): readonly Line[] {
   const servers = serverTable({ state: at(state, "cluster"), glyphs });
-  if (state.servers.length === 1) return [...servers, ...partsOf({ state, glyphs })];
+  const owners = ownerLines({ state, glyphs });
+  const isShared = state.servers.length > 1 || focused(state).owners !== undefined;
+  const above = isShared && owners.length > 0 ? [...servers, emptyLine, ...owners] : servers;
+  if (state.servers.length === 1) return [...above, ...partsOf({ state, glyphs })];
   return [
-    ...servers,
+    ...above,
     ...state.servers.flatMap((server, index) => {
       const shown = focusedOn(state, index);
       const [, strip = emptyLine] = headLines({
@@ -90,7 +110,8 @@ function onceLines({ state, glyphs }: Drawing): readonly Line[] {
         glyphs,
       });
       const { failure } = server;
-      const failed = failure === undefined ? [] : [line(` ${failure.code}: ${failure.detail}`)];
+      const failed =
+        failure === undefined ? [] : [line(clean(` ${failure.code}: ${failure.detail}`))];
       return [emptyLine, strip, ...failed, ...partsOf({ state: shown, glyphs })];
     }),
   ];
@@ -104,11 +125,18 @@ function partsOf({ state, glyphs }: Drawing): readonly Line[] {
     const [head = emptyLine, ...rows] = listBody({ state: shown, glyphs }, screen);
     const about = screen === "transactions" && mode === "local" ? `${title} (local mode)` : title;
     // For an empty list, show only the line that explains why, without column headings.
-    if (rowsOf(shown).length === 0) return [emptyLine, line(about, " ", ...(rows[0]?.spans ?? []))];
-    const trouble = troubleLine(shown);
-    return [emptyLine, line(about), head, ...rows, ...(trouble === undefined ? [] : [trouble])];
+    if (rowsOf(shown).length === 0) {
+      return [emptyLine, line(about, " ", ...(rows[0]?.spans ?? [])), ...rows.slice(1)];
+    }
+    const trouble = troubleOf(shown);
+    return [emptyLine, line(about), head, ...rows, ...(trouble ? noticeLines(shown, trouble) : [])];
   });
-  return islands.length === 0 ? lists : [...lists, emptyLine, line("CLUSTER"), ...islands];
+  const stuck = stuckLines({ state, glyphs });
+  return [
+    ...(stuck.length === 0 ? [] : [emptyLine, ...stuck]),
+    ...lists,
+    ...(islands.length === 0 ? [] : [emptyLine, line("CLUSTER"), ...islands]),
+  ];
 }
 
 /** The state for printing `screen`, with no row selected. */

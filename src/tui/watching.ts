@@ -3,7 +3,7 @@
 import { LockdError } from "../api/errors.ts";
 import { describeFailure } from "../cli/output/failure-report.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
-import { isRefusal } from "../cli/queue/reconnect.ts";
+import { isRefusal, refusedPauseMs } from "../cli/queue/reconnect.ts";
 import type { Dashboard } from "./dashboard.ts";
 import type { DashboardSource, Happening } from "./source/dashboard-source.ts";
 import { lookRequest, questionOf, queueId } from "./view-model/looks.ts";
@@ -14,9 +14,6 @@ const lookTimeoutMs = 5_000;
 
 /** After failures, the poll interval grows from the refresh interval up to this. */
 const retryMsMax = 5_000;
-
-/** The pause after a refusal: servers block an address that keeps failing its handshakes. */
-const refusedPauseMs = 60_000;
 
 /** Events are collected for this long and then dispatched together. */
 const eventBatchMs = 200;
@@ -45,6 +42,7 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
     const { dashboard, source, server } = watched;
     let isWoken = false;
     let failures = 0;
+    let isAsking = false;
     while (!signal.aborted) {
       let isRefused = false;
       if (!dashboard.state.paused || isWoken) {
@@ -57,6 +55,13 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
         if (signal.aborted) return;
         dashboard.dispatch(event);
         failures = event.kind === "looked" ? 0 : failures + 1;
+        // Not awaited: a frozen standby must not hold up the next poll.
+        if (!isAsking) {
+          isAsking = true;
+          void askOwners(watched, signal).finally(() => {
+            isAsking = false;
+          });
+        }
       }
       const { refreshMs } = dashboard.state;
       const longest = Math.max(refreshMs, retryMsMax);
@@ -69,6 +74,26 @@ export function watch(watched: Watched, signal: AbortSignal): Watching {
   return { wake, ended: Promise.all([looking(), follow(watched, signal)]) };
 }
 
+async function askOwners({ dashboard, source, server }: Watched, signal: AbortSignal) {
+  const { phase, owners: before } = dashboard.state.servers[server] ?? {};
+  const owners = phase === "lost" ? undefined : await source.owners?.(phase === "live", signal);
+  if (owners !== before && !signal.aborted) dashboard.dispatch({ kind: "owners", server, owners });
+}
+
+/** Gives up on a server that hangs. @throws timeout, or what `ask` throws */
+export async function inTime<Answer>(
+  ask: (signal: AbortSignal) => Promise<Answer>,
+  stopping?: AbortSignal,
+): Promise<Answer> {
+  const limit = AbortSignal.timeout(lookTimeoutMs);
+  try {
+    return await ask(stopping === undefined ? limit : AbortSignal.any([stopping, limit]));
+  } catch (cause) {
+    if (!limit.aborted) throw cause;
+    throw new LockdError("timeout", `no answer within ${lookTimeoutMs / 1000}s`, { cause });
+  }
+}
+
 /** Polls once and returns the `looked` event. @throws timeout, or the source's error */
 export async function lookAt(
   state: DashboardState,
@@ -77,16 +102,9 @@ export async function lookAt(
   stopping?: AbortSignal,
 ) {
   const request = lookRequest(state, server);
-  const limit = AbortSignal.timeout(lookTimeoutMs);
-  const signal = stopping === undefined ? limit : AbortSignal.any([stopping, limit]);
-  try {
-    const look = await source.look(request, signal);
-    const question = questionOf(request);
-    return { kind: "looked", server, look, question, nowMs: Date.now() } as const;
-  } catch (cause) {
-    if (!limit.aborted) throw cause;
-    throw new LockdError("timeout", `no answer within ${lookTimeoutMs / 1000}s`, { cause });
-  }
+  const look = await inTime((signal) => source.look(request, signal), stopping);
+  const question = questionOf(request);
+  return { kind: "looked", server, look, question, nowMs: Date.now() } as const;
 }
 
 export function lookFailure(server: number, error: unknown) {

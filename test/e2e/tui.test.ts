@@ -106,7 +106,7 @@ describe("without a terminal", () => {
   test("dev --no-tui serves from memory until it gets a signal", async () => {
     const started = place.start(["dev", "--no-tui", "--listen", "127.0.0.1:0"]);
     servers.push(started);
-    await started.says("listening");
+    await started.says("export LOCKD_CLIENT_SERVER=");
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(started.stderr())?.[0] ?? "";
     expect((await place.run(["acquire", "k", "-s", url])).code).toBe(0);
     started.child.kill("SIGTERM");
@@ -167,7 +167,7 @@ describe("in a terminal", () => {
     const screen = await one.shows("default/orders", "web-8");
     expect(screen).toMatch(/web-8 +2 /);
     one.press("R");
-    await one.shows("away from web-8 (token 2)?");
+    await one.shows("held by web-8 (token 2)?");
     one.type("yes");
     one.press("Enter");
     await one.shows("no key is held");
@@ -179,7 +179,7 @@ describe("in a terminal", () => {
 
   test("dev shows its server, which others reach, and ends with the dashboard", async () => {
     const one = terminal("dev --listen 127.0.0.1:0");
-    const screen = await one.shows("live");
+    const screen = await one.shows("anna@laptop", "mailbox of bo", "export LOCKD_CLIENT_SERVER=");
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(screen)?.[0] ?? "";
     expect(screen).toContain("WRITE");
     expect((await place.run(["acquire", "k", "-s", url])).code).toBe(0);
@@ -196,7 +196,7 @@ describe("in a terminal", () => {
     const before = await one.shows("TOKEN", "shop/0", "shop/11");
     expect(one.flag("history_size")).toBe("0");
     one.resize({ columns: 60, rows: 12 });
-    const small = await one.shows("more lines");
+    const small = await one.shows("... and 6 more");
     expect(small.split("\n").slice(0, 2)).toEqual([
       expect.stringMatching(/^lockd /),
       expect.stringMatching(/^12 held/),

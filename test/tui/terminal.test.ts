@@ -53,7 +53,7 @@ async function overview(terminal: Terminal): Promise<string> {
 
 describe("in a terminal", () => {
   test.each([
-    ["overview", "1", "fullest queues"],
+    ["overview", "1", "Stuck"],
     ["keys", "2", "[2 keys]"],
     ["queues", "3", "[3 queues]"],
     ["transactions", "4", "[4 t"],
@@ -62,7 +62,7 @@ describe("in a terminal", () => {
   ])("%s, at 80x24 and at 160x50", async (name, key, text) => {
     for (const size of [small, large]) {
       const terminal = started("ordinary", size);
-      await terminal.shows("worker-1");
+      await terminal.shows("worker-5");
       terminal.press(key);
       await compared(`${name}-${size.columns}x${size.rows}`, terminal, text);
     }
@@ -71,16 +71,16 @@ describe("in a terminal", () => {
   test("several servers side by side, one of them lost", async () => {
     const terminal = started("several", large);
     await terminal.shows("not reachable");
-    await compared("several-160x50", terminal, "100,000");
+    await compared("several-160x50", terminal, "100k");
     terminal.resize(small);
-    await compared("several-80x24", terminal, "every 300ms");
+    await compared("several-80x24", terminal, "tab next");
   });
 
   test("help, a detail with hostile text, and a confirmation prompt", async () => {
     const terminal = started("writable");
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.press("?");
-    await compared("help-80x24", terminal, "Esc closes");
+    await compared("help-80x24", terminal, "keys and commands");
     terminal.press("Escape", "2", "Down", "Enter");
     await compared("detail-80x24", terminal, "committed state");
     terminal.press("Escape", "R");
@@ -92,7 +92,7 @@ describe("in a terminal", () => {
 
   test("a filter while it is typed", async () => {
     const terminal = started("ordinary");
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.press("2", "/");
     terminal.type("order-00000");
     await compared("filter-80x24", terminal, "/order-00000▏");
@@ -100,7 +100,7 @@ describe("in a terminal", () => {
 
   test("a part that failed to load is shown beside the others", async () => {
     const terminal = started("degraded");
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.press("3");
     await compared("degraded-80x24", terminal, "[3 queues]", "store_unavailable");
   });
@@ -112,7 +112,7 @@ describe("in a terminal", () => {
 
   test("100,000 keys: scrolling past the end of a page loads the next", async () => {
     const terminal = started("large");
-    await terminal.shows("100,000");
+    await terminal.shows("100,000 keys");
     terminal.press("2", "G");
     await terminal.shows("200 of 100,000");
     terminal.press("j");
@@ -136,9 +136,9 @@ describe("in a terminal", () => {
 
   test("shrinking column by column ends with the same screen as starting small", async () => {
     const terminal = started("ordinary", { columns: 82, rows: 24 });
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.resize({ columns: 81, rows: 24 });
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.resize(small);
     await until(() => expect(terminal.screen()).toBe(kept("overview-80x24")));
   });
@@ -183,16 +183,16 @@ describe("in a terminal", () => {
   test("NO_COLOR takes every colour away", async () => {
     const terminal = new Terminal(`NO_COLOR=1 ${program.command("ordinary")}`, small);
     open.push(terminal);
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     expect(terminal.colouredScreen()).not.toMatch(/\u001b\[[0-9;]*(3[0-8]|4[0-8]|9[0-7])m/);
     const coloured = started("ordinary");
-    await coloured.shows("worker-1");
+    await coloured.shows("worker-5");
     expect(coloured.colouredScreen()).toMatch(/\u001b\[[0-9;]*(3[0-8]|9[0-7])m/);
   });
 
   test("screen-reader mode prints sentences, without the alternate screen", async () => {
     const terminal = started("ordinary --spoken");
-    await terminal.shows("12 keys held.");
+    await terminal.shows("12 keys held.", "Stuck: 4 waiting");
     expect(terminal.flag("alternate_on")).toBe("0");
     terminal.press("2");
     const screen = await terminal.shows("Row 1 of 12.");
@@ -214,11 +214,11 @@ describe("the terminal is restored", () => {
   test("after q and after Ctrl-C", async () => {
     for (const key of ["q", "C-c"]) {
       const terminal = started("ordinary");
-      await terminal.shows("worker-1");
+      await terminal.shows("worker-5");
       expect(terminal.flag("alternate_on")).toBe("1");
       terminal.press(key);
       const screen = await restored(terminal, 0);
-      expect(screen).not.toContain("worker-1");
+      expect(screen).not.toContain("worker-5");
     }
   });
 
@@ -228,7 +228,7 @@ describe("the terminal is restored", () => {
     ["INT", 130],
   ])("after SIG%s", async (name, code) => {
     const terminal = started("ordinary");
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     process.kill(terminal.programPid, `SIG${name}`);
     await restored(terminal, code);
   });
@@ -237,7 +237,7 @@ describe("the terminal is restored", () => {
     const file = path.join(mkdtempSync(path.join(tmpdir(), "lockd-tui-")), "ended");
     const command = `trap "" HUP; ${program.command("ordinary")}; echo $? >${file}`;
     const terminal = new Terminal(command, small);
-    await terminal.shows("worker-1");
+    await terminal.shows("worker-5");
     terminal.close();
     await until(() => expect(readFileSync(file, "utf8")).toBe("129\n"));
     rmSync(path.dirname(file), { recursive: true });

@@ -113,7 +113,13 @@ test("effects dispatch their results and their failures", async () => {
     signal: new AbortController().signal,
   };
   const run = (effect: Effect) => void runEffect(ports, effect, made.dispatch);
-  const action = { kind: "redrive", namespace: "default", queue: "emails" } as const;
+  const action = {
+    kind: "redrive",
+    namespace: "default",
+    queue: "emails",
+    count: 2,
+    isAtLeast: false,
+  } as const;
   run({ kind: "act", server: 0, action });
   await until(() => made.state.notice?.text === "redrive done");
   expect(source.actions).toEqual([action]);

@@ -5,12 +5,14 @@ import { writeMembers } from "../../api/operations/fields.ts";
 import { haStatus } from "../../api/operations/observation.ts";
 import type { Connection } from "../connection/connect.ts";
 import { columns, plainText } from "../output/plain-text.ts";
+import { isRefusal, refusedPauseMs } from "../queue/reconnect.ts";
 import { reasonOf } from "../usage-error.ts";
 
 /** A frozen server must not hold up the report on the others. */
 const answerMsMax = 5_000;
 
-interface Row {
+/** What one server says about its store. */
+export interface StoreServer {
   readonly endpoint: string;
   readonly status?: HaStatus | undefined;
   readonly error?: string;
@@ -28,36 +30,62 @@ export async function haReport(connection: Connection) {
   return { json, text: columns([head, ...rows.map((row) => cellsOf(row).map(plainText))]) };
 }
 
-async function rowsOf({ lockd, mode, credentials }: Connection): Promise<readonly Row[]> {
-  if (mode.kind === "inline") {
-    const { ha: status } = await lockd.observation.overview({ limit: 0 });
+async function rowsOf(connection: Connection): Promise<readonly StoreServer[]> {
+  const probes = await ownerProbes(connection);
+  if (probes === undefined) {
+    const { ha: status } = await connection.lockd.observation.overview({ limit: 0 });
     return status === undefined ? [] : [{ endpoint: status.ownerEndpoints[0] ?? "", status }];
   }
-  const [{ HttpLockd }, { parseEndpoints }] = await Promise.all([
-    import("../../http/http-lockd.ts"),
-    import("../../http/endpoints.ts"),
-  ]);
   const errors: unknown[] = [];
-  const ask = async (endpoint: string): Promise<Row> => {
-    const options = { endpoints: endpoint, credentials, httpTimeoutMs: answerMsMax };
-    const server = new HttpLockd({ ...options, httpLibrary: "node", failureRetries: 0 });
-    try {
-      return { endpoint, status: await server.haStatus() };
-    } catch (error) {
-      // An older server answers with an empty body.
-      if (error instanceof LockdProtocolError) return { endpoint };
-      errors.push(error);
-      return { endpoint, error: reasonOf(error) };
-    } finally {
-      await server.close();
-    }
-  };
-  const rows = await Promise.all(parseEndpoints(mode.endpoints, {}).map(({ url }) => ask(url)));
+  const rows = await probes.ask(undefined, (error) => errors.push(error)).finally(probes.close);
   if (errors.length === rows.length) throw errors[0];
   return rows;
 }
 
-function cellsOf({ endpoint, status, error }: Row): string[] {
+export interface OwnerProbes {
+  readonly count: number;
+  /** Never rejects. */
+  ask(signal?: AbortSignal, onError?: (error: unknown) => void): Promise<readonly StoreServer[]>;
+  close(): Promise<unknown>;
+}
+
+/** A client for each endpoint of a connection; undefined if it names a store instead. */
+export async function ownerProbes(connection: Connection): Promise<OwnerProbes | undefined> {
+  const { mode, credentials } = connection;
+  if (mode.kind === "inline") return undefined;
+  const [{ HttpLockd }, { parseEndpoints }] = await Promise.all([
+    import("../../http/http-lockd.ts"),
+    import("../../http/endpoints.ts"),
+  ]);
+  const options = { credentials, httpTimeoutMs: answerMsMax, failureRetries: 0 };
+  const servers = parseEndpoints(mode.endpoints, {}).map(({ url: endpoint }) => ({
+    endpoint,
+    client: new HttpLockd({ ...options, endpoints: endpoint, httpLibrary: "node" }),
+    refusal: { error: "", untilMs: 0 },
+  }));
+  return {
+    count: servers.length,
+    ask: (signal, onError) =>
+      Promise.all(
+        servers.map(async ({ endpoint, client, refusal }): Promise<StoreServer> => {
+          if (Date.now() < refusal.untilMs) return { endpoint, error: refusal.error };
+          try {
+            return { endpoint, status: await client.haStatus({ signal }) };
+          } catch (error) {
+            // An older server answers with an empty body.
+            if (error instanceof LockdProtocolError) return { endpoint };
+            onError?.(error);
+            refusal.error = reasonOf(error);
+            if (isRefusal(error)) refusal.untilMs = Date.now() + refusedPauseMs;
+            return { endpoint, error: refusal.error };
+          }
+        }),
+      ),
+    close: () => Promise.allSettled(servers.map(({ client }) => client.close())),
+  };
+}
+
+function cellsOf({ endpoint, status, error }: StoreServer): string[] {
   if (status === undefined) {
     const state = error === undefined ? "too old to say" : "no answer";
     return [endpoint, state, "-", "-", "-", "-"];

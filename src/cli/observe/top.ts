@@ -2,10 +2,11 @@
 import { LockdError } from "../../api/errors.ts";
 import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
+import type { StatusResult } from "../../api/lockd.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
-import { cellWidth, cut, sized } from "../output/cells.ts";
+import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { plainText, spanText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
@@ -51,7 +52,9 @@ export async function topLoop(options: TopOptions): Promise<void> {
       } catch (error) {
         if (signal.aborted) break;
         if (!begun || !(error instanceof LockdError) || isRefusal(error)) throw error;
-        note(`cannot refresh: ${error.message}`);
+        const text = `cannot refresh: ${error.message}`;
+        if (screen === undefined) note(text);
+        else await screen.fail(text);
       }
       if (!(await pauseOrAbort(refreshMs, signal))) break;
     }
@@ -64,6 +67,7 @@ export async function topLoop(options: TopOptions): Promise<void> {
 /** Draws the latest table in place, and redraws it after a resize or SIGCONT. */
 class TableScreen {
   #shown: Overview | undefined;
+  #failure: string | undefined;
 
   constructor() {
     process.stdout.on("resize", this.#draw);
@@ -72,6 +76,13 @@ class TableScreen {
 
   async show(overview: Overview): Promise<void> {
     this.#shown = overview;
+    this.#failure = undefined;
+    await this.#draw();
+  }
+
+  /** Above the last table: printed below it, each error would scroll the window. */
+  async fail(text: string): Promise<void> {
+    this.#failure = text;
     await this.#draw();
   }
 
@@ -81,9 +92,11 @@ class TableScreen {
   }
 
   readonly #draw = async (): Promise<void> => {
-    const { columns, rows } = process.stdout;
+    const [columns, rows] = [process.stdout.columns || 80, process.stdout.rows || 24];
     if (this.#shown === undefined) return;
-    await writeOut(tableFrame(overviewText(this.#shown, columns || 80), rows || 24));
+    const failure = this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, columns);
+    const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
+    await writeOut(tableFrame([...failure, text].join("\n"), rows));
   };
 }
 
@@ -100,26 +113,61 @@ export function tableFrame(text: string, rows: number): string {
 interface Column<Row> {
   readonly title: string;
   readonly right?: true;
+  /** Never shortened, like a number. */
+  readonly isWhole?: true;
   readonly cell: (row: Row) => string;
   /** Longer cells are shortened in the middle. */
   readonly widthMax: number;
+  /** Left out where the window is too narrow, the highest number first. */
+  readonly spare?: number;
+}
+
+function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
+  const longest = ({ waiting: [first] = [] }: StatusResult): string =>
+    first === undefined ? "-" : spanText(nowMs - first.sinceUnixMs);
+  const who = ({ waiters, waiting = [] }: StatusResult): string =>
+    `${waiters}: ${waiting.map(({ owner }) => owner).join(", ")}`;
+  return [
+    { title: "WAITED FOR", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
+    { title: "OWNER", widthMax: 28, cell: ({ held, owner = "" }) => (held ? owner : "-") },
+    { title: "WAITING", right: true, widthMax: 8, cell: longest },
+    { title: "WAITERS", widthMax: 44, cell: who, spare: 1 },
+  ];
 }
 
 const leaseColumns: readonly Column<OverviewLease>[] = [
   { title: "KEY", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
   { title: "OWNER", widthMax: 28, cell: ({ owner }) => owner },
-  { title: "TOKEN", right: true, widthMax: 12, cell: ({ fencingToken }) => String(fencingToken) },
+  {
+    title: "TOKEN",
+    right: true,
+    widthMax: 12,
+    cell: ({ fencingToken }) => String(fencingToken),
+    spare: 2,
+  },
   { title: "LEFT", right: true, widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
-  { title: "WAIT", right: true, widthMax: 6, cell: ({ waiters }) => String(waiters ?? "?") },
-  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => String(version) },
-  { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : "") },
+  {
+    title: "WAIT",
+    right: true,
+    widthMax: 6,
+    cell: ({ waiters }) => String(waiters ?? "?"),
+    spare: 1,
+  },
+  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => String(version), spare: 3 },
+  { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : ""), spare: 4 },
 ];
 
 const queueColumns: readonly Column<Overview["queues"][number]>[] = [
   { title: "QUEUE", widthMax: 44, cell: ({ namespace, queue }) => `${namespace}/${queue}` },
   { title: "READY", right: true, widthMax: 9, cell: ({ ready }) => String(ready) },
-  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => String(delayed) },
-  { title: "IN FLIGHT", right: true, widthMax: 9, cell: ({ inFlight }) => String(inFlight) },
+  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => String(delayed), spare: 3 },
+  {
+    title: "IN FLIGHT",
+    right: true,
+    widthMax: 9,
+    cell: ({ inFlight }) => String(inFlight),
+    spare: 2,
+  },
   { title: "DEAD", right: true, widthMax: 9, cell: ({ dead }) => String(dead) },
   {
     title: "OLDEST",
@@ -130,10 +178,11 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
 ];
 
 const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
-  { title: "TRANSACTION", widthMax: 20, cell: ({ txnId }) => txnId },
-  { title: "STATE", widthMax: 9, cell: ({ state }) => state },
+  { title: "TRANSACTION", widthMax: 20, isWhole: true, cell: ({ txnId }) => txnId },
+  { title: "STATE", widthMax: 9, cell: ({ state }) => state, spare: 1 },
   {
     title: "APPLIED",
+    spare: 2,
     right: true,
     widthMax: 9,
     cell: ({ participants }) =>
@@ -142,18 +191,61 @@ const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
   { title: "", widthMax: 9, cell: ({ inDoubt }) => (inDoubt ? "IN DOUBT" : "") },
 ];
 
-/** Lines are at most `width` columns; long keys and owners are shortened. */
-export function overviewText(overview: Overview, width = Number.POSITIVE_INFINITY): string {
-  const { leases, queues, transactions, counts, trouble } = overview;
-  const parts = [headline(overview), countLine(overview), ...islandLine(overview), ""];
-  for (const { part, code, detail } of trouble)
-    parts.push(plainText(`! ${part}: ${code}: ${detail}`));
-  parts.push(...(leases.length === 0 ? ["no key is held"] : table(leaseColumns, leases, width)));
-  const unseen = counts.keysMatching - leases.length;
-  if (overview.cursor !== undefined) parts.push(`... and ${unseen} more`);
-  if (queues.length > 0) parts.push("", ...table(queueColumns, queues, width));
-  if (transactions.length > 0) parts.push("", ...table(txnColumns, transactions, width));
-  return `${parts.map((line) => cutTo(line, width)).join("\n")}\n`;
+/** At most `width` columns, and `height` lines if the headings allow; the tables share them. */
+export function overviewText(overview: Overview, width = Infinity, height = Infinity): string {
+  const { leases, queues, transactions, counts, trouble, awaited = [] } = overview;
+  const wrap = (text: string) => (width === Infinity ? [text] : wrapped(text, width));
+  const head = [
+    cutTo(plainText(headline(overview)), width),
+    ...[countLine(overview), ...islandLine(overview)].flatMap(wrap),
+  ];
+  const notes = trouble.flatMap((one) =>
+    wrap(plainText(`! ${one.part}: ${one.code}: ${one.detail}`)),
+  );
+  const unseen = overview.cursor === undefined ? 0 : counts.keysMatching - leases.length;
+  const doubtFirst = transactions.toSorted((a, b) => Number(b.inDoubt) - Number(a.inDoubt));
+  const tables = [
+    { lines: table(awaitedColumns(overview.nowUnixMs), awaited, width), unseen: 0 },
+    {
+      lines:
+        leases.length === 0 && unseen === 0
+          ? ["no key is held"]
+          : table(leaseColumns, leases, width),
+      unseen,
+    },
+    { lines: table(queueColumns, queues, width), unseen: 0 },
+    { lines: table(txnColumns, doubtFirst, width), unseen: 0 },
+  ].filter((one) => one.lines.length + one.unseen > 0);
+  // A low window has no room for empty lines.
+  const space = height < 16 ? [] : [""];
+  const room = height - head.length - notes.length - tables.length * space.length;
+  const shares = fairShares(
+    tables.map((one) => one.lines.length + Math.sign(one.unseen)),
+    room,
+  );
+  const parts = tables.flatMap(({ lines, unseen }, at) => {
+    const share = shares[at] ?? 0;
+    const shown =
+      lines.length + Math.sign(unseen) <= share ? lines : lines.slice(0, Math.max(2, share - 1));
+    const more = unseen + lines.length - shown.length;
+    return [
+      ...space,
+      ...(at === 0 ? notes : []),
+      ...shown,
+      ...(more > 0 ? [`... and ${more} more`] : []),
+    ];
+  });
+  return `${[...head, ...parts].join("\n")}\n`;
+}
+
+/** Equal shares of `room`; what one does not need goes to the others. */
+function fairShares(wanted: readonly number[], room: number): readonly number[] {
+  const shares = [...wanted];
+  for (let over = wanted.reduce((sum, one) => sum + one, -room); over > 0; over -= 1) {
+    const largest = shares.lastIndexOf(Math.max(...shares));
+    shares[largest] = (shares[largest] ?? 0) - 1;
+  }
+  return shares;
 }
 
 function headline({ version, mode, store, uptimeMs, draining }: Overview): string {
@@ -179,9 +271,10 @@ const gap = "  ";
 const textWidthMin = 12;
 
 function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
+  if (rows.length === 0) return [];
   const texts = [
     columns.map(({ title }) => title),
-    ...rows.map((row) => columns.map(({ cell }) => plainText(cell(row)))),
+    ...rows.map((row) => columns.map(({ cell }) => clean(plainText(cell(row))))),
   ];
   const widths = columns.map(({ widthMax }, at) =>
     Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
@@ -189,12 +282,20 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
   let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
   // Shrink only text columns, from the right: a truncated number would mislead.
   for (let at = columns.length - 1; at >= 0; at -= 1) {
-    const spare = columns[at]?.right === true ? 0 : (widths[at] ?? 0) - textWidthMin;
-    const given = Math.max(0, Math.min(over, spare));
+    const { right, isWhole = right } = columns[at] ?? {};
+    const given = Math.max(0, Math.min(over, isWhole ? 0 : (widths[at] ?? 0) - textWidthMin));
     widths[at] = (widths[at] ?? 0) - given;
     over -= given;
   }
-  return texts.map((row) =>
+  const spare = Math.max(...columns.map((column) => column.spare ?? 0));
+  if (over > 0 && spare > 0) {
+    return table(
+      columns.filter((column) => column.spare !== spare),
+      rows,
+      room,
+    );
+  }
+  const lines = texts.map((row) =>
     row
       .map((text, at) => {
         const align = columns[at]?.right === true ? "right" : "left";
@@ -203,6 +304,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
       .join(gap)
       .trimEnd(),
   );
+  return lines.map((line) => cutTo(line, room));
 }
 
 /** Cuts the middle, as names differ most at their ends; `~` displays on every terminal. */

@@ -1,8 +1,7 @@
 /** Dead letters: the table of `dlq ls`, and the redrive and purge commands. */
 
 import { LockdError } from "../../api/errors.ts";
-import { plainJson } from "../../api/json-text.ts";
-import { beginningOf } from "../../api/last-error.ts";
+import { beginningOf, reasonText } from "../../api/last-error.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type {
@@ -220,23 +219,6 @@ export function letterTable(letters: readonly DeadLetter[]): string {
     shortened(reasonText(letter.lastError)),
   ]);
   return table(["MESSAGE", "DIED", "ATTEMPTS", "FAILED", "BYTES", "REASON"], rows);
-}
-
-/** A message's last error on one line, unwrapping the objects that lockd's CLI and SDK store. */
-export function reasonText(given: unknown): string {
-  const error = plainJson(given);
-  if (typeof error !== "object" || error === null) return oneLine(error);
-  const { reason, previous, detail, message } = error as Readonly<Record<string, unknown>>;
-  const inner = previous ?? detail ?? message;
-  if (inner === undefined) return oneLine(reason ?? error);
-  const text = reasonText(inner);
-  return reason === undefined ? text : `${oneLine(reason)}: ${text}`;
-}
-
-function oneLine(value: unknown): string {
-  if (value === undefined || value === null) return "-";
-  const text = typeof value === "string" ? value : JSON.stringify(value);
-  return text.replace(/\s+/g, " ").trim();
 }
 
 function shortened(text: string): string {

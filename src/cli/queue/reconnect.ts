@@ -31,3 +31,6 @@ export function isRefusal(error: unknown): boolean {
 export function reconnectPauseMs(failures: number, error?: unknown): number {
   return pauseMs(failures + 1, error instanceof LockdApiError ? error.retryAfterMs : 0);
 }
+
+/** The pause after a refusal: servers block an address that keeps failing its handshakes. */
+export const refusedPauseMs = 60_000;

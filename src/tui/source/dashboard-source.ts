@@ -1,15 +1,23 @@
 /** The dashboard's view of one lockd: `lockdSource` adapts a `Lockd`, and tests fake it. */
+import type { StatusResult } from "../../api/lockd.ts";
 import type {
   ChangeEvent,
+  MessagesAnswer,
   Overview,
   OverviewCounts,
   OverviewLease,
   OverviewOrder,
+  QueuedMessage,
 } from "../../api/observation.ts";
+import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
+import type { TxnExplanation } from "../../api/transactions.ts";
+import type { StoreServer } from "../../cli/observe/ha-report.ts";
 
 export interface LookRequest {
   /** Empty: all. */
   readonly namespaces: readonly string[];
+  /** Only the dead letters of these queues are wanted; empty: all. */
+  readonly queues?: readonly string[] | undefined;
   /** Cursor from the previous page of leases. */
   readonly after: string | undefined;
   readonly limit: number;
@@ -28,27 +36,69 @@ export interface Failure {
 export type Look = Omit<Overview, "uptimeMs" | "counts"> & {
   readonly uptimeMs: number | undefined;
   readonly counts: OverviewCounts | undefined;
+  /** The oldest few dead letters of the queues that have some. */
+  readonly letters?: readonly (DeadLetter & QueueName)[] | undefined;
 };
+
+export interface QueueName {
+  readonly namespace: string;
+  readonly queue: string;
+}
 
 /** A change event; a newer server may send kinds that this version does not know. */
 export type Happening = Omit<ChangeEvent, "kind"> & { readonly kind: string };
 
+/** What has a page of its own. */
 export type Subject =
   | { readonly kind: "key"; readonly namespace: string; readonly key: string }
-  | { readonly kind: "queue"; readonly namespace: string; readonly queue: string }
+  | ({ readonly kind: "queue" } & QueueName)
+  | ({ readonly kind: "message"; readonly messageId: string } & QueueName)
   | { readonly kind: "transaction"; readonly txnId: string };
 
-/** The content of a detail view: labelled facts, then verbatim text under a heading. */
-export interface Detail {
-  readonly facts: readonly (readonly [label: string, value: string])[];
-  readonly heading: string;
+/** A state or a payload, as far as it is shown. */
+export interface Content {
+  readonly bytes: number;
+  /** Says what was left out or recoded; empty if nothing was. */
+  readonly remark: string;
   readonly lines: readonly string[];
 }
 
+/** What a page shows. */
+export type Detail =
+  | { readonly kind: "key"; readonly status: StatusResult; readonly state: Content | undefined }
+  | {
+      readonly kind: "queue";
+      readonly summary: QueueSummary;
+      readonly stats: QueueStats;
+      readonly dead: DeadLetterList;
+      /** Undefined from an older server. */
+      readonly live: MessagesAnswer | undefined;
+    }
+  | {
+      readonly kind: "message";
+      readonly summary: QueueSummary;
+      /** Undefined once it has left the queue. */
+      readonly message: DeadLetter | QueuedMessage | undefined;
+      readonly payload: Content | undefined;
+    }
+  | { readonly kind: "transaction"; readonly txn: TxnExplanation };
+
+export type ShownLease = Pick<
+  OverviewLease,
+  "namespace" | "key" | "owner" | "leaseId" | "txnId" | "fencingToken" | "waiters"
+>;
+
 /** What the dashboard may change, each behind `--write` and a confirmation. */
 export type Action =
-  | { readonly kind: "release"; readonly lease: OverviewLease }
-  | { readonly kind: "redrive" | "purge"; readonly namespace: string; readonly queue: string };
+  | { readonly kind: "release"; readonly lease: ShownLease }
+  | ({
+      readonly kind: "redrive" | "purge";
+      /** Absent: all dead letters of the queue. */
+      readonly messageId?: string | undefined;
+      /** The number in the question. No more are changed, unless it was a lower bound. */
+      readonly count: number;
+      readonly isAtLeast: boolean;
+    } & QueueName);
 
 export interface DashboardSource {
   look(request: LookRequest, signal: AbortSignal): Promise<Look>;
@@ -57,6 +107,8 @@ export interface DashboardSource {
     after: string | undefined,
     signal: AbortSignal,
   ): Promise<AsyncIterable<Happening> | undefined>;
+  /** Asks each endpoint who owns the store; undefined if the last look says it all. */
+  owners?(isLive: boolean, signal: AbortSignal): Promise<readonly StoreServer[] | undefined>;
   detail(subject: Subject, signal: AbortSignal): Promise<Detail>;
   /** Resolves with a sentence for the footer. */
   act(action: Action, signal: AbortSignal): Promise<string>;

@@ -1,150 +1,125 @@
-/** Loads the detail view of a key, a queue or a transaction. */
-import { shortHash } from "../../api/island-health.ts";
-import { printJson } from "../../api/json-text.ts";
-import type { BodyOut, Lockd } from "../../api/lockd.ts";
-import type { DeadLetter } from "../../api/queues.ts";
+/** Loads the page of a key, a queue, a message or a transaction. */
+import { isUtf8 } from "node:buffer";
+import { beginningOfBody } from "../../api/bodies.ts";
+import { failure } from "../../api/errors.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { shownBytesMax } from "../../api/observation.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import type { QueueSummary } from "../../api/queues.ts";
+import { describeFailure } from "../../cli/output/failure-report.ts";
 import { prettyJson } from "../../cli/output/output.ts";
-import { isoTime } from "../../cli/output/plain-text.ts";
-import type { Detail, Subject } from "./dashboard-source.ts";
+import type { Content, Detail, QueueName, Subject } from "./dashboard-source.ts";
 
-/** Bytes of a state that are shown; nobody scrolls further. */
-const stateBytesMax = 256 * 1024;
+/** Limits contents that consist of very many small values. */
+const contentLinesMax = 20_000;
 
-/** Limits states that consist of very many small values. */
-const stateLinesMax = 20_000;
+/** Bytes that are shown of what is not text. */
+const dumpedBytesMax = 1_024;
 
-const deadLettersMax = 50;
+/** Dead letters, and other messages, on the page of a queue. */
+const messagesMax = 100;
 
-export function detailOf(lockd: Lockd, subject: Subject, signal: AbortSignal): Promise<Detail> {
+export async function detailOf(lockd: Lockd, subject: Subject, signal: AbortSignal) {
   switch (subject.kind) {
     case "key":
-      return keyDetail(lockd, subject, signal);
+      return await keyDetail(lockd, subject, { signal });
     case "queue":
-      return queueDetail(lockd, subject, signal);
-    case "transaction":
-      return transactionDetail(lockd, subject, signal);
+      return await queueDetail(lockd, subject, { signal });
+    case "message":
+      return await messageDetail(lockd, subject, { signal });
+    case "transaction": {
+      const txn = await lockd.transactions.explain({ txnId: subject.txnId }, { signal });
+      return { kind: "transaction", txn } as const;
+    }
   }
 }
 
-type SubjectOf<Kind extends Subject["kind"]> = Subject & { readonly kind: Kind };
+/** Older servers and other implementations lack some routes. */
+export function isUnknownRoute(error: unknown): boolean {
+  const codes = ["not_found", "http_404", "http_405", "http_501"];
+  return codes.includes(describeFailure(error).code);
+}
 
 async function keyDetail(
   lockd: Lockd,
-  { namespace, key }: SubjectOf<"key">,
-  signal: AbortSignal,
+  { namespace, key }: Subject & { readonly kind: "key" },
+  call: LockdCall,
 ): Promise<Detail> {
   const address = namespace === "" ? { key } : { namespace, key };
-  const status = await lockd.status(address, { signal });
-  const state = await lockd.get({ ...address, public: true }, { signal });
-  const facts: (readonly [string, string])[] = [
-    ["held by", status.held ? (status.owner ?? "somebody") : "nobody"],
-    ["token", status.fencingToken === 0 ? "none yet" : String(status.fencingToken)],
-  ];
-  if (status.held) {
-    facts.push(["lease", status.leaseId ?? "-"]);
-    facts.push(["transaction", status.txnId ?? "-"]);
-    const doubt = status.inDoubt === true ? "; held while its transaction is in doubt" : "";
-    facts.push(["expires", `${timeText(status.expiresAtUnix)}${doubt}`]);
-  }
-  facts.push(["waiting", status.waiters === undefined ? "not known" : String(status.waiters)]);
-  facts.push(["changed", timeText(status.updatedAtUnix)]);
-  facts.push(["version", `${state.version}${status.staged ? ", more is staged" : ""}`]);
-  const beginning = await beginningOf(state.body);
-  if (!state.exists) return { facts, heading: "no committed state", lines: [] };
-  const isCut = beginning.length > stateBytesMax;
-  const text = beginning.subarray(0, stateBytesMax).toString();
-  const size = `${state.size} bytes${isCut ? `, the first ${stateBytesMax}` : ""}`;
-  // Truncated JSON cannot be pretty-printed, so it is shown raw.
-  const lines = (isCut ? text : prettyJson(text).trimEnd()).split("\n");
-  return { facts, heading: `committed state, ${size}`, lines: lines.slice(0, stateLinesMax) };
+  const status = await lockd.status(address, call);
+  const { exists, body, size } = await lockd.get({ ...address, public: true }, call);
+  const beginning = await beginningOfBody(body, shownBytesMax);
+  return { kind: "key", status, state: exists ? contentOf(beginning, size) : undefined };
 }
 
-function timeText(unixSeconds: number | undefined): string {
-  return unixSeconds === undefined || unixSeconds === 0 ? "-" : isoTime(unixSeconds);
+async function queueDetail(lockd: Lockd, name: QueueName, call: LockdCall): Promise<Detail> {
+  const { namespace, queue } = name;
+  const page = { namespace, queue, limit: messagesMax };
+  const [summary, stats, dead, live] = await Promise.all([
+    summaryOf(lockd, name, call),
+    lockd.queues.stats({ namespace, queue }, call),
+    lockd.queues.deadLetters(page, call),
+    lockd.observation.messages(page, call).catch((error: unknown) => {
+      if (isUnknownRoute(error)) return undefined;
+      throw error;
+    }),
+  ]);
+  return { kind: "queue", summary, stats, dead, live };
 }
 
-/** Reads a little past `stateBytesMax`, to detect truncation; the rest is never read. */
-async function beginningOf(body: BodyOut): Promise<Buffer> {
-  if (body instanceof Uint8Array) return Buffer.from(body);
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const chunk of body) {
-    chunks.push(chunk);
-    bytes += chunk.length;
-    if (bytes > stateBytesMax) break;
-  }
-  await body.close();
-  return Buffer.concat(chunks);
+async function summaryOf(lockd: Lockd, { namespace, queue }: QueueName, call: LockdCall) {
+  const { queues } = await lockd.queues.list({ namespace, queue }, call);
+  const none = { ready: 0, delayed: 0, inFlight: 0, dead: 0, oldestAgeSeconds: undefined };
+  return queues[0] ?? ({ namespace, queue, ...none } satisfies QueueSummary);
 }
 
-async function queueDetail(
-  { queues }: Lockd,
-  { namespace, queue }: SubjectOf<"queue">,
-  signal: AbortSignal,
+/** Follows a message to the dead letters and back. */
+async function messageDetail(
+  lockd: Lockd,
+  { namespace, queue, messageId }: Subject & { readonly kind: "message" },
+  call: LockdCall,
 ): Promise<Detail> {
-  const address = { namespace, queue };
-  const stats = await queues.stats(address, { signal });
-  const request = { ...address, limit: deadLettersMax };
-  const { letters, damaged, cursor } = await queues.deadLetters(request, { signal });
-  const count = letters.length + damaged.length;
-  const more = cursor === undefined ? "" : `, the oldest ${count}`;
-  return {
-    facts: [
-      ["consumers", `${stats.totalConsumers}, ${stats.waitingConsumers} of them waiting`],
-      ["candidates", String(stats.pendingCandidates)],
-      ["head", stats.headMessageId ?? "none"],
-      ["head's age", stats.headAgeSeconds === undefined ? "-" : `${stats.headAgeSeconds}s`],
-    ],
-    heading: count === 0 ? "no dead letters" : `dead letters${more}`,
-    lines: [...damaged.map(({ detail }) => `damaged: ${detail}`), ...letters.flatMap(letterLines)],
-  };
-}
-
-function letterLines(letter: DeadLetter): readonly string[] {
-  const { messageId, attempts, failureAttempts, maxAttempts, payloadBytes } = letter;
-  const tries = `${attempts} deliveries, ${failureAttempts} of ${maxAttempts} failures`;
-  return [
-    `${messageId}  died ${isoTime(letter.diedAtUnix)}  ${tries}  ${payloadBytes} bytes`,
-    ...causeLines(letter.lastError).map((text) => `  ${text}`),
-  ];
-}
-
-/** One line per member, so that the one with the reason is not buried among the others. */
-function causeLines(cause: unknown): readonly string[] {
-  if (cause === undefined) return [];
-  if (typeof cause === "string") return [cause];
-  if (typeof cause !== "object" || cause === null) return [printJson(cause)];
-  return Object.entries(cause).flatMap(([name, value]) => {
-    const [first = "", ...others] = causeLines(value);
-    if (others.length === 0) return [`${name}: ${first}`];
-    return [`${name}:`, ...[first, ...others].map((text) => `  ${text}`)];
+  const address = { namespace, queue, messageId };
+  const about = { kind: "message", summary: await summaryOf(lockd, address, call) } as const;
+  const live = await lockd.observation.messages(address, call).catch((error: unknown) => {
+    if (!isUnknownRoute(error)) throw error;
   });
+  const [message] = live?.messages ?? [];
+  if (message !== undefined) {
+    const { payloadBase64: text, payloadBytes } = message;
+    const bytes = text === undefined ? undefined : Buffer.from(text, "base64");
+    return { ...about, message, payload: bytes && contentOf(bytes, payloadBytes) };
+  }
+  try {
+    const { letter, payload } = await lockd.queues.deadLetter(address, call);
+    const beginning = await beginningOfBody(payload, shownBytesMax);
+    return { ...about, message: letter, payload: contentOf(beginning, letter.payloadBytes) };
+  } catch (error) {
+    if (describeFailure(error).code !== "message_not_found") throw error;
+    if (live !== undefined) return { ...about, message: undefined, payload: undefined };
+    const detail = "it is no dead letter, and this server is too old to show other messages";
+    throw failure("message_not_found", detail);
+  }
 }
 
-async function transactionDetail(
-  { transactions }: Lockd,
-  { txnId }: SubjectOf<"transaction">,
-  signal: AbortSignal,
-): Promise<Detail> {
-  const txn = await transactions.explain({ txnId }, { signal });
-  return {
-    facts: [
-      ["state", `${txn.state}, ${txn.record}`],
-      ["created", timeText(txn.createdAtUnix)],
-      ["decided", timeText(txn.decidedAtUnix)],
-      [txn.state === "pending" ? "deadline" : "remembered", timeText(txn.expiresAtUnix)],
-      ["term", String(txn.tcTerm)],
-      ...(txn.waitsFor === undefined ? [] : [["waits for", txn.waitsFor] as const]),
-    ],
-    heading: "story",
-    lines: [
-      ...txn.story,
-      "",
-      ...txn.participants.map(({ namespace, key, applied, now, owner, backendHash }) => {
-        const at = txn.islands === undefined ? "" : `@${shortHash(backendHash)}`;
-        const by = owner === undefined ? "" : `, held by ${owner}`;
-        return `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
-      }),
-    ],
-  };
+function contentOf(beginning: Buffer, bytes: number): Content {
+  const isCut = beginning.length < bytes;
+  // The cut may have split a character.
+  const ends = isCut ? [0, 1, 2, 3] : [0];
+  if (!ends.some((less) => isUtf8(beginning.subarray(0, beginning.length - less)))) {
+    const dumped = beginning.subarray(0, dumpedBytesMax);
+    const part = dumped.length < bytes ? `the first ${dumped.length} ` : "";
+    const lines = (dumped.toString("hex").match(/.{1,32}/g) ?? []).map((text) =>
+      text.replace(/.{8}(?!$)/g, "$& "),
+    );
+    return { bytes, remark: `not text, ${part}in hex`, lines };
+  }
+  const text = beginning.toString();
+  const isJson = !isCut && orUndefined(() => JSON.parse(text)) !== undefined;
+  // The printer wants JSON without white space, and keeps numbers as they were written.
+  const compact = () => text.replace(/("(?:[^"\\]|\\.)*")|\s+/g, "$1");
+  const lines = (isJson ? prettyJson(compact()) : text).trimEnd().split(/\r?\n/);
+  const isLong = lines.length > contentLinesMax;
+  const remark = isLong ? `the first ${contentLinesMax} lines` : `the first ${beginning.length}`;
+  return { bytes, remark: isCut || isLong ? remark : "", lines: lines.slice(0, contentLinesMax) };
 }

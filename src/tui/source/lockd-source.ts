@@ -2,16 +2,23 @@
 import { ForbiddenError } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
+import type { OwnerProbes } from "../../cli/observe/ha-report.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
+import { numbered } from "../../cli/output/plain-text.ts";
 import { leasesPerLook } from "../limits.ts";
 import type { Action, DashboardSource, Look, LookRequest } from "./dashboard-source.ts";
-import { detailOf } from "./details.ts";
+import { detailOf, isUnknownRoute } from "./details.ts";
 
 /** Concurrent describe calls, for servers without the overview route. */
 const describedAtOnce = 8;
 
-/** Calls per redrive or purge, of 1,000 dead letters each; beyond that the user repeats it. */
+/** Calls per redrive or purge; beyond that the user repeats it. */
 const deadLetterCallsMax = 1_000;
+const deadLettersPerCall = 1_000;
+
+/** Each poll reads this many dead letters of this many queues; a queue's page has more. */
+const lettersPerQueue = 3;
+const letterQueuesMax = 20;
 
 /** Facts that the caller supplies because a lockd may not report them. */
 export interface AboutLockd {
@@ -21,6 +28,7 @@ export interface AboutLockd {
   readonly version: string | undefined;
   /** Follow the events of this namespace only. */
   readonly eventsOf?: string | undefined;
+  readonly probes?: OwnerProbes | undefined;
 }
 
 export function lockdSource(
@@ -30,20 +38,28 @@ export function lockdSource(
 ): DashboardSource {
   return {
     async look(request, signal) {
-      try {
-        const look = await lockd.observation.overview(request, { signal });
+      const look = await lockd.observation.overview(request, { signal }).then(
         // The engine does not know whether it runs behind a server.
-        const mode = about.mode === "server" ? "server" : look.mode;
-        return { ...look, mode, version: look.version ?? about.version };
-      } catch (error) {
-        if (!isUnknownRoute(error)) throw error;
-        return {
-          mode: about.mode,
-          store: about.store,
-          version: about.version,
-          ...(await lookAtParts(lockd, request, signal, now)),
-        };
-      }
+        (found): Look => ({
+          ...found,
+          mode: about.mode === "server" ? "server" : found.mode,
+          version: found.version ?? about.version,
+        }),
+        async (error: unknown): Promise<Look> => {
+          if (!isUnknownRoute(error)) throw error;
+          const { mode, store, version } = about;
+          return { mode, store, version, ...(await lookAtParts(lockd, request, signal, now)) };
+        },
+      );
+      const [letters, transactions] = await Promise.all([
+        oldestLetters(lockd, look, request, signal),
+        withDoubtful(lockd, look, signal),
+      ]);
+      return { ...look, transactions, ...(letters.length > 0 && { letters }) };
+    },
+    async owners(isLive, signal) {
+      const { probes } = about;
+      return isLive && probes?.count === 1 ? undefined : probes?.ask(signal);
     },
     async follow(after, signal) {
       const { eventsOf: namespace } = about;
@@ -59,10 +75,29 @@ export function lockdSource(
   };
 }
 
-/** Older servers and other implementations lack some routes. */
-function isUnknownRoute(error: unknown): boolean {
-  const codes = ["not_found", "http_404", "http_405", "http_501"];
-  return codes.includes(describeFailure(error).code);
+/** A queue whose letters cannot be read is still shown with their number. */
+async function oldestLetters(lockd: Lockd, look: Look, request: LookRequest, signal: AbortSignal) {
+  const { queues: wanted = [] } = request;
+  const pages = look.queues
+    .filter(({ queue, dead }) => dead > 0 && (wanted.length === 0 || wanted.includes(queue)))
+    .slice(0, letterQueuesMax)
+    .map(async ({ namespace, queue }) => {
+      const asked = { namespace, queue, limit: lettersPerQueue };
+      const page = await lockd.queues.deadLetters(asked, { signal }).catch(() => undefined);
+      return page?.letters.map((letter) => ({ ...letter, namespace, queue })) ?? [];
+    });
+  return (await Promise.all(pages)).flat();
+}
+
+/** Adds the transactions in doubt that lie beyond the overview's page, if we may list them. */
+async function withDoubtful(lockd: Lockd, look: Look, signal: AbortSignal) {
+  if (!look.moreTransactions) return look.transactions;
+  const page = await lockd.transactions.list({ inDoubt: true }, { signal }).catch(() => undefined);
+  const known = new Set(look.transactions.map(({ txnId }) => txnId));
+  return [
+    ...look.transactions,
+    ...(page?.transactions ?? []).filter((one) => !known.has(one.txnId)),
+  ];
 }
 
 async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<string> {
@@ -72,11 +107,14 @@ async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<s
     const { released } = await lockd.release({ ...address, rollback: true }, { signal });
     return released ? `released ${namespace}/${key}` : `${namespace}/${key} was free already`;
   }
-  const { namespace, queue, kind } = action;
+  const { namespace, queue, kind, messageId, count, isAtLeast } = action;
   let changed = 0;
   let cursor: string | undefined;
   for (let call = 0; call < deadLetterCallsMax; call += 1) {
-    const selection = { namespace, queue, all: true, cursor };
+    const limit = Math.min(deadLettersPerCall, isAtLeast ? Infinity : count - changed);
+    if (limit <= 0) break;
+    const which = messageId === undefined ? { all: true, cursor, limit } : { messageId };
+    const selection = { namespace, queue, ...which };
     const step = await lockd.queues[kind](selection, { signal });
     changed += step.changed;
     cursor = step.cursor;
@@ -84,7 +122,7 @@ async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<s
     if (!step.more || (cursor === undefined && step.changed === 0)) break;
   }
   const done = kind === "redrive" ? "put back" : "deleted";
-  return `${done} ${changed} dead letters of ${namespace}/${queue}`;
+  return `${done} ${numbered(changed, "dead letter")} of ${namespace}/${queue}`;
 }
 
 /** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */

@@ -1,13 +1,16 @@
-/** Handles key presses. An open overlay gets them first, then the input line, then the screen. */
+/** Handles key presses: a question gets them first, then the input line, a page, the screen. */
+
 import { inputCharactersMax } from "../limits.ts";
-import type { Action, Subject } from "../source/dashboard-source.ts";
+import type { Subject } from "../source/dashboard-source.ts";
+import { clusterTopMax } from "../view/cluster.ts";
+import { asked, keyOnQuestion } from "./actions.ts";
 import { inNamespaces, resumed } from "./looks.ts";
-import { actionOn, keyOnOverlay, stepOf } from "./overlays.ts";
-import { moved, type Row, rowId, rowsOf } from "./rows.ts";
+import { keyOnSheet, opened, shownSheet, stepOf, textsOfSheet } from "./pages.ts";
+import { subjectOf, textsOfRow } from "./row.ts";
+import { moved, selectedRow } from "./rows.ts";
 import {
   type DashboardState,
   firstPlace,
-  focused,
   type InputLine,
   type KeyPress,
   listRows,
@@ -17,6 +20,7 @@ import {
   type Step,
   screenNames,
   still,
+  warned,
 } from "./state.ts";
 
 export function changedAfterKey(state: DashboardState, press: KeyPress): Step {
@@ -53,9 +57,11 @@ function keyOf(text: string): KeyPress {
 }
 
 function afterOneKey(state: DashboardState, press: KeyPress): Step {
-  if (state.overlay !== undefined) return keyOnOverlay(state, state.overlay, press);
-  if (state.input !== undefined) return keyInInput(state, state.input, press);
-  return keyOnScreen(state, press);
+  const { overlay, input } = state;
+  if (overlay?.kind === "confirm") return keyOnQuestion(state, overlay, press);
+  if (input !== undefined) return keyInInput(state, input, press);
+  const own = overlay === undefined ? keyOnScreen(state, press) : keyOnSheet(state, overlay, press);
+  return own ?? keyAnywhere(state, press.text);
 }
 
 function keyInInput(state: DashboardState, input: InputLine, press: KeyPress): Step {
@@ -89,16 +95,23 @@ const commandKeys: Readonly<Record<string, string>> = {
   R: "release",
   D: "redrive",
   X: "purge",
+  d: "redrive one",
+  x: "purge one",
 };
 
-function keyOnScreen(state: DashboardState, press: KeyPress): Step {
-  const by = stepOf(press, listRows(state));
-  if (by !== undefined) return moved(state, by);
-  const key = press.name === "character" ? press.text : press.name;
-  const command = commandKeys[key];
+/** Keys that mean the same on screens and pages. */
+function keyAnywhere(state: DashboardState, key: string): Step {
+  const command = commandKeys[key] ?? screenNames[Number(key) - 1];
   if (command !== undefined) return runCommand(state, command);
-  const screen = screenNames[Number(key) - 1];
-  if (screen !== undefined) return still({ ...state, screen });
+  if (key === ":") return still({ ...state, input: { kind: "command", text: "" } });
+  if (key === "p") return runCommand(state, state.paused ? "resume" : "pause");
+  return key === "y" || key === "Y" ? copied(state, key === "y") : still(state);
+}
+
+function keyOnScreen(state: DashboardState, press: KeyPress): Step | undefined {
+  const by = stepOf(press, listRows(state));
+  if (by !== undefined) return state.screen === "cluster" ? scrolled(state, by) : moved(state, by);
+  const key = press.name === "character" ? press.text : press.name;
   const filter = state.filters[state.screen];
   switch (key) {
     case "left":
@@ -110,36 +123,30 @@ function keyOnScreen(state: DashboardState, press: KeyPress): Step {
     case "backTab":
       return still(focusedOn(state, neighbour(state.focus, state.servers.length, key === "tab")));
     case "enter":
-      return opened(state);
+      return entered(state);
     case "escape":
       return filter === "" ? still(state) : filtered(state, "");
     case "/":
       return still({ ...state, input: { kind: "filter", text: filter } });
-    case ":":
-      return still({ ...state, input: { kind: "command", text: "" } });
-    case "p":
-      return runCommand(state, state.paused ? "resume" : "pause");
     case "o":
       return reset({ ...state, order: state.order === "expiry" ? "name" : "expiry" });
-    case "y":
-      return copied(state);
     default:
-      return still(state);
+      return undefined;
   }
+}
+
+/** The cluster screen scrolls on below its last server. */
+function scrolled(state: DashboardState, by: number): Step {
+  const topMax = clusterTopMax(state);
+  const top = Math.min(state.clusterTop, topMax);
+  const isBelow = by > 0 ? state.places.cluster.index >= state.servers.length - 1 : top > 0;
+  if (!isBelow) return moved(state, by);
+  return still({ ...state, clusterTop: Math.max(0, Math.min(topMax, top + by)) });
 }
 
 /** The next or previous index, wrapping around. */
 function neighbour(at: number, count: number, isNext: boolean): number {
   return (at + (isNext ? 1 : count - 1)) % count;
-}
-
-/** Only shows a warning in the footer. */
-function warned(state: DashboardState, text: string): Step {
-  return still(noticed(state, text, "caution"));
-}
-
-export function selectedRow(state: DashboardState): Row | undefined {
-  return rowsOf(state)[state.places[state.screen].index];
 }
 
 /** Switches to another server and scrolls all lists to the top. */
@@ -148,82 +155,46 @@ export function focusedOn(state: DashboardState, index: number): DashboardState 
   const pointed = { selectedId: String(index), index, top: 0 };
   const lists = { keys: firstPlace, queues: firstPlace, transactions: firstPlace };
   const places = { ...lists, events: firstPlace, overview: pointed, cluster: pointed };
-  return { ...state, focus: index, places };
+  return { ...state, focus: index, places, overlay: undefined };
 }
 
 function filtered(state: DashboardState, text: string): Step {
   return reset({ ...state, filters: { ...state.filters, [state.screen]: text } });
 }
 
-function opened(state: DashboardState): Step {
+function entered(state: DashboardState): Step {
   const row = selectedRow(state);
-  switch (row?.kind) {
-    case undefined:
-      return still(state);
-    case "server":
-      return still({ ...focusedOn(state, row.index), screen: "keys" });
-    case "event": {
-      const subject = { kind: "event", event: row.item } as const;
-      return still({ ...state, overlay: { kind: "detail", subject, top: 0 } });
-    }
-    case "lease":
-      return withDetail(state, { kind: "key", namespace: row.item.namespace, key: row.item.key });
-    case "queue": {
-      const { namespace, queue } = row.item;
-      return withDetail(state, { kind: "queue", namespace, queue });
-    }
-    case "transaction":
-      return withDetail(state, { kind: "transaction", txnId: row.item.txnId });
-  }
-}
-
-function withDetail(state: DashboardState, subject: Subject): Step {
-  return {
-    state: { ...state, overlay: { kind: "detail", subject, top: 0 } },
-    effects: [{ kind: "detail", server: state.focus, subject }],
-  };
-}
-
-function copied(state: DashboardState): Step {
-  const row = selectedRow(state);
-  if (row === undefined) return warned(state, "nothing to copy");
-  return { state, effects: [{ kind: "copy", text: idToCopy(row) }] };
-}
-
-function idToCopy(row: Row): string {
+  if (row === undefined) return still(state);
   switch (row.kind) {
     case "server":
-      return row.item.label;
-    case "lease":
-      return row.item.leaseId;
+      return still({ ...focusedOn(state, row.index), screen: "keys" });
     case "event":
-      return row.item.messageId ?? row.item.leaseId ?? row.item.txnId ?? row.item.id;
+      return shownSheet(state, { kind: "event", event: row.item, top: 0 });
+    case "note":
+      return shownSheet(state, { kind: "text", text: row.item.text, top: 0 });
     default:
-      return rowId(row);
+      return opened(state, subjectOf(row));
   }
 }
 
-/** Opens the confirmation prompt for an action, or warns why the action is not possible. */
-function asked(state: DashboardState, name: Action["kind"]): Step {
-  if (!state.writable) return warned(state, `read-only: start with --write to ${name}`);
-  if (focused(state).phase !== "live") {
-    return warned(state, "the server does not answer: nothing can be changed");
-  }
-  const action = actionOn(selectedRow(state), name);
-  if (typeof action === "string") return warned(state, action);
-  return still({ ...state, overlay: { kind: "confirm", action, typed: "" } });
+function copied(state: DashboardState, isName: boolean): Step {
+  const { overlay } = state;
+  const row = selectedRow(state);
+  const [name, more] = overlay ? textsOfSheet(state, overlay) : row ? textsOfRow(row) : [];
+  const text = isName ? name : more;
+  return text ? { state, effects: [{ kind: "copy", text }] } : warned(state, "nothing to copy");
 }
 
 type Command = (state: DashboardState, words: readonly string[]) => Step;
 
 const showScreens: Readonly<Record<string, Command>> = Object.fromEntries(
-  screenNames.map((screen) => [screen, (state) => still({ ...state, screen })]),
+  screenNames.map((screen) => [screen, (state) => still({ ...state, screen, overlay: undefined })]),
 );
 
 const commands: Readonly<Record<string, Command>> = {
   ...showScreens,
   quit: (state) => ({ state, effects: [{ kind: "quit" }] }),
-  help: (state) => still({ ...state, overlay: { kind: "help", top: 0 } }),
+  help: (state) => shownSheet(state, { kind: "help", top: 0 }),
   refresh: (state) => refreshed(noticed(state, "refreshing", "plain")),
   pause: (state) => still({ ...state, paused: true }),
   resume: (state) => refreshed(resumed(state)),
@@ -240,11 +211,11 @@ const commands: Readonly<Record<string, Command>> = {
   },
   key: (state, [name = ""]) => {
     if (name === "") return warned(state, "say which: :key orders");
-    return withDetail(state, keyNamed(state, name));
+    return opened(state, keyNamed(state, name));
   },
   release: (state) => asked(state, "release"),
-  redrive: (state) => asked(state, "redrive"),
-  purge: (state) => asked(state, "purge"),
+  redrive: (state, [word]) => asked(state, "redrive", word === "one"),
+  purge: (state, [word]) => asked(state, "purge", word === "one"),
 };
 
 /** Parses `namespace:key`. The namespace is optional when at most one is selected. */

@@ -112,6 +112,7 @@ export function lookRequest(state: DashboardState, server: number): LookRequest 
   const windows = state.servers[server]?.windows ?? [];
   return {
     namespaces: state.namespaces,
+    ...(state.queues.length > 0 && { queues: state.queues }),
     after: windows.at(-1)?.after,
     limit: leasesPerLook,
     order: state.order,

@@ -2,6 +2,7 @@
 
 import { changedAfterKey, changedAfterPaste } from "./keys.ts";
 import { afterHappenings, afterLook, afterLookFailure } from "./looks.ts";
+import { afterDetail, reloaded, withPageEvents } from "./pages.ts";
 import { keptPlace, rowsOf } from "./rows.ts";
 import {
   changedServer,
@@ -34,23 +35,26 @@ export function reduce(state: DashboardState, event: DashboardEvent): Step {
       const nowMs = state.paused ? state.nowMs : event.nowMs;
       return still({ ...state, nowMs, notice: isOver ? undefined : notice });
     }
-    case "looked":
-      return still(settled(afterLook(state, event)));
+    case "looked": {
+      const next = settled(afterLook(state, event));
+      return event.server === state.focus ? reloaded(next) : still(next);
+    }
     case "lookFailed":
-      return still(afterLookFailure(state, event));
-    case "happened":
-      return still(settled(afterHappenings(state, event)));
+      return still(settled(afterLookFailure(state, event)));
+    case "happened": {
+      const next = settled(afterHappenings(state, event));
+      return event.server === state.focus ? withPageEvents(next, event.events) : still(next);
+    }
+    case "owners":
+      return still(
+        changedServer(state, event.server, (server) => ({ ...server, owners: event.owners })),
+      );
     case "following":
       return still(
         changedServer(state, event.server, (server) => ({ ...server, following: event.following })),
       );
-    case "detailed": {
-      const { subject, detail, failure } = event;
-      const { overlay } = state;
-      // The overlay may have been closed or replaced in the meantime.
-      if (overlay?.kind !== "detail" || overlay.subject !== subject) return still(state);
-      return still({ ...state, overlay: { ...overlay, detail, failure } });
-    }
+    case "detailed":
+      return still(afterDetail(state, event));
     case "acted":
       return refreshed(noticed(state, event.text, "good"));
     case "actFailed":
@@ -66,9 +70,9 @@ function settled(state: DashboardState): DashboardState {
   const places = { ...state.places };
   for (const screen of screenNames) {
     const place = places[screen];
-    // A selection on the newest event follows new events.
-    const followsNewest = screen === "events" && place.index === 0;
-    places[screen] = keptPlace(rowsOf(state, screen), followsNewest ? firstPlace : place, height);
+    // A selection at the top stays there, on the newest event or on what is stuck.
+    const staysOnTop = (screen === "events" || screen === "overview") && place.index === 0;
+    places[screen] = keptPlace(rowsOf(state, screen), staysOnTop ? firstPlace : place, height);
   }
   return { ...state, places };
 }

@@ -1,9 +1,6 @@
 /** The rows of each screen, and the selection within them. */
-import type { OverviewLease } from "../../api/observation.ts";
-import type { QueueSummary } from "../../api/queues.ts";
-import type { TxnSummary } from "../../api/transactions.ts";
-import type { Happening } from "../source/dashboard-source.ts";
-import { queueId } from "./looks.ts";
+import { firstScreen } from "./first-screen.ts";
+import { fitsFilter, type Row, rowId } from "./row.ts";
 import {
   changedServer,
   type DashboardState,
@@ -14,48 +11,23 @@ import {
   type Place,
   refreshed,
   type ScreenName,
-  type ServerState,
   type Step,
   still,
 } from "./state.ts";
 
-export type Row =
-  | { readonly kind: "server"; readonly index: number; readonly item: ServerState }
-  | { readonly kind: "lease"; readonly item: OverviewLease }
-  | { readonly kind: "queue"; readonly item: QueueSummary }
-  | { readonly kind: "transaction"; readonly item: TxnSummary }
-  | { readonly kind: "event"; readonly item: Happening };
-
-export function rowId(row: Row): string {
-  switch (row.kind) {
-    case "server":
-      return String(row.index);
-    case "lease":
-      return `${row.item.namespace}/${row.item.key}`;
-    case "queue":
-      return queueId(row.item);
-    case "transaction":
-      return row.item.txnId;
-    case "event":
-      return row.item.id;
-  }
-}
-
 /** The rows of a screen that its filter keeps. */
 export function rowsOf(state: DashboardState, screen: ScreenName = state.screen): readonly Row[] {
-  const rows = everyRow(state, screen);
-  const filter = state.filters[screen].trim().toLowerCase();
-  // Servers are never filtered.
-  if (filter === "" || rows[0]?.kind === "server") return rows;
-  return rows.filter((row) =>
-    filteredTexts(row).some((text) => text.toLowerCase().includes(filter)),
-  );
+  if (screen === "overview") return firstScreen(state).flatMap(({ rows }) => rows);
+  return everyRow(state, screen).filter(fitsFilter(state.filters[screen]));
 }
 
-function everyRow(state: DashboardState, screen: ScreenName): readonly Row[] {
+export function selectedRow(state: DashboardState): Row | undefined {
+  return rowsOf(state)[state.places[state.screen].index];
+}
+
+function everyRow(state: DashboardState, screen: Exclude<ScreenName, "overview">): readonly Row[] {
   const { look, events } = focused(state);
   switch (screen) {
-    case "overview":
     case "cluster":
       return state.servers.map((item, index) => ({ kind: "server", index, item }));
     case "keys":
@@ -66,25 +38,6 @@ function everyRow(state: DashboardState, screen: ScreenName): readonly Row[] {
       return (look?.transactions ?? []).map((item) => ({ kind: "transaction", item }));
     case "events":
       return events.map((item) => ({ kind: "event", item }) as const).reverse();
-  }
-}
-
-function filteredTexts(row: Row): readonly string[] {
-  switch (row.kind) {
-    case "server":
-      return [];
-    case "lease":
-      return [rowId(row), row.item.owner];
-    case "queue":
-      return [rowId(row)];
-    case "transaction": {
-      const { txnId, state, participants } = row.item;
-      return [txnId, state, ...participants.map(({ namespace, key }) => `${namespace}/${key}`)];
-    }
-    case "event": {
-      const { kind, namespace = "", key, queue, owner = "", txnId = "", messageId = "" } = row.item;
-      return [kind, `${namespace}/${key ?? queue ?? ""}`, owner, txnId, messageId];
-    }
   }
 }
 

@@ -1,5 +1,6 @@
 /** Everything the dashboard knows; changed only by `reduce`. */
 import type { OverviewOrder } from "../../api/observation.ts";
+import type { StoreServer } from "../../cli/observe/ha-report.ts";
 import type {
   Action,
   Detail,
@@ -10,8 +11,9 @@ import type {
 } from "../source/dashboard-source.ts";
 import type { LeaseSpan, QueueRates } from "./looks.ts";
 
-/** How long a notice stays in the footer. */
+/** How long a notice stays in the footer; an error takes longer to read. */
 const noticeMs = 4_000;
+const errorNoticeMs = 12_000;
 
 export const screenNames = [
   "overview",
@@ -50,6 +52,8 @@ export interface ServerState {
   /** Events received while paused. */
   readonly held: readonly Happening[];
   readonly following: "no" | "yes" | "unavailable";
+  /** What each of its endpoints says about the store, where `look` does not say it all. */
+  readonly owners?: readonly StoreServer[] | undefined;
 }
 
 export interface LeaseWindow {
@@ -58,20 +62,39 @@ export interface LeaseWindow {
   readonly offset: number;
 }
 
-/** The result of loading a detail view; both members are absent while it loads. */
+/** The result of loading a page; both members are absent until the first one arrives. */
 export interface DetailAnswer {
   readonly detail?: Detail | undefined;
   readonly failure?: Failure | undefined;
 }
 
-export type Overlay =
-  | { readonly kind: "help"; readonly top: number }
-  | ({
-      readonly kind: "detail";
-      readonly subject: Subject | { readonly kind: "event"; readonly event: Happening };
-      readonly top: number;
-    } & DetailAnswer)
-  | { readonly kind: "confirm"; readonly action: Action; readonly typed: string };
+interface Scrolled {
+  /** First line that is shown. */
+  readonly top: number;
+  /** The selected link, and its number in case it goes away. */
+  readonly link?: { readonly id: string; readonly index: number } | undefined;
+}
+
+/** The live page of a subject, loaded again after every poll. */
+export interface Page extends Scrolled, DetailAnswer {
+  readonly kind: "detail";
+  readonly subject: Subject;
+  readonly isLoading?: boolean;
+  /** Those about the subject, oldest first; kept here, as a busy server's soon push them out. */
+  readonly events?: readonly Happening[];
+}
+
+/** Covers the screen. Esc returns to `back`, or to the screen. */
+export type Overlay = { readonly back?: Overlay | undefined } & (
+  | Page
+  | ({ readonly kind: "help" } & Scrolled)
+  | ({ readonly kind: "event"; readonly event: Happening } & Scrolled)
+  | ({ readonly kind: "text"; readonly text: string } & Scrolled)
+  | { readonly kind: "confirm"; readonly action: Action; readonly typed: string }
+);
+
+/** A read-only, scrollable overlay. */
+export type SheetOverlay = Exclude<Overlay, { readonly kind: "confirm" }>;
 
 export interface InputLine {
   readonly kind: "filter" | "command";
@@ -96,6 +119,10 @@ export interface DashboardState {
   readonly namespaces: readonly string[];
   /** Only these queues; empty: all. */
   readonly queues: readonly string[];
+  /** Command lines that the first screen suggests. */
+  readonly tips: readonly string[];
+  /** Lines by which the cluster screen is scrolled. */
+  readonly clusterTop: number;
   readonly input: InputLine | undefined;
   readonly overlay: Overlay | undefined;
   readonly paused: boolean;
@@ -112,6 +139,7 @@ export interface InitialState
   readonly labels: readonly string[];
   readonly namespaces?: readonly string[];
   readonly queues?: readonly string[];
+  readonly tips?: readonly string[];
 }
 
 export const firstPlace: Place = { selectedId: undefined, index: 0, top: 0 };
@@ -131,6 +159,8 @@ export function initialState({ labels, ...given }: InitialState): DashboardState
     order: "expiry",
     namespaces: [],
     queues: [],
+    tips: [],
+    clusterTop: 0,
     input: undefined,
     overlay: undefined,
     paused: false,
@@ -173,6 +203,12 @@ export function changedServer(
 
 export function lookAgeMs(state: DashboardState, server: ServerState): number {
   return server.lookAtMs === undefined ? 0 : Math.max(0, state.nowMs - server.lookAtMs);
+}
+
+/** The time now by the clock of the server that is shown. */
+export function serverNowMs(state: DashboardState): number {
+  const server = focused(state);
+  return server.look === undefined ? state.nowMs : server.look.nowUnixMs + lookAgeMs(state, server);
 }
 
 /** The time left on a lease now, counted down from its value at the last poll. */
@@ -223,6 +259,7 @@ export type DashboardEvent =
     }
   | ({ readonly kind: "happened"; readonly server: number } & HappenedBatch)
   | ({ readonly kind: "following"; readonly server: number } & Pick<ServerState, "following">)
+  | ({ readonly kind: "owners"; readonly server: number } & Pick<ServerState, "owners">)
   | ({ readonly kind: "detailed"; readonly subject: Subject } & DetailAnswer)
   | { readonly kind: "acted"; readonly text: string }
   | { readonly kind: "actFailed"; readonly failure: Failure }
@@ -263,15 +300,17 @@ export function refreshed(state: DashboardState): Step {
   return { state, effects: [{ kind: "refresh" }] };
 }
 
-/** Tabs, servers, rule. */
-const headRows = 3;
+/** Tabs, servers and, if there is room, a rule. */
+export function headRows({ size }: DashboardState): number {
+  return size.rows < 14 ? 2 : 3;
+}
 
 /** Notice or input line, and the keys. */
 const footRows = 2;
 
 /** Rows between head and foot. */
-export function bodyRows({ size }: DashboardState): number {
-  return Math.max(1, size.rows - headRows - footRows);
+export function bodyRows(state: DashboardState): number {
+  return Math.max(1, state.size.rows - headRows(state) - footRows);
 }
 
 /** Rows of a list: the body minus the column headings. */
@@ -279,9 +318,23 @@ export function listRows(state: DashboardState): number {
   return Math.max(1, bodyRows(state) - 1);
 }
 
-/** Shows a notice in the footer for `noticeMs`. */
+/** Rows of a page: the body minus the title and, if there is room, an empty line. */
+export function sheetRows(state: DashboardState): number {
+  const rows = bodyRows(state);
+  return Math.max(1, rows - (rows > 10 ? 2 : 1));
+}
+
+/** Shows a notice in the footer for a while. */
 export function noticed(state: DashboardState, text: string, tone: Notice["tone"]): DashboardState {
-  return { ...state, notice: { text, tone, untilMs: state.nowMs + noticeMs } };
+  return {
+    ...state,
+    notice: { text, tone, untilMs: state.nowMs + (tone === "bad" ? errorNoticeMs : noticeMs) },
+  };
+}
+
+/** Only shows a warning in the footer. */
+export function warned(state: DashboardState, text: string): Step {
+  return still(noticed(state, text, "caution"));
 }
 
 /** Returns to the first page and polls again, after a change of filter, order or namespaces. */

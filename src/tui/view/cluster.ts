@@ -1,13 +1,119 @@
-/** The cluster screen below its table of servers: leader, islands, witnesses, and what is wrong. */
+/** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
 import { islandTroubles, quorumOf, quorumText, shortHash } from "../../api/island-health.ts";
 import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
+import type { StoreServer } from "../../cli/observe/ha-report.ts";
 import { cut, wrapped } from "../../cli/output/cells.ts";
-import { type DashboardState, focused, lookAgeMs } from "../view-model/state.ts";
-import { type Drawing, emptyLine, type Line, line, type Span, span, type Tone } from "./line.ts";
-import { ageText, compact } from "./numbers.ts";
-import { type Column, table } from "./table.ts";
+import {
+  bodyRows,
+  type DashboardState,
+  focused,
+  lookAgeMs,
+  type ServerState,
+} from "../view-model/state.ts";
+import {
+  type Drawing,
+  emptyLine,
+  type Line,
+  line,
+  type Span,
+  scrolledLines,
+  span,
+  type Tone,
+  unicodeGlyphs,
+} from "./line.ts";
+import { serverTable } from "./lists.ts";
+import { ageText, chosenSpanText, compact } from "./numbers.ts";
+import { type Column, column, right, table } from "./table.ts";
 
 const labelWidth = 12;
+
+export function clusterBody(drawing: Drawing): readonly Line[] {
+  const { state } = drawing;
+  const lines = clusterLines(drawing);
+  const height = bodyRows(state);
+  const top = Math.min(state.clusterTop, Math.max(0, lines.length - height));
+  return scrolledLines(lines, top, height);
+}
+
+export function clusterTopMax(state: DashboardState): number {
+  return Math.max(0, clusterLines({ state, glyphs: unicodeGlyphs }).length - bodyRows(state));
+}
+
+function clusterLines(drawing: Drawing): readonly Line[] {
+  const groups = [serverTable(drawing), ownerLines(drawing), coordination(drawing)];
+  return groups.flatMap((one, at) => (at > 0 && one.length > 0 ? [emptyLine, ...one] : one));
+}
+
+/** In local mode there is no election, so there are no terms or members to show. */
+function coordination(drawing: Drawing): readonly Line[] {
+  const { state } = drawing;
+  const ofIsland = islandLines(drawing);
+  if (ofIsland.length > 0) return ofIsland;
+  const modes = new Set(state.servers.flatMap(({ look }) => look?.tc.mode ?? []));
+  if (modes.size === 0) return [];
+  if (modes.has("islands")) return fact(state, "islands", "Tab to an island to see its cluster");
+  return fact(state, "islands", "none (local mode): transactions stay within this store");
+}
+
+/** What each endpoint of a server says about its store. */
+function storeServers({ owners, look, label, phase }: ServerState): readonly StoreServer[] {
+  if (owners !== undefined) return owners;
+  if (phase !== "live" || look?.ha === undefined) return [];
+  const endpoint = /^(https?|unix):/.test(label) ? label : look.ha.ownerEndpoints[0];
+  return [{ endpoint: endpoint ?? look.ha.node, status: look.ha }];
+}
+
+/** Who owns the store and how far each standby is behind; undefined if nothing is known. */
+export function ownerText(server: ServerState): string | undefined {
+  const all = storeServers(server);
+  const known = all.flatMap(({ status }) => status ?? []);
+  if (known.length === 0) {
+    return server.phase === "live" && server.look?.mode === "inline" ? "no server" : undefined;
+  }
+  const owner = (known.find(({ active }) => active) ?? known.find((one) => one.owner))?.owner;
+  const others = all.flatMap(({ endpoint, status, error }) => {
+    if (status === undefined) return error === undefined ? [] : [`${endpoint} does not answer`];
+    if (status.active) return [];
+    const { behindMs } = status;
+    const lag = behindMs === undefined ? "waits" : `is ${chosenSpanText(behindMs)} behind`;
+    return [`standby ${endpoint} ${lag}`];
+  });
+  const whose = known.some(({ frame }) => frame !== undefined) ? "nobody" : "another server";
+  return [`owned by ${owner ?? whose}`, ...others].join("; ");
+}
+
+export function ownerLines({ state }: Drawing): readonly Line[] {
+  const { look } = focused(state);
+  const servers = state.servers.flatMap(storeServers);
+  const role = ({ status, error }: StoreServer): Span => {
+    if (status !== undefined) return status.active ? span("owner", "good") : span("standby");
+    return error === undefined ? span("too old", "faint") : span("no answer", "bad");
+  };
+  const behind = ({ status }: StoreServer): string =>
+    status?.active === false && status.behindMs !== undefined
+      ? chosenSpanText(status.behindMs)
+      : "-";
+  const grows = { grow: 1, widthMax: 48, cut: "middle" } as const;
+  const columns: readonly Column<StoreServer>[] = [
+    column("ENDPOINT", 16, ({ endpoint }) => span(endpoint, "strong"), grows),
+    column("ROLE", 9, role),
+    right("BEHIND", 7, behind),
+    right("FRAME", 9, ({ status }) => String(status?.frame ?? "-"), 72),
+    column("OWNER", 12, ({ status }) => status?.owner ?? "-", { ...grows, from: 60 }),
+  ];
+  const { head, row } = table(columns, state.size.columns);
+  const owner = ownerText(focused(state));
+  return [
+    ...(look?.store ? fact(state, "store", look.store) : []),
+    ...(owner ? fact(state, "owner", owner.replace(/^owned by /, "").split("; ")[0] ?? "") : []),
+    ...(servers.length > 1 || servers[0]?.status?.active === false
+      ? [emptyLine, head, ...servers.map(row)]
+      : []),
+    ...servers.flatMap(({ endpoint, error }) =>
+      error === undefined ? [] : fact(state, "no answer", `${endpoint}: ${error}`, "bad"),
+    ),
+  ];
+}
 
 /** Of the server that the screens show; none unless that is an island. */
 export function islandLines(drawing: Drawing): readonly Line[] {

@@ -1,18 +1,21 @@
 /** The whole screen as lines, exactly as many as the window has rows. Pure: state in, lines out. */
 
-import { cellWidth, clean, cut, sized } from "../../cli/output/cells.ts";
-import { confirmation, consequences, type SheetOverlay, sheetOf } from "../view-model/overlays.ts";
+import { cellWidth, clean, cut, sized, wrapped } from "../../cli/output/cells.ts";
+import { actionOn, confirmation, consequences, targetOf } from "../view-model/actions.ts";
+import { selectedLink } from "../view-model/pages.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
   type DashboardState,
   focused,
+  headRows,
   type Overlay,
-  type ScreenName,
   type ServerState,
+  type SheetOverlay,
   screenNames,
+  sheetRows,
 } from "../view-model/state.ts";
-import { islandLines, leaderSpan } from "./cluster.ts";
+import { clusterBody, leaderSpan } from "./cluster.ts";
 import {
   asciiGlyphs,
   asciiLine,
@@ -21,11 +24,13 @@ import {
   type Line,
   line,
   type Span,
+  selectedLines,
   span,
 } from "./line.ts";
-import { listBody, phaseText, serverTable, signOf, troubleLine } from "./lists.ts";
+import { listBody, noticeLines, phaseText, signOf, troubleOf } from "./lists.ts";
 import { ageText, chosenSpanText, clockText, grouped } from "./numbers.ts";
 import { overviewBody } from "./overview.ts";
+import { linksOf, sheetOf } from "./sheets.ts";
 
 /** In a smaller window the dashboard shows only the size it needs. */
 const columnsMin = 40;
@@ -37,11 +42,16 @@ export function frameLines(drawing: Drawing): readonly Line[] {
   const windowRows = rows + 1;
   if (columns < columnsMin || windowRows < windowRowsMin) {
     const text = `lockd needs ${columnsMin}x${windowRowsMin}, this is ${columns}x${windowRows}`;
-    return padded([line(text.slice(0, columns))], rows);
+    return padded(
+      wrapped(text, Math.max(1, columns)).map((piece) => line(piece)),
+      rows,
+    );
   }
-  const body = padded(bodyLines(drawing), bodyRows(drawing.state));
-  const foot = [said(drawing.state), keysLine(drawing.state)];
-  const lines = [...headLines(drawing), ...body, ...foot];
+  // The body and the notice share their rows: a long error covers the body's last lines.
+  const room = bodyRows(drawing.state) + 1;
+  const notice = said(drawing.state).slice(0, room);
+  const body = padded(bodyLines(drawing), room - notice.length);
+  const lines = [...headLines(drawing), ...body, ...notice, keysLine(drawing.state)];
   return drawing.glyphs === asciiGlyphs ? lines.map(asciiLine) : lines;
 }
 
@@ -54,63 +64,46 @@ function bodyLines(drawing: Drawing): readonly Line[] {
   return screen === "cluster" ? clusterBody(drawing) : listBody(drawing, screen);
 }
 
-/** This screen does not scroll, so it says when it is cut off. */
-function clusterBody(drawing: Drawing): readonly Line[] {
-  const lines = [...serverTable(drawing), emptyLine, ...coordination(drawing)];
-  const room = bodyRows(drawing.state);
-  if (lines.length <= room) return lines;
-  const more = `${lines.length - room + 1} more lines in a taller window`;
-  return [...lines.slice(0, room - 1), line(" ", span(more, "caution"))];
-}
-
-/** In local mode there is no election, so there are no terms or members to show. */
-function coordination(drawing: Drawing): readonly Line[] {
-  const ofIsland = islandLines(drawing);
-  if (ofIsland.length > 0) return ofIsland;
-  const modes = new Set(drawing.state.servers.flatMap(({ look }) => look?.tc.mode ?? []));
-  const text = (label: string, value: string): Line =>
-    line(" ", span(label.padEnd(12), "faint"), value);
-  if (modes.size === 0) return [text("coordinator", "not known yet")];
-  if (modes.has("islands")) return [text("coordinator", "select an island to see its cluster")];
-  return [
-    text("coordinator", "local mode: every server decides for its own store"),
-    text("term", "none; terms begin with a second island"),
-    text("members", "none beyond the servers above"),
-  ];
-}
-
 function sheetBody(state: DashboardState, overlay: SheetOverlay): readonly Line[] {
-  const { title, lines } = sheetOf(state, overlay);
-  const { top } = overlay;
-  const height = bodyRows(state) - 2;
+  const { columns } = state.size;
+  const sheet = sheetOf(state, overlay);
+  const { title, lines } = sheet;
+  const height = sheetRows(state);
+  const top = Math.min(overlay.top, Math.max(0, lines.length - height));
   const seen = `${grouped(top + 1)}-${grouped(Math.min(lines.length, top + height))}`;
-  const isWhole = lines.length <= height;
-  const where = isWhole ? "Esc closes" : `${seen} of ${grouped(lines.length)}  Esc closes`;
-  const room = state.size.columns - where.length - 4;
+  const where = lines.length <= height ? "" : ` ${seen} of ${grouped(lines.length)}`;
+  const name = sized(title, columns - where.length - 2, { cut: "middle" });
+  const { links, index } = linksOf(sheet, overlay);
+  const { first = 0, last = -1 } = links[index] ?? {};
+  const selected = selectedLines(lines.slice(first, last + 1), columns);
   return [
-    line(" ", span(sized(title, room), "accent"), " ", span(where, "faint")),
-    emptyLine,
-    ...lines.slice(top, top + height).map(({ label, text, tone }) => {
-      if (label === undefined) return line("  ", span(text, tone));
-      return line("  ", span(label, "strong"), "  ", text);
-    }),
+    line(" ", span(name, "accent"), span(where, "faint")),
+    ...(bodyRows(state) - height > 1 ? [emptyLine] : []),
+    ...lines.slice(top, top + height).map((one, at) => selected[top + at - first] ?? one),
   ];
 }
 
+/** A low window has room only for the question and the answer. */
 function questionBody(
-  { size }: DashboardState,
+  state: DashboardState,
   { action, typed }: Overlay & { readonly kind: "confirm" },
 ): readonly Line[] {
-  const [question = "", ...rest] = consequences(action).map((text) => cut(text, size.columns - 4));
-  const asking = span(`type ${confirmation} and Enter: `, "strong");
-  return [
-    emptyLine,
-    line("  ", span(question, "caution")),
-    ...rest.map((text) => line("  ", text)),
-    emptyLine,
-    line("  ", asking, clean(typed), span("▏", "accent")),
-    line("  ", span("Esc cancels", "faint")),
-  ];
+  const width = state.size.columns - 4;
+  const room = bodyRows(state) + 1;
+  const [question, result] = consequences(action);
+  const asking = wrapped(question, width).map((text) => line("  ", span(text, "caution")));
+  const follows = wrapped(result, width).map((text) => line("  ", text));
+  const prompt = `type ${confirmation} and Enter: `;
+  const answer = line("  ", span(prompt, "strong"), ...typedSpans(typed, width - prompt.length));
+  const whole = [emptyLine, ...asking, ...follows, emptyLine, answer];
+  if (whole.length <= room) return whole;
+  const isRoom = asking.length + follows.length < room;
+  return [...asking.slice(0, room - 1), ...(isRoom ? follows : []), answer];
+}
+
+/** Typed text and the cursor, which stays in view. */
+function typedSpans(text: string, width: number): readonly Span[] {
+  return [span(cut(text, width - 1, "middle")), span("▏", "accent")];
 }
 
 function padded(lines: readonly Line[], rows: number): readonly Line[] {
@@ -121,7 +114,8 @@ function padded(lines: readonly Line[], rows: number): readonly Line[] {
 export function headLines(drawing: Drawing): readonly Line[] {
   const { state, glyphs } = drawing;
   const { columns } = state.size;
-  return [tabs(drawing), serverStrip(drawing), line(span(glyphs.rule.repeat(columns), "faint"))];
+  const rule = line(span(glyphs.rule.repeat(columns), "faint"));
+  return [tabs(drawing), serverStrip(drawing), rule].slice(0, headRows(state));
 }
 
 function tabs({ state }: Drawing): Line {
@@ -144,17 +138,27 @@ function serverStrip(drawing: Drawing): Line {
   const { state } = drawing;
   const [only] = state.servers;
   if (state.servers.length === 1 && only !== undefined) return oneServer(drawing, only);
-  const width = Math.max(10, Math.floor((state.size.columns - 2) / state.servers.length) - 4);
-  const spans = state.servers.flatMap((server, at) => [
-    span(at === 0 ? " " : "  "),
-    signOf(drawing, server),
-    span(" "),
-    span(
-      cut(`${at + 1} ${server.label}${stripNote(server)}`, width, "middle"),
-      at === state.focus ? "accent" : "plain",
-    ),
-  ]);
-  return line(...spans);
+  const { servers, focus, size } = state;
+  const share = Math.floor((size.columns - 1) / servers.length) - 4;
+  const named = (server: ServerState, at: number, width: number): readonly Span[] => {
+    const note = stripNote(server);
+    const name = cut(server.label.replace(/^\w+:\/\//, ""), width - note.length - 3, "middle");
+    const text = `${at + 1} ${name}${note}`;
+    return [
+      span(" "),
+      signOf(drawing, server),
+      span(` ${text} `, at === focus ? "accent" : "plain"),
+    ];
+  };
+  if (share >= 18) return line(...servers.flatMap((server, at) => named(server, at, share)));
+  // With little room, the others are only their signs.
+  const signs = servers.map((server) => signOf(drawing, server));
+  return line(
+    " ",
+    ...signs,
+    " ",
+    ...named(focused(state), focus, size.columns - servers.length - 6),
+  );
 }
 
 function stripNote({ phase, look }: ServerState): string {
@@ -166,87 +170,105 @@ function stripNote({ phase, look }: ServerState): string {
 function oneServer(drawing: Drawing, server: ServerState): Line {
   const { look } = server;
   const { columns } = drawing.state.size;
-  const parts = [clean(server.label)];
-  if (look !== undefined) {
-    // An island is always a server, and the room is needed for its leader.
-    if (look.islands === undefined) parts.push(look.mode);
-    if (look.version !== undefined) parts.push(`lockd ${look.version}`);
-    if (look.uptimeMs !== undefined) parts.push(`up ${ageText(look.uptimeMs)}`);
-  }
-  const state = phaseText(drawing, server);
+  const state = phaseText(drawing, server, columns / 2);
   // Old data would name a leader that may be none.
   const islands = server.phase === "live" ? look?.islands : undefined;
   const tail = islands
     ? [state, span("  "), leaderSpan(islands, Math.floor(columns / 2.5))]
     : [state];
   const room = columns - 5 - tail.reduce((sum, { text }) => sum + cellWidth(text), 0);
-  return line(" ", signOf(drawing, server), " ", cut(parts.join("  "), room), "  ", ...tail);
+  const facts = [
+    // An island is always a server, and the room is needed for its leader.
+    look?.islands === undefined ? look?.mode : undefined,
+    look?.version && `lockd ${look.version}`,
+    look?.mode === "server" && look.uptimeMs !== undefined && `up ${ageText(look.uptimeMs)}`,
+  ].filter((fact) => typeof fact === "string");
+  // The label may be shortened, but a fact is whole or left out.
+  const restOf = (): string => facts.map((fact) => `  ${clean(fact)}`).join("");
+  const labelWidth = Math.min(30, cellWidth(server.label));
+  while (facts.length > 0 && labelWidth + restOf().length > room) facts.pop();
+  const label = cut(server.label, room - restOf().length, "middle");
+  return line(" ", signOf(drawing, server), " ", label, span(restOf(), "faint"), "  ", ...tail);
 }
 
-function said(state: DashboardState): Line {
-  const { input, notice, size } = state;
+/** The input line, a notice or the state of the view; no line if there is nothing to say. */
+function said(state: DashboardState): readonly Line[] {
+  const { input, notice, size, screen, overlay } = state;
+  if (overlay?.kind === "confirm") return [];
   if (input !== undefined) {
     const sign = input.kind === "filter" ? "/" : ":";
-    return line(" ", span(sign, "accent"), clean(input.text), span("▏", "accent"));
+    return [line(" ", span(sign, "accent"), ...typedSpans(input.text, size.columns - 3))];
   }
-  const server = focused(state);
-  if (notice !== undefined) {
-    return line(" ", span(cut(notice.text, size.columns - 2), notice.tone));
+  if (notice !== undefined) return noticeLines(state, notice);
+  const { failure, held, look, phase } = focused(state);
+  // The first screen shows the error itself.
+  if (failure !== undefined && (screen !== "overview" || overlay !== undefined)) {
+    const error = span(`${failure.code}: ${failure.detail}`, phase === "lost" ? "bad" : "caution");
+    const lines = noticeLines(state, error);
+    // It lasts, so it must not cover all else.
+    if (lines.length <= bodyRows(state) / 2) return lines;
+    return noticeLines(state, span(`${failure.code}: press 1 for the cause`, error.tone));
   }
-  if (server.failure !== undefined) {
-    const { code, detail } = server.failure;
-    return line(" ", span(cut(`${code}: ${detail}`, size.columns - 2), "bad"));
-  }
-  const pieces: Span[] = [];
-  if (state.paused) {
-    const came = server.held.length === 0 ? "" : `, ${grouped(server.held.length)} events since`;
-    pieces.push(span(`paused${came}; p resumes  `, "caution"));
-  }
-  const filter = state.filters[state.screen];
-  if (filter !== "") pieces.push(span(`filter "${clean(filter)}"; Esc clears it  `, "accent"));
+  const came = held.length === 0 ? "" : `, ${grouped(held.length)} events since`;
+  const filter = overlay === undefined ? state.filters[screen] : "";
+  const pieces = [
+    state.paused && `paused${came}; p resumes`,
+    filter !== "" && `filter "${filter}"; Esc clears it`,
+  ].filter((text) => text !== false);
   // An empty list shows the error itself. Errors can persist, so they never hide the hints above.
-  const trouble = rowsOf(state).length === 0 ? undefined : troubleLine(state);
-  if (trouble !== undefined && pieces.length === 0) return trouble;
-  if (state.screen === "keys" && server.look?.complete === false) {
-    pieces.push(span("not every held key is known here  ", "caution"));
-  }
-  if (state.namespaces.length > 0) {
-    pieces.push(span(`namespaces ${state.namespaces.map(clean).join(", ")}  `, "accent"));
-  }
-  return line(" ", ...pieces);
+  const trouble = overlay || rowsOf(state).length === 0 ? undefined : troubleOf(state);
+  if (trouble !== undefined && pieces.length === 0) return noticeLines(state, trouble);
+  if (screen === "keys" && look?.complete === false)
+    pieces.push("not every held key is known here");
+  if (state.namespaces.length > 0) pieces.push(`namespaces ${state.namespaces.join(", ")}`);
+  const text = cut(pieces.join("  "), size.columns - 2);
+  return text === "" ? [] : [line(" ", span(text, state.paused ? "caution" : "accent"))];
 }
 
-/** Key hints for the footer; the write hints are inserted after the first three. */
-const hints = ["? help", "q quit", "enter more", "/ filter", ": command", "p pause", "y copy id"];
-
-const writeHints: Readonly<Partial<Record<ScreenName, readonly string[]>>> = {
-  keys: ["R release"],
-  queues: ["D redrive", "X purge"],
-};
+/** The keys that do something now, most useful first. */
+function hintsOf(state: DashboardState): readonly string[] {
+  const { overlay, input } = state;
+  if (overlay?.kind === "confirm") return ["esc cancel"];
+  if (input !== undefined)
+    return [`enter ${input.kind === "filter" ? "keep" : "run"}`, "esc cancel"];
+  if (overlay?.kind === "help") return ["esc back"];
+  const target = state.writable ? targetOf(state) : {};
+  const can = (kind: "release" | "purge", isOne = false): boolean =>
+    typeof actionOn(target, kind, isOne) !== "string";
+  const all = can("purge") ? ["D put all back", "X delete all"] : [];
+  const letters = can("purge", true) ? ["d put back", "x delete", "D/X all"] : all;
+  const actions = can("release") ? ["R release"] : letters;
+  if (overlay !== undefined) {
+    const open = selectedLink(state, overlay) === undefined ? [] : ["enter open"];
+    return ["esc back", ...open, ...actions, "y copy name", "? help"];
+  }
+  const tab = state.servers.length > 1 ? ["tab next server"] : [];
+  return ["? help", "q quit", "enter open", ...actions, ...tab, "y copy", "/ filter", ": command"];
+}
 
 function keysLine(state: DashboardState): Line {
-  const position = positionText(state);
+  const { columns } = state.size;
+  const position = state.overlay === undefined && columns >= 60 ? positionText(state) : "";
   const mode = state.writable ? "WRITE" : "read-only";
   const right = position === "" ? mode : `${position}  ${mode}`;
-  const room = state.size.columns - cellWidth(right) - 2;
+  const room = columns - cellWidth(right) - 1;
   const spans: Span[] = [];
   let used = 1;
-  const more = state.writable ? (writeHints[state.screen] ?? []) : [];
-  for (const hint of [...hints.slice(0, 3), ...more, ...hints.slice(3)]) {
+  for (const hint of hintsOf(state)) {
     if (used + hint.length + 2 > room) break;
     used += hint.length + 2;
     const at = hint.indexOf(" ");
     spans.push(span(hint.slice(0, at), "strong"), span(`${hint.slice(at)}  `, "faint"));
   }
-  const space = " ".repeat(Math.max(1, room - used + 1));
+  const space = " ".repeat(room - used);
   return line(" ", ...spans, space, span(right, state.writable ? "caution" : "faint"));
 }
 
 /** `12 of 1,234`. */
 function positionText(state: DashboardState): string {
   const { screen } = state;
-  if (screen === "overview" || screen === "cluster")
-    return `every ${chosenSpanText(state.refreshMs)}`;
+  if (screen === "overview") return "";
+  if (screen === "cluster") return `every ${chosenSpanText(state.refreshMs)}`;
   const count = rowsOf(state).length;
   if (count === 0) return "";
   const position = Math.min(state.places[screen].index, count - 1) + 1;

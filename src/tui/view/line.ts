@@ -29,16 +29,29 @@ export function line(...spans: readonly (Span | string)[]): Line {
 }
 
 /** Marks the selected row. */
-export const pointer = "▸";
+const pointer = "▸";
 
 /**
- * Pads the line to the window's width for reverse video, and adds a pointer in the margin for
- * terminals without styles.
+ * Pads the lines of a row to the window's width for reverse video, and adds a pointer in the margin
+ * for terminals without styles.
  */
-export function selectedLine({ spans }: Line, columns: number): Line {
-  const used = spans.reduce((sum, { text }) => sum + cellWidth(text), 0);
-  const rest = span(" ".repeat(Math.max(0, columns - used)));
-  return { spans: [span(pointer), ...spans.slice(1), rest], selected: true };
+export function selectedLines(lines: readonly Line[], columns: number): readonly Line[] {
+  return lines.map(({ spans }, at) => {
+    const used = spans.reduce((sum, { text }) => sum + cellWidth(text), 0);
+    const rest = span(" ".repeat(Math.max(0, columns - used)));
+    return { spans: [span(at === 0 ? pointer : " "), ...spans.slice(1), rest], selected: true };
+  });
+}
+
+/** `height` lines from `top` on, and one more that says how many follow. */
+export function scrolledLines(
+  lines: readonly Line[],
+  top: number,
+  height: number,
+): readonly Line[] {
+  const below = lines.length - top - height;
+  if (below <= 1) return lines.slice(top);
+  return [...lines.slice(top, top + height), line(" ", span(`${below} more lines below`, "faint"))];
 }
 
 export const emptyLine: Line = { spans: [], selected: false };
@@ -79,6 +92,7 @@ export const unicodeGlyphs = {
   live: "●",
   lost: "✗",
   waiting: "○",
+  calm: "✓",
   rule: "─",
 };
 
@@ -92,6 +106,7 @@ export const asciiGlyphs: Glyphs = {
   live: "*",
   lost: "x",
   waiting: "o",
+  calm: "*",
   rule: "-",
 };
 
@@ -110,6 +125,6 @@ export function sparkline(samples: readonly number[], width: number, glyphs: Gly
 /** The filled and empty parts of a bar; any fraction above zero fills at least one cell. */
 export function restBar(fraction: number, width: number, glyphs: Glyphs): [string, string] {
   const bounded = Math.min(1, Math.max(0, fraction));
-  const full = bounded === 0 ? 0 : Math.max(1, Math.round(bounded * width));
+  const full = Math.min(width, bounded === 0 ? 0 : Math.max(1, Math.round(bounded * width)));
   return [glyphs.full.repeat(full), glyphs.rest.repeat(width - full)];
 }

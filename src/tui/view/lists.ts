@@ -2,7 +2,7 @@
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
-import { cut, sized } from "../../cli/output/cells.ts";
+import { cellWidth, clean, sized, wrapped } from "../../cli/output/cells.ts";
 import type { Happening } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/looks.ts";
 import { rowsOf } from "../view-model/rows.ts";
@@ -14,6 +14,7 @@ import {
   remainingMs,
   type ScreenName,
   type ServerState,
+  serverNowMs,
 } from "../view-model/state.ts";
 import {
   type Drawing,
@@ -21,13 +22,21 @@ import {
   line,
   restBar,
   type Span,
-  selectedLine,
+  selectedLines,
   span,
   sparkline,
   type Tone,
 } from "./line.ts";
-import { ageText, clockText, compact, grouped, isAtLeast, rateText } from "./numbers.ts";
-import { type Column, type Table, table } from "./table.ts";
+import {
+  ageText,
+  chosenSpanText,
+  clockText,
+  compact,
+  grouped,
+  isAtLeast,
+  rateText,
+} from "./numbers.ts";
+import { type Column, column, right, type Table, table } from "./table.ts";
 
 export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 
@@ -50,7 +59,8 @@ export function listBody(drawing: Drawing, screen: ListScreen): readonly Line[] 
   const rows = rowsOf(state);
   const { index, top } = state.places[screen];
   const { head, row } = lists[screen].table(drawing);
-  if (rows.length === 0) return [head, troubleLine(state) ?? nothingLine(state, screen)];
+  if (rows.length === 0)
+    return [head, ...noticeLines(state, troubleOf(state) ?? nothing(state, screen))];
   const height = bodyRows(state) - 1;
   const lines = rows.slice(top, top + height).map(({ item }) => row(item as never));
   return [head, ...withSelected(lines, index - top, state)];
@@ -61,10 +71,15 @@ function withSelected(
   selected: number,
   { size }: DashboardState,
 ): readonly Line[] {
-  return lines.map((one, at) => (at === selected ? selectedLine(one, size.columns) : one));
+  return lines.flatMap((one, at) => (at === selected ? selectedLines([one], size.columns) : one));
 }
 
-function nothingLine(state: DashboardState, screen: ListScreen): Line {
+/** Wrapped, so that the cause at the end of an error is not lost. */
+export function noticeLines({ size }: DashboardState, { text, tone }: Span): readonly Line[] {
+  return wrapped(text, size.columns - 2).map((piece) => line(" ", span(piece, tone)));
+}
+
+function nothing(state: DashboardState, screen: ListScreen): Span {
   const { nothing } = lists[screen];
   const { look, following } = focused(state);
   let text = state.filters[screen] === "" ? nothing : `${nothing} that fits the filter`;
@@ -72,35 +87,25 @@ function nothingLine(state: DashboardState, screen: ListScreen): Line {
   if (screen === "events" && following === "unavailable") {
     text = "this server has no event stream, or none for this certificate (try -n NAMESPACE)";
   }
-  return line(" ", span(text, "faint"));
+  return span(text, "faint");
 }
 
 /** The first error from loading the current list, and how many more there are. */
-export function troubleLine(state: DashboardState): Line | undefined {
+export function troubleOf(state: DashboardState): Span | undefined {
   const part = state.screen === "keys" ? "leases" : state.screen;
   const all = focused(state).look?.trouble.filter((one) => one.part === part) ?? [];
   const [first] = all;
   if (first === undefined) return undefined;
   const more = all.length > 1 ? ` (and ${all.length - 1} more)` : "";
-  const text = `${first.code}: ${first.detail}${more}`;
-  return line(" ", span(cut(text, state.size.columns - 2), "caution"));
-}
-
-function column<Item>(
-  title: string,
-  width: number,
-  cell: Column<Item>["cell"],
-  more: Partial<Column<Item>> = {},
-): Column<Item> {
-  return { title, width, cell, ...more };
-}
-
-/** A column of numbers and times. */
-function right<Item>(title: string, width: number, cell: Column<Item>["cell"], from = 0) {
-  return column(title, width, cell, { align: "right", from });
+  return span(`${first.code}: ${first.detail}${more}`, "caution");
 }
 
 const unknown = span("-", "faint");
+
+/** `namespace/name`; if that does not fit, the default namespace goes first. */
+export function nameSpan(path: string, width: number): Span {
+  return span(path.length > width ? path.replace(/^default\//, "") : path, "strong");
+}
 
 /** A lease with less time left is highlighted. */
 const soonMs = 5_000;
@@ -109,25 +114,36 @@ const timeWidth = 7;
 
 export function leaseTable(drawing: Drawing): Table<OverviewLease> {
   const { state } = drawing;
-  const barWidth = state.size.columns < 100 ? 5 : 10;
-  const { look, lookAtMs } = focused(state);
-  const serverNow = (look?.nowUnixMs ?? 0) + Math.max(0, state.nowMs - (lookAtMs ?? state.nowMs));
+  const barWidth = state.size.columns < 64 ? 0 : state.size.columns < 100 ? 5 : 10;
+  const serverNow = serverNowMs(state);
   const heldFor = ({ acquiredAtUnix: since }: OverviewLease) =>
     since === 0 ? unknown : ageText(serverNow - since * 1000);
   const columns: readonly Column<OverviewLease>[] = [
-    column("KEY", 14, ({ namespace, key }) => span(`${namespace}/${key}`, "strong"), {
+    column("KEY", 12, ({ namespace, key }, width) => nameSpan(`${namespace}/${key}`, width), {
       grow: 3,
       cut: "middle",
     }),
-    column("HOLDER", 9, ({ owner }) => owner, { grow: 2, widthMax: 28, cut: "middle" }),
-    right("TOKEN", 6, ({ fencingToken }) => (fencingToken === 0 ? unknown : compact(fencingToken))),
-    column("TIME LEFT", barWidth + 1 + timeWidth, (lease) => timeLeft(drawing, lease, barWidth)),
+    column("HOLDER", 8, ({ owner }) => owner, { grow: 2, widthMax: 28, cut: "middle" }),
+    right(
+      "TOKEN",
+      6,
+      ({ fencingToken }) => (fencingToken === 0 ? unknown : compact(fencingToken)),
+      54,
+    ),
+    column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
+      timeLeft(drawing, lease, barWidth),
+    ),
     right("WAIT", 4, ({ waiters }) =>
       waiters === undefined ? unknown : span(compact(waiters), waiters > 0 ? "caution" : "faint"),
     ),
-    right("VER", 6, ({ version, staged }) => {
-      return `${version === 0 ? "-" : compact(version)}${staged ? "*" : " "}`;
-    }),
+    right(
+      "VER",
+      6,
+      ({ version, staged }) => {
+        return `${version === 0 ? "-" : compact(version)}${staged ? "*" : " "}`;
+      },
+      70,
+    ),
     right("HELD", 7, heldFor, 100),
     column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { from: 124 }),
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { from: 146 }),
@@ -156,10 +172,10 @@ function timeLeft(
 }
 
 export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
-  const { rates, following } = focused(state);
-  // Without the event stream the rates are unknown, which is not the same as zero.
+  const { rates, following, look } = focused(state);
+  // Without the events of a server the rates are unknown, which is not the same as zero.
   const rateOf = (queue: QueueSummary) =>
-    following === "yes" ? rates.get(queueId(queue)) : undefined;
+    following === "yes" && look?.mode === "server" ? rates.get(queueId(queue)) : undefined;
   const history = (queue: QueueSummary, width: number): Span =>
     span(sparkline(rateOf(queue)?.samples ?? [], width, glyphs), "accent");
   const messages = (name: "ready" | "delayed" | "inFlight" | "dead", tone: Tone) => {
@@ -172,40 +188,60 @@ export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
     };
   };
   const columns: readonly Column<QueueSummary>[] = [
-    column("QUEUE", 14, (queue) => span(queueId(queue), "strong"), { grow: 1, widthMax: 64 }),
+    column("QUEUE", 14, (queue, width) => nameSpan(queueId(queue), width), {
+      grow: 1,
+      widthMax: 64,
+      cut: "middle",
+    }),
     right("READY", 6, messages("ready", "plain")),
-    right("DELAY", 5, messages("delayed", "plain")),
+    right("DELAY", 6, messages("delayed", "plain"), 58),
     right("FLIGHT", 6, messages("inFlight", "good")),
-    right("DEAD", 5, messages("dead", "bad")),
-    right("OLDEST", 7, ({ oldestAgeSeconds: age }) =>
-      age === undefined ? unknown : ageText(age * 1000),
+    right("DEAD", 6, messages("dead", "bad")),
+    right(
+      "OLDEST",
+      7,
+      ({ oldestAgeSeconds: age }) => (age === undefined ? unknown : ageText(age * 1000)),
+      50,
     ),
-    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate)),
-    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate)),
+    right("IN/S", 5, (queue) => rateText(rateOf(queue)?.inRate), 76),
+    right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), 76),
     column("RATE", 8, history, { grow: 1, widthMax: 32, from: 90 }),
   ];
   return table(columns, state.size.columns);
 }
 
 function transactionTable({ state }: Drawing): Table<TxnSummary> {
-  const { look, lookAtMs } = focused(state);
-  const ahead = (look?.nowUnixMs ?? 0) - (lookAtMs ?? 0);
-  const nowSeconds = (state.nowMs + ahead) / 1000;
+  const nowSeconds = serverNowMs(state) / 1000;
+  const isNarrow = state.size.columns < 52;
   const columns: readonly Column<TxnSummary>[] = [
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "strong")),
-    column("STATE", 9, (one) => span(one.state, one.inDoubt ? "bad" : "plain")),
-    column("DOUBT", 8, ({ inDoubt }) => (inDoubt ? span("in doubt", "bad") : unknown)),
-    right("APPLIED", 7, ({ participants }) => {
-      return `${participants.filter(({ applied }) => applied).length}/${participants.length}`;
+    column("STATE", 9, ({ state, inDoubt }) =>
+      span(inDoubt && isNarrow ? "in doubt" : state, inDoubt ? "bad" : "plain"),
+    ),
+    column("DOUBT", 8, ({ inDoubt }) => (inDoubt ? span("in doubt", "bad") : unknown), {
+      from: 52,
     }),
-    right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000)),
-    right("EXPIRES", 7, ({ expiresAtUnix }) => {
-      const left = (expiresAtUnix - nowSeconds) * 1000;
-      return left <= 0 ? span("over", "caution") : ageText(left);
-    }),
-    right("ISLANDS", 7, islandsOf, 92),
-    right("TERM", 4, ({ tcTerm }) => String(tcTerm), 100),
-    column("PARTICIPANTS", 0, participantsOf, { grow: 1, from: 92 }),
+    right(
+      "APPLIED",
+      7,
+      ({ participants }) => {
+        return `${participants.filter(({ applied }) => applied).length}/${participants.length}`;
+      },
+      70,
+    ),
+    right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000), 61),
+    right(
+      "EXPIRES",
+      7,
+      ({ expiresAtUnix }) => {
+        const left = (expiresAtUnix - nowSeconds) * 1000;
+        return left <= 0 ? span("over", "caution") : ageText(left);
+      },
+      42,
+    ),
+    right("ISLANDS", 7, islandsOf, 100),
+    right("TERM", 4, ({ tcTerm }) => String(tcTerm), 110),
+    column("PARTICIPANTS", 12, participantsOf, { grow: 1, from: 86 }),
   ];
   return table(columns, state.size.columns);
 }
@@ -222,16 +258,16 @@ function participantsOf({ participants, waitsFor }: TxnSummary): Span {
 
 const eventColumns: readonly Column<Happening>[] = [
   column("TIME", 8, ({ atUnixMs }) => span(clockText(atUnixMs), "faint")),
-  column("WHAT", 16, ({ kind }) => span(kind.replaceAll("_", " "), toneOf(kind))),
-  column("WHERE", 16, placeOf, { grow: 3, widthMax: 70, cut: "middle" }),
-  column("HOW", 12, detailOf, { grow: 2 }),
+  column("WHAT", 15, ({ kind }) => span(kind.replaceAll("_", " "), toneOf(kind))),
+  column("WHERE", 11, placeOf, { grow: 3, widthMax: 70, cut: "middle" }),
+  column("HOW", 12, detailOf, { grow: 2, from: 64 }),
   column("TRANSACTION", 20, ({ txnId = "" }) => span(txnId, "faint"), { from: 120 }),
 ];
 
-function placeOf({ namespace, key, queue, txnId }: Happening): Span {
+function placeOf({ namespace, key, queue, txnId }: Happening, width: number): Span {
   const isNamed = key !== undefined || queue !== undefined;
   const where = isNamed ? `${namespace ?? ""}/${key ?? queue}` : (txnId ?? namespace ?? "");
-  return span(where, "strong");
+  return nameSpan(where, width);
 }
 
 function eventTable({ state }: Drawing): Table<Happening> {
@@ -239,15 +275,14 @@ function eventTable({ state }: Drawing): Table<Happening> {
 }
 
 /** Highlights failures and losses. */
-function toneOf(kind: string): Tone {
+export function toneOf(kind: string): Tone {
   if (kind === "queue_dead" || kind === "missed") return "bad";
   return kind === "lease_expired" ? "caution" : "plain";
 }
 
-/** As many whole fields as fit in `width`; the event's detail view has them all. */
-function detailOf(event: Happening, width: number): string {
+export function eventFacts(event: Happening): readonly string[] {
   const { missed, outcome, version, owner, messageId, fencingToken } = event;
-  const [first = "", ...others] = [
+  return [
     missed === undefined ? undefined : `${grouped(missed)} events`,
     outcome,
     version === undefined ? undefined : `version ${version}`,
@@ -255,8 +290,13 @@ function detailOf(event: Happening, width: number): string {
     messageId,
     fencingToken === undefined ? undefined : `token ${fencingToken}`,
   ].filter((part) => part !== undefined);
+}
+
+/** As many whole fields as fit in `width`; the event's page has them all. */
+function detailOf(event: Happening, width: number): string {
+  const [first = "", ...others] = eventFacts(event).map(clean);
   return others.reduce(
-    (text, part) => (text.length + part.length + 2 <= width ? `${text}  ${part}` : text),
+    (text, part) => (cellWidth(text + part) + 2 <= width ? `${text}  ${part}` : text),
     first,
   );
 }
@@ -265,15 +305,18 @@ export function serverTable(drawing: Drawing): readonly Line[] {
   const { state } = drawing;
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => signOf(drawing, server)),
-    column("SERVER", 20, ({ label }) => span(label, "strong"), {
+    column("SERVER", 18, ({ label }) => span(label, "strong"), {
       grow: 1,
       widthMax: 60,
       cut: "middle",
     }),
-    column("STATE", 13, (server) => phaseText(drawing, server), { grow: 1 }),
-    column("MODE", 6, ({ look }) => look?.mode ?? "-"),
-    column("VERSION", 8, ({ look }) => look?.version ?? "-"),
-    right("UP", 7, ({ look }) => (look?.uptimeMs === undefined ? "-" : ageText(look.uptimeMs))),
+    column("STATE", 13, (server, width) => phaseText(drawing, server, width), {
+      grow: 1,
+      widthMax: 32,
+    }),
+    column("MODE", 6, ({ look }) => look?.mode ?? "-", { from: 70 }),
+    column("VERSION", 8, ({ look }) => look?.version ?? "-", { from: 62 }),
+    right("UP", 7, ({ look }) => (look?.uptimeMs === undefined ? "-" : ageText(look.uptimeMs)), 52),
     column("PACING", 10, ({ look }) => look?.qrfState ?? "-", { from: 90 }),
     column("STORE", 10, ({ look }) => look?.store ?? "-", { grow: 2, from: 100 }),
   ];
@@ -288,13 +331,19 @@ export function signOf({ glyphs }: Drawing, { phase, look }: ServerState): Span 
   return span(glyphs.live, "good");
 }
 
-/** The server's state in words, with the age of its data if it is unreachable. */
-export function phaseText({ state }: Drawing, server: ServerState): Span {
+/** The server's state in words; with its lag, or the age of its data, if that fits `width`. */
+export function phaseText({ state }: Drawing, server: ServerState, width: number): Span {
   if (server.phase === "connecting") return span("connecting", "caution");
-  if (server.phase !== "live") {
-    const age = server.look === undefined ? "" : `, data ${ageText(lookAgeMs(state, server))} old`;
-    if (server.phase === "passive") return span(`passive${age}`, "caution");
-    return span(`not reachable${age}`, "bad");
+  if (server.phase === "live") {
+    return server.look?.draining === true ? span("draining", "caution") : span("live", "good");
   }
-  return server.look?.draining === true ? span("draining", "caution") : span("live", "good");
+  const isPassive = server.phase === "passive";
+  const { behindMs } = server.owners?.[0]?.status ?? {};
+  const word = isPassive ? "passive" : "not reachable";
+  const age = server.look === undefined ? "" : `, data ${ageText(lookAgeMs(state, server))} old`;
+  const more = isPassive && behindMs !== undefined ? `, ${chosenSpanText(behindMs)} behind` : age;
+  return span(
+    word.length + more.length > width ? word : word + more,
+    isPassive ? "caution" : "bad",
+  );
 }

@@ -49,3 +49,17 @@ export function clockText(unixMs: number): string {
   const two = (value: number): string => String(value).padStart(2, "0");
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":");
 }
+
+/** The time of day, after its date unless that is today's. */
+export function momentText(unixMs: number, nowMs: number): string {
+  const dayOf = (ms: number): string =>
+    new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toJSON()?.slice(0, -14) ?? "never";
+  const day = dayOf(unixMs);
+  if (day === "never") return day;
+  return day === dayOf(nowMs) ? clockText(unixMs) : `${day} ${clockText(unixMs)}`;
+}
+
+/** `1 byte`, `1,234 bytes`. */
+export function counted(count: number, one: string, many = `${one}s`): string {
+  return `${grouped(count)} ${count === 1 ? one : many}`;
+}

@@ -1,188 +1,216 @@
-/** The first screen: a card per server, the leases that expire first, and the fullest queues. */
-import type { OverviewTrouble } from "../../api/observation.ts";
-import type { QueueCounted, QueueSummary } from "../../api/queues.ts";
-import { cellWidth, clean, cut, sized, wrapped } from "../../cli/output/cells.ts";
+/** The first screen: what is stuck, the totals, the leases that end first, the fullest queues. */
+import { islandsSummary } from "../../api/island-health.ts";
+import type { QueueCounted } from "../../api/queues.ts";
+import { cellWidth, cut, wrapped } from "../../cli/output/cells.ts";
 import type { Look } from "../source/dashboard-source.ts";
-import { queueId } from "../view-model/looks.ts";
+import { firstScreen, type Section, stuckOf } from "../view-model/first-screen.ts";
+import type { Note, Row } from "../view-model/row.ts";
 import { bodyRows, type DashboardState, focused, type ServerState } from "../view-model/state.ts";
-import { type Drawing, emptyLine, type Line, line, pointer, type Span, span } from "./line.ts";
+import { ownerText } from "./cluster.ts";
+import {
+  type Drawing,
+  emptyLine,
+  type Line,
+  line,
+  scrolledLines,
+  selectedLines,
+  span,
+  type Tone,
+} from "./line.ts";
 import { leaseTable, phaseText, queueTable, signOf } from "./lists.ts";
-import { ageText, compact, grouped, isAtLeast } from "./numbers.ts";
+import { compact, counted, grouped, isAtLeast } from "./numbers.ts";
+import { awaitedBlock, type Block, deadBlock, doubtBlock, verdictOf } from "./stuck.ts";
+import { type Column, column, right, type Table, table } from "./table.ts";
 
-const cardWidthMin = 38;
-
+/** Scrolled so that the selected row is in the middle, as far as that goes. */
 export function overviewBody(drawing: Drawing): readonly Line[] {
-  const above = [...cardLines(drawing), ...failureLines(drawing.state)];
-  const room = bodyRows(drawing.state) - above.length;
-  if (room < 4) return above;
-  // With little room, one list is more useful than two tiny ones.
-  if (room < 9) return [...above, ...leasesPart(drawing, room)];
-  const half = Math.floor((room - 2) / 2);
-  const leases = leasesPart(drawing, half);
-  const space = Array<Line>(Math.max(0, half + 1 - leases.length)).fill(emptyLine);
-  return [...above, ...leases, ...space, ...queuesPart(drawing, room - half - 1)];
+  const { state } = drawing;
+  const sections = firstScreen(state);
+  const named = (...names: readonly Section["name"][]) =>
+    sections.filter(({ name }) => names.includes(name));
+  const groups = [
+    ...named("servers"),
+    verdictLines(drawing),
+    ...named("notes", "awaited", "dead", "doubt", "tips"),
+    totalLines(state),
+    ...named("leases", "queues"),
+  ];
+  const lines = laidOut(drawing, groups, state.places.overview.index);
+  const height = bodyRows(state);
+  if (lines.length <= height) return lines;
+  const first = Math.max(
+    0,
+    lines.findIndex(({ selected }) => selected),
+  );
+  const last = lines.findLastIndex(({ selected }) => selected);
+  const isTop = state.places.overview.index === 0;
+  const wanted = isTop ? last + 1 - height : Math.ceil((first + last + 1 - height) / 2);
+  const top = Math.max(0, Math.min(wanted, first, lines.length - height));
+  return scrolledLines(lines, top, height);
 }
 
-/** The full error text; other screens have room only for its beginning. */
-function failureLines(state: DashboardState): readonly Line[] {
-  const { failure } = focused(state);
-  if (failure === undefined) return [];
-  const lines = wrapped(`${failure.code}: ${failure.detail}`, state.size.columns - 4);
-  return [...lines.map((text) => line("   ", span(text, "bad"))), emptyLine];
+/** For `--once`: the verdict and its tables, at their full length. */
+export function stuckLines(drawing: Drawing): readonly Line[] {
+  const isStuck = ({ name }: Section): boolean => ["awaited", "dead", "doubt"].includes(name);
+  const sections = firstScreen(drawing.state).filter(isStuck);
+  return laidOut(drawing, [verdictLines(drawing), ...sections], -1);
 }
 
-/** Lays out as many cards side by side as fit, and wraps the rest. */
-function cardLines(drawing: Drawing): readonly Line[] {
-  const { servers, size } = drawing.state;
-  const perRow = Math.max(1, Math.min(servers.length, Math.floor(size.columns / cardWidthMin)));
-  const width = Math.floor((size.columns - 1) / perRow) - 1;
-  const cards = servers.map((server, index) => card(drawing, server, index, width));
-  const lines: Line[] = [];
-  for (let from = 0; from < cards.length; from += perRow) {
-    const beside = cards.slice(from, from + perRow);
-    const rows = Math.max(...beside.map((one) => one.length));
-    for (let row = 0; row < rows; row += 1) {
-      lines.push(line(...beside.flatMap((one) => [span(" "), ...(one[row] ?? [])])));
-    }
-  }
-  return lines;
-}
-
-type CardRow = readonly Span[];
-
-function card(
+/** `selected` counts the rows of all sections. A low window has no room for empty lines. */
+function laidOut(
   drawing: Drawing,
-  server: ServerState,
-  index: number,
-  width: number,
-): readonly CardRow[] {
+  groups: readonly (Section | readonly Line[])[],
+  selected: number,
+): readonly Line[] {
+  const { size } = drawing.state;
+  let index = -1;
+  const drawn = groups.map((group) => {
+    if (!("rows" in group)) return group;
+    const { head, lines } = blockOf(drawing, group);
+    const rows = group.rows.flatMap((row) => {
+      index += 1;
+      return index === selected ? selectedLines(lines(row), size.columns) : lines(row);
+    });
+    return [...head, ...rows];
+  });
+  const gap = bodyRows(drawing.state) > 10 ? [emptyLine] : [];
+  return drawn
+    .filter(({ length }) => length > 0)
+    .flatMap((one, at) => (at ? [...gap, ...one] : one));
+}
+
+function blockOf(drawing: Drawing, { name, rows }: Section): Block {
   const { state } = drawing;
-  const isOne = state.servers.length === 1;
-  const rows = [...cardFacts(server, isOne), []].map((facts) => filled(facts, width));
-  // A single server is already named in the screen's header.
-  if (isOne) return rows;
-  const phase = phaseText(drawing, server);
-  const label = sized(server.label, width - phase.text.length - 6, { cut: "middle" });
-  const head: CardRow = [
-    span(state.places.overview.index === index ? pointer : " ", "accent"),
-    signOf(drawing, server),
-    span(" "),
-    span(label, index === state.focus ? "accent" : "strong"),
-    span("  "),
-    phase,
-    span(" "),
-  ];
-  return [head, ...rows];
-}
-
-interface Fact {
-  readonly label: string;
-  readonly value: string;
-  readonly tone?: Span["tone"] | undefined;
-  readonly mayBeCut?: boolean;
-}
-
-/** Cuts or pads a row to the card's width. */
-function filled(facts: readonly Fact[], width: number): CardRow {
-  const spans: Span[] = [span("   ")];
-  let used = 3;
-  for (const { label, value, tone = "plain", mayBeCut = false } of facts) {
-    const text = cut(value, Math.max(0, width - used - label.length - 3));
-    // A truncated number would mislead, so leave it out.
-    if (text === "" || (!mayBeCut && text !== clean(value))) break;
-    spans.push(span(`${label} `, "faint"), span(text, tone), span("  "));
-    used += label.length + 3 + cellWidth(text);
-  }
-  return [...spans, span(" ".repeat(Math.max(0, width - used)))];
-}
-
-function cardFacts({ look, failure }: ServerState, isOne: boolean): readonly (readonly Fact[])[] {
-  const about: Fact[] = [];
-  if (failure !== undefined && !isOne) {
-    about.push({ label: failure.code, value: failure.detail, tone: "bad", mayBeCut: true });
-  } else if (look !== undefined) {
-    const { mode, store, version = "-", uptimeMs } = look;
-    if (!isOne) about.push({ label: mode, value: version });
-    if (!isOne && uptimeMs !== undefined) about.push({ label: "up", value: ageText(uptimeMs) });
-    about.push({ label: "store", value: store, mayBeCut: true });
-  }
-  if (look === undefined) return isOne ? [] : [about, [], [], []];
-  const { counts } = look;
-  const unknown = troubleOf(look, "leases") === undefined ? "-" : "not known";
-  const keys: readonly Fact[] = [
-    { label: "keys held", value: counts === undefined ? unknown : grouped(counts.keysHeld) },
-    { label: "waiting", value: counts?.waiters === undefined ? "-" : grouped(counts.waiters) },
-    { label: "staged", value: counts === undefined ? "-" : grouped(counts.staged) },
-  ];
-  return [about, keys, queueFacts(look), txnFacts(look)];
-}
-
-function troubleOf({ trouble }: Look, part: OverviewTrouble["part"]): OverviewTrouble | undefined {
-  return trouble.find((one) => one.part === part);
-}
-
-function queueFacts(look: Look): readonly Fact[] {
-  const trouble = troubleOf(look, "queues");
-  if (trouble !== undefined) return [{ label: "queues", value: trouble.code, tone: "caution" }];
-  const sum = (of: "ready" | "dead" | "inFlight", kind: QueueCounted): string => {
-    const isOpen = look.queues.some((queue) => isAtLeast(queue, kind));
-    const total = look.queues.reduce((before, queue) => before + queue[of], 0);
-    return `${compact(total)}${isOpen ? "+" : ""}`;
+  const heading = (text: string) => line(" ", span(cut(text, state.size.columns - 2), "accent"));
+  /** The section's name says of which type its items are. */
+  const listed = <Item>({ head, row }: Table<Item>, ...above: readonly Line[]): Block => ({
+    head: [...above, head],
+    lines: ({ item }) => [row(item as Item)],
+  });
+  const notes = (margin: string) => (row: Row) => {
+    const { text, tone } = row.item as Note;
+    const pieces = wrapped(text, state.size.columns - 2 - margin.length);
+    return pieces.map((piece) => line(" ", margin, span(piece, tone)));
   };
-  const dead = sum("dead", "dead");
-  return [
-    { label: "queues", value: `${grouped(look.queues.length)}${look.moreQueues ? "+" : ""}` },
-    { label: "ready", value: sum("ready", "messages") },
-    { label: "dead", value: dead, tone: dead === "0" ? "plain" : "bad" },
-    { label: "in flight", value: sum("inFlight", "messages") },
-  ];
-}
-
-function txnFacts(look: Look): readonly Fact[] {
-  const { transactions, moreTransactions, tc } = look;
-  const trouble = troubleOf(look, "transactions");
-  if (trouble !== undefined && transactions.length === 0) {
-    return [{ label: "transactions", value: trouble.code, tone: "caution" }];
+  switch (name) {
+    case "servers":
+      return listed(serversTable(drawing));
+    case "notes":
+      return { head: [], lines: notes("") };
+    case "awaited":
+      return awaitedBlock(state, rows);
+    case "dead":
+      return deadBlock(state, rows);
+    case "doubt":
+      return doubtBlock(state);
+    case "tips":
+      return { head: [heading("try in another shell (y copies a line)")], lines: notes("  ") };
+    case "leases":
+      return listed(leaseTable(drawing), heading(leasesTitle(state)));
+    case "queues":
+      return listed(queueTable(drawing), heading("fullest queues"));
   }
-  const doubtful = transactions.filter(({ inDoubt }) => inDoubt).length;
-  const count = `${grouped(transactions.length)}${moreTransactions ? "+" : ""}`;
-  return [
-    { label: "transactions", value: count },
-    ...(trouble ? [{ label: "unreadable", value: trouble.code, tone: "caution" as const }] : []),
-    { label: "in doubt", value: grouped(doubtful), tone: doubtful > 0 ? "bad" : "plain" },
-    { label: "tc", value: tc.mode === "local" ? "local mode" : tc.mode },
-  ];
 }
 
-function heading({ servers, size, ...state }: DashboardState, text: string): Line {
-  const name = servers.length > 1 ? ` on ${servers[state.focus]?.label}` : "";
-  return line(" ", span(cut(`${text}${name}`, size.columns - 2), "accent"));
+function verdictLines({ state, glyphs }: Drawing): readonly Line[] {
+  const verdict = verdictOf(state);
+  if (verdict === undefined) return [];
+  const { isCalm, lead, text } = verdict;
+  const tone = isCalm ? "good" : lead.startsWith("Stuck") ? "bad" : "caution";
+  const head = `${isCalm ? glyphs.calm : "!"} ${lead}`;
+  let from = 0;
+  return wrapped(`${head} ${text}`, state.size.columns - 2).map((piece) => {
+    const end = Math.max(0, head.length - from);
+    from += piece.length;
+    return line(" ", span(piece.slice(0, end), tone), piece.slice(end));
+  });
 }
 
-function leasesPart(drawing: Drawing, rows: number): readonly Line[] {
-  const { state } = drawing;
-  const { head, row } = leaseTable(drawing);
-  const { look, windows } = focused(state);
+/** These leases follow the order, page and filter of the keys screen, so say so. */
+function leasesTitle(state: DashboardState): string {
   const filter = state.filters.keys.trim();
-  const offset = windows.at(-1)?.offset ?? 0;
-  // These leases follow the order, page and filter of the keys screen, so say so.
-  const title = [
+  const offset = focused(state).windows.at(-1)?.offset ?? 0;
+  return [
     state.order === "expiry" ? "leases that end first" : "leases by name",
     ...(offset > 0 ? [`from number ${grouped(offset + 1)} on`] : []),
     ...(filter === "" ? [] : [`filter "${filter}"`]),
   ].join(", ");
-  const shown = look?.leases.slice(0, Math.max(0, rows - 2)) ?? [];
-  return [heading(state, title), head, ...shown.map(row)];
 }
 
-function queuesPart(drawing: Drawing, rows: number): readonly Line[] {
-  const { head, row } = queueTable(drawing);
-  const fullest = [...(focused(drawing.state).look?.queues ?? [])]
-    .sort((a, b) => weight(b) - weight(a) || (queueId(a) < queueId(b) ? -1 : 1))
-    .slice(0, Math.max(0, rows - 2));
-  return [heading(drawing.state, "fullest queues"), head, ...fullest.map(row)];
+function totalLines(state: DashboardState): readonly Line[] {
+  const server = focused(state);
+  const { look } = server;
+  const filter = state.filters.keys.trim();
+  const isHidden = filter !== "" && look?.leases.length === 0;
+  const facts = [
+    ["now", look && `${totalsOf(look)}${isHidden ? `; no key fits the filter "${filter}"` : ""}`],
+    ["store", [look?.store, ownerText(server)].filter((text) => text).join(", ")],
+    ["islands", look?.islands && islandsSummary(look.islands)],
+  ] as const;
+  const labelWidth = look?.islands === undefined ? 7 : 9;
+  return facts.flatMap(([label, text]) =>
+    (text ? wrapped(text, state.size.columns - labelWidth - 2) : []).map((piece, at) =>
+      line(" ", span((at === 0 ? label : "").padEnd(labelWidth), "faint"), piece),
+    ),
+  );
 }
 
-function weight({ ready, delayed, inFlight, dead }: QueueSummary): number {
-  return ready + delayed + inFlight + dead;
+function totalsOf({ counts, complete, leases, queues, transactions, ...look }: Look): string {
+  const sum = (of: "ready" | "inFlight", kind: QueueCounted): string => {
+    const isOpen = look.moreQueues || queues.some((queue) => isAtLeast(queue, kind));
+    const total = queues.reduce((before, queue) => before + queue[of], 0);
+    return `${compact(total)}${isOpen ? "+" : ""}`;
+  };
+  const open = (isOpen: boolean, text: string) => (isOpen ? text.replace(" ", "+ ") : text);
+  const held = open(!complete, `${counted(counts?.keysHeld ?? leases.length, "key")} held`);
+  const messages = `${sum("ready", "messages")} ready and ${sum("inFlight", "messages")} in flight`;
+  const inQueues = open(look.moreQueues, counted(queues.length, "queue"));
+  return [
+    counts?.staged ? `${held}, ${grouped(counts.staged)} staged` : held,
+    queues.length > 0 && `${inQueues}, ${messages}`,
+    transactions.length > 0 && open(look.moreTransactions, counted(transactions.length, "txn")),
+  ]
+    .filter((text) => text !== false)
+    .join("; ");
+}
+
+function serversTable(drawing: Drawing): Table<ServerState> {
+  const { servers, focus, size } = drawing.state;
+  const count = (of: (look: Look) => number | undefined, tone: Tone) => (server: ServerState) => {
+    const value = server.look && of(server.look);
+    return span(value === undefined ? "-" : compact(value), value ? tone : "faint");
+  };
+  const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
+  const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
+  const columns: readonly Column<ServerState>[] = [
+    column("", 1, (server) => signOf(drawing, server)),
+    column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
+    column("STATE", 13, (one, width) => phaseText(drawing, one, width), {
+      grow: 1,
+      widthMax: 32,
+      from: 60,
+    }),
+    right(
+      "HELD",
+      5,
+      count((look) => look.counts?.keysHeld, "plain"),
+      70,
+    ),
+    right(
+      "WAIT",
+      5,
+      count((look) => look.counts?.waiters, "caution"),
+    ),
+    right(
+      "DEAD",
+      5,
+      count((look) => stuckOf(look).dead, "bad"),
+    ),
+    right(
+      "DOUBT",
+      5,
+      count((look) => stuckOf(look).doubtful.length, "bad"),
+    ),
+  ];
+  return table(columns, size.columns);
 }

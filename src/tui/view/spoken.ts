@@ -5,8 +5,10 @@
 
 import { islandName, islandsSummary, islandTroubles } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
-import { confirmation, consequences, sheetOf } from "../view-model/overlays.ts";
-import { type Row, rowsOf } from "../view-model/rows.ts";
+import { confirmation, consequences } from "../view-model/actions.ts";
+import { queueId } from "../view-model/looks.ts";
+import { keyId, type Row } from "../view-model/row.ts";
+import { rowsOf } from "../view-model/rows.ts";
 import {
   type DashboardState,
   focused,
@@ -14,17 +16,23 @@ import {
   type Overlay,
   type ServerState,
 } from "../view-model/state.ts";
+import { ownerText } from "./cluster.ts";
+import { lineText } from "./line.ts";
 import { clockText, grouped } from "./numbers.ts";
+import { linksOf, sheetOf } from "./sheets.ts";
+import { deadText, doubtText, verdictOf } from "./stuck.ts";
 
 export function spokenLines(state: DashboardState): readonly string[] {
   const said = state.notice === undefined ? [] : [`Notice: ${clean(state.notice.text)}.`];
   const { input, overlay } = state;
-  if (overlay !== undefined) return [...spokenOverlay(state, overlay), ...said];
   const typing =
     input === undefined ? [] : [`Typing ${input.kind}: ${clean(input.text) || "nothing yet"}.`];
+  if (overlay !== undefined) return [...spokenOverlay(state, overlay), ...typing, ...said];
+  const verdict = state.screen === "overview" ? verdictOf(state) : undefined;
   return [
     `Screen ${state.screen}. ${state.paused ? "Paused. " : ""}Press question mark for help.`,
     ...state.servers.map((server, at) => serverSentence(server, at === state.focus)),
+    ...(verdict === undefined ? [] : [clean(`${verdict.lead} ${verdict.text}.`)]),
     ...spokenRows(state),
     ...typing,
     ...said,
@@ -57,11 +65,21 @@ function serverSentence(server: ServerState, isShown: boolean): string {
 }
 
 function spokenRows(state: DashboardState): readonly string[] {
-  if (state.screen === "overview") return [];
-  if (state.screen === "cluster") return islandSentences(focused(state)).map(clean);
+  if (state.screen === "cluster") {
+    // A lag in milliseconds would be read out again at every poll.
+    const owner = ownerText(focused(state))?.replaceAll(/is \d+ms behind/g, "is up to date");
+    return [...(owner ? [`Store: ${owner}.`] : []), ...islandSentences(focused(state))].map(clean);
+  }
   const rows = rowsOf(state);
   const { index, top } = state.places[state.screen];
-  if (rows.length === 0) return ["The list is empty."];
+  if (rows.length === 0) return state.screen === "overview" ? [] : ["The list is empty."];
+  if (state.screen === "overview") {
+    // Of the ordinary work only the selected row is read.
+    return rows.flatMap((row, at) => {
+      if (at === index) return [`${selectedSign}${rowSentence(row)}`];
+      return row.kind === "lease" || row.kind === "queue" ? [] : [rowSentence(row)];
+    });
+  }
   const shown = rows.slice(top, top + listRows(state));
   return [
     `Row ${grouped(index + 1)} of ${grouped(rows.length)}.`,
@@ -89,6 +107,17 @@ function rowSentence(row: Row): string {
       const held = `held by ${owner}, token ${fencingToken}`;
       return clean(`Key ${namespace}/${key}, ${held}, ${waiters} waiting.`);
     }
+    case "awaited": {
+      const { owner = "nobody", waiters, waiting = [] } = row.item;
+      const who = waiting.map((one) => `, ${one.owner} since ${clockText(one.sinceUnixMs)}`);
+      return clean(`Key ${keyId(row.item)}, held by ${owner}, ${waiters} waiting${who.join("")}.`);
+    }
+    case "letter":
+      return clean(`Dead letter in ${queueId(row.of)}: ${deadText(row).text}.`);
+    case "letters":
+      return clean(`Dead letters in ${queueId(row.item)}: ${deadText(row).text}.`);
+    case "note":
+      return clean(row.item.text);
     case "queue": {
       const { namespace, queue, ready, delayed, inFlight, dead } = row.item;
       const counts = `${ready} ready, ${delayed} delayed, ${inFlight} in flight, ${dead} dead`;
@@ -97,7 +126,8 @@ function rowSentence(row: Row): string {
     case "transaction": {
       const { txnId, state, participants, inDoubt } = row.item;
       const count = `${participants.length} participants`;
-      return `Transaction ${txnId}: ${state}, ${count}${inDoubt ? ", in doubt" : ""}.`;
+      const doubt = inDoubt ? `, in doubt, ${doubtText(row.item)}` : "";
+      return clean(`Transaction ${txnId}: ${state}, ${count}${doubt}.`);
     }
     case "event": {
       const { kind, namespace = "", key, queue, atUnixMs } = row.item;
@@ -115,12 +145,12 @@ function spokenOverlay(state: DashboardState, overlay: Overlay): readonly string
       `Typed: ${clean(overlay.typed) || "nothing yet"}.`,
     ];
   }
-  const { title, lines } = sheetOf(state, overlay, Number.MAX_SAFE_INTEGER);
-  const shown = lines.slice(overlay.top, overlay.top + listRows(state));
-  return [
-    `${title}.`,
-    ...shown.map(({ label, text }) =>
-      label === undefined ? text : `${clean(label.trim())}: ${text}`,
-    ),
-  ];
+  const sheet = sheetOf(state, overlay, true);
+  const { links, index } = linksOf(sheet, overlay);
+  const sentences = sheet.lines.map(
+    (one, at) => `${at === links[index]?.first ? selectedSign : ""}${lineText(one).trim()}`,
+  );
+  // Spoken lines are not wrapped, so there are fewer of them than the position counts.
+  const top = Math.min(overlay.top, Math.max(0, sentences.length - listRows(state)));
+  return [clean(`${sheet.title}.`), ...sentences.slice(top, top + listRows(state))];
 }

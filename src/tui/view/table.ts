@@ -23,6 +23,20 @@ export interface Table<Row> {
   readonly row: (row: Row) => Line;
 }
 
+export function column<Item>(
+  title: string,
+  width: number,
+  cell: Column<Item>["cell"],
+  more: Partial<Column<Item>> = {},
+): Column<Item> {
+  return { title, width, cell, ...more };
+}
+
+/** A column of numbers and times. */
+export function right<Item>(title: string, width: number, cell: Column<Item>["cell"], from = 0) {
+  return column(title, width, cell, { align: "right", from });
+}
+
 const gap = "  ";
 
 export function table<Row>(columns: readonly Column<Row>[], width: number): Table<Row> {
@@ -59,7 +73,7 @@ function shares<Row>(columns: readonly Column<Row>[], width: number): number[] {
     for (const at of growing) {
       const column = columns[at];
       if (column === undefined) continue;
-      const room = (column.widthMax ?? Number.POSITIVE_INFINITY) - (widths[at] ?? 0);
+      const room = Math.max(0, (column.widthMax ?? Infinity) - (widths[at] ?? 0));
       const wanted = Math.ceil((before * (column.grow ?? 0)) / weight);
       const more = Math.min(room, wanted, free);
       widths[at] = (widths[at] ?? 0) + more;

@@ -1,5 +1,6 @@
 /** The plain table of `lockd top`, and the lines of `lockd watch`. */
 import { expect, test } from "vitest";
+import type { StatusResult } from "../../../src/api/lockd.ts";
 import type { Overview, OverviewLease } from "../../../src/api/observation.ts";
 import { overviewText } from "../../../src/cli/observe/top.ts";
 import { changeLine, missedText } from "../../../src/cli/observe/watch.ts";
@@ -134,4 +135,20 @@ test("missed events are explained", () => {
   expect(missedText(at, true)).toMatch(
     /^events may have been missed; newer states are shown again/,
   );
+});
+
+test("a small window gets a part of every table, and whole numbers", () => {
+  const leases = Array.from({ length: 40 }, () => ({ ...lease, key: "k".repeat(60) }));
+  const waiting = [{ owner: "anna", sinceUnixMs: -65_000 }];
+  const awaited = [{ ...lease, held: true, waiting } as unknown as StatusResult];
+  const many = { ...overview, leases, awaited, cursor: undefined };
+  for (const [columns, rows] of [
+    [40, 14],
+    [80, 23],
+  ] as const) {
+    const text = overviewText(many, columns, rows);
+    expect(text.trimEnd().split("\n")).toHaveLength(rows);
+    for (const line of text.split("\n")) expect(cellWidth(line), line).toBeLessThanOrEqual(columns);
+    expect(text).toMatch(/WAITED FOR.*1m 05s.*1m 23s.*and \d+ more.*mail .*1m 01s.*IN DOUBT/s);
+  }
 });

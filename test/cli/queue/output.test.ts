@@ -1,9 +1,9 @@
 /** What the queue commands print. */
 import { describe, expect, test } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
+import { reasonText } from "../../../src/api/last-error.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { columns } from "../../../src/cli/output/plain-text.ts";
-import { reasonText } from "../../../src/cli/queue/dead-letters.ts";
 import {
   deliveryJson,
   deliveryLines,

@@ -35,36 +35,23 @@ test("a snapshot identifies the lockd and lists the parts that failed", async ()
   expect(look).toMatchObject({ version: "9.9.9", tc: { mode: "local" }, draining: false });
 });
 
-test("a key's detail has its holder, its token and its pretty-printed state", async () => {
+test.each([
+  ["JSON", '{"a":[1,{"b":1e400}]}', "", '      "b": 1e400'],
+  ["too long", JSON.stringify("x".repeat(600_000)), "the first 262144", `"${"x".repeat(262_143)}`],
+])("a key's page has its holder and its state: %s", async (_name, body, remark, text) => {
   const { engine, source } = made();
   const lease = await engine.acquire({ key: "orders", owner: "web-7" });
-  await engine.update({ ...lease, release: "commit" }, Buffer.from('{"a":[1,{"b":1e400}]}'));
+  await engine.update({ ...lease, release: "commit" }, Buffer.from(body));
   await engine.acquire({ key: "orders", owner: "web-8" });
-  const subject = { kind: "key", namespace: "default", key: "orders" } as const;
-  const { facts, heading, lines } = await source.detail(subject, signal);
-  expect(new Map(facts).get("held by")).toBe("web-8");
-  expect(new Map(facts).get("token")).toBe("2");
-  expect(heading).toBe("committed state, 21 bytes");
-  expect(lines).toContain('      "b": 1e400');
+  expect(await source.detail({ kind: "key", namespace: "", key: "orders" }, signal)).toMatchObject({
+    status: { owner: "web-8", fencingToken: 2 },
+    state: { bytes: body.length, remark, lines: expect.arrayContaining([text]) },
+  });
 });
 
-test("a state that is too long is shown truncated", async () => {
-  const { engine, source } = made();
-  const lease = await engine.acquire({ key: "large", owner: "web-7" });
-  const body = Buffer.from(JSON.stringify("x".repeat(600_000)));
-  await engine.update({ ...lease, release: "commit" }, body);
-  const subject = { kind: "key", namespace: "", key: "large" } as const;
-  const { heading, lines } = await source.detail(subject, signal);
-  expect(heading).toBe("committed state, 600002 bytes, the first 262144");
-  expect(lines.join("")).toHaveLength(262_144);
-});
-
-test("the detail of a key that was never acquired", async () => {
-  const { source } = made();
-  const subject = { kind: "key", namespace: "", key: "never" } as const;
-  const { facts, heading, lines } = await source.detail(subject, signal);
-  expect(new Map(facts).get("held by")).toBe("nobody");
-  expect([heading, lines]).toEqual(["no committed state", []]);
+test("the page of a key that was never acquired", async () => {
+  const detail = await made().source.detail({ kind: "key", namespace: "", key: "never" }, signal);
+  expect(detail).toMatchObject({ status: { held: false }, state: undefined });
 });
 
 test("a release takes the lease away and throws away what it staged", async () => {
@@ -88,24 +75,59 @@ test("a release with an old token is refused: somebody else has the key by now",
   expect(await engine.status({ key: "orders" })).toMatchObject({ held: true, owner: "web-8" });
 });
 
-test("dead letters are listed, put back and deleted", async () => {
+const jobs = { namespace: "default", queue: "jobs" } as const;
+
+async function buried(engine: Engine, payload: string | Buffer): Promise<string> {
+  await engine.queues.enqueue({ ...jobs, maxAttempts: 1 }, Buffer.from(payload));
+  const [delivery] = await engine.queues.dequeue({ ...jobs, owner: "w", waitSeconds: -1 });
+  if (delivery === undefined) throw new Error("nothing was delivered");
+  await engine.queues.nack({ ...delivery, lastError: "broken" });
+  return delivery.messageId;
+}
+
+test("a message's page follows it from the dead letters into the queue and out of it", async () => {
   const { engine, source } = made();
-  for (const text of ["a", "b"]) {
-    await engine.queues.enqueue({ queue: "jobs", maxAttempts: 1 }, Buffer.from(text));
-    const [delivery] = await engine.queues.dequeue({ queue: "jobs", owner: "w", waitSeconds: -1 });
-    if (delivery === undefined) throw new Error("nothing was delivered");
-    await engine.queues.nack({ ...delivery, lastError: { reason: "broken", by: { n: 1 } } });
-  }
-  const subject = { kind: "queue", namespace: "default", queue: "jobs" } as const;
-  const { heading, lines } = await source.detail(subject, signal);
-  expect(heading).toBe("dead letters");
-  expect(lines.join("\n")).toContain("1 of 1 failures");
-  expect(lines.map((text) => text.trim())).toContain("reason: broken");
-  const action = { namespace: "default", queue: "jobs" } as const;
-  const redriven = await source.act({ kind: "redrive", ...action }, signal);
-  expect(redriven).toBe("put back 2 dead letters of default/jobs");
-  const purged = await source.act({ kind: "purge", ...action }, signal);
-  expect(purged).toBe("deleted 0 dead letters of default/jobs");
+  const messageId = await buried(engine, '{ "to": "a b" }');
+  await buried(engine, "other");
+  const { letters } = await source.look(everything, signal);
+  expect(letters).toMatchObject([{ ...jobs, messageId, lastError: { previous: "broken" } }, jobs]);
+  const page = () => source.detail({ kind: "message", ...jobs, messageId }, signal);
+  const payload = { lines: ["{", '  "to": "a b"', "}"] };
+  expect(await page()).toMatchObject({ message: { failureAttempts: 1 }, payload });
+  const action = { kind: "redrive", ...jobs, messageId, count: 1, isAtLeast: false } as const;
+  expect(await source.act(action, signal)).toBe("put back 1 dead letter of default/jobs");
+  expect(await page()).toMatchObject({
+    message: { state: "ready" },
+    payload,
+    summary: { dead: 1 },
+  });
+  const [delivery] = await engine.queues.dequeue({ ...jobs, owner: "w", waitSeconds: -1 });
+  await engine.queues.ack({ ...delivery });
+  expect(await page()).toMatchObject({ message: undefined });
+});
+
+test("a payload that is not text is shown in hex", async () => {
+  const { engine, source } = made();
+  const messageId = await buried(engine, Buffer.from([0x89, 0x50, 0x4e, 0x47, 0x1b]));
+  const detail = await source.detail({ kind: "message", ...jobs, messageId }, signal);
+  expect(detail).toMatchObject({ payload: { remark: "not text, in hex", lines: ["89504e47 1b"] } });
+});
+
+test("no more dead letters are deleted than the question named", async () => {
+  const { engine, source } = made();
+  for (const text of ["a", "b", "died after the question"]) await buried(engine, text);
+  const action = { kind: "purge", ...jobs, count: 2, isAtLeast: false } as const;
+  expect(await source.act(action, signal)).toBe("deleted 2 dead letters of default/jobs");
+  expect((await engine.queues.deadLetters(jobs)).letters).toMatchObject([{ payloadBytes: 23 }]);
+});
+
+test("an older server shows its dead letters, though not its other messages", async () => {
+  const { engine, source } = observed(async () => madeUpLook());
+  const messageId = await buried(engine, "a");
+  const queue = await source.detail({ kind: "queue", ...jobs }, signal);
+  expect(queue).toMatchObject({ dead: { letters: [{ messageId }] }, live: undefined });
+  const letter = await source.detail({ kind: "message", ...jobs, messageId }, signal);
+  expect(letter).toMatchObject({ payload: { lines: ["a"] } });
 });
 
 test("against a server without cursors, letters are put back until none is left", async () => {
@@ -114,7 +136,7 @@ test("against a server without cursors, letters are put back until none is left"
   const lockd = { queues: { redrive } } as unknown as Lockd;
   const about = { mode: "server", store: "", version: undefined } as const;
   const source = lockdSource(lockd, about);
-  const action = { kind: "redrive", namespace: "default", queue: "jobs" } as const;
+  const action = { kind: "redrive", ...jobs, count: 2_000, isAtLeast: true } as const;
   expect(await source.act(action, signal)).toBe("put back 2003 dead letters of default/jobs");
   expect(left).toEqual([7]);
 });
@@ -124,7 +146,7 @@ function observed(overview: () => Promise<Look>) {
   const { engine, clock } = made();
   const changes = () => Promise.reject(failure("not_found", "there is no /v1/x/events here"));
   const lockd = {
-    observation: { overview, changes },
+    observation: { overview, changes, messages: changes },
     describe: (request: KeyAddress) => engine.describe(request),
     queries: engine.queries,
     queues: engine.queues,

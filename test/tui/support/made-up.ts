@@ -1,7 +1,8 @@
 /** Fake lockds: deterministic, of any size, and failing on request. */
 import { failure } from "../../../src/api/errors.ts";
+import type { StatusResult } from "../../../src/api/lockd.ts";
 import type { OverviewLease } from "../../../src/api/observation.ts";
-import type { QueueSummary } from "../../../src/api/queues.ts";
+import type { DeadLetter, QueueSummary } from "../../../src/api/queues.ts";
 import type { TxnSummary } from "../../../src/api/transactions.ts";
 import type {
   Action,
@@ -10,6 +11,7 @@ import type {
   Happening,
   Look,
   LookRequest,
+  QueueName,
   Subject,
 } from "../../../src/tui/source/dashboard-source.ts";
 
@@ -122,6 +124,31 @@ export function madeUpLook(more: Partial<Look> = {}): Look {
   };
 }
 
+export function madeUpStatus(at: number, owners: readonly string[] = []): StatusResult {
+  const waiting = owners.map((owner, place) => {
+    return { owner, sinceUnixMs: madeUpNowMs - 19_000 + place * 1_000 };
+  });
+  const state = { stateEtag: undefined, updatedAtUnix: undefined, metadata: {} };
+  return { ...madeUpLease(at), ...state, held: true, waiters: owners.length, waiting };
+}
+
+export function madeUpKeyDetail(name: string, lines?: readonly string[]): Detail {
+  const state = { name, "text with \u001b[31mcolour": "\u0007" };
+  const text = lines ?? JSON.stringify(state, undefined, 2).split("\n");
+  const status = madeUpStatus(1, ["anna", "bob\u001b[2J"]);
+  return { kind: "key", status, state: { bytes: 74, remark: "", lines: text } };
+}
+
+export function madeUpLetter(queue: string, at: number, cause: string): DeadLetter & QueueName {
+  return {
+    ...{ namespace: "default", queue, messageId: `0192f0c1-7c1e-7000-8000-00000000000${at}` },
+    ...{ attempts: 5, failureAttempts: 5, maxAttempts: 5, attributes: {}, correlationId: "" },
+    ...{ enqueuedAtUnix: nowSeconds - 900, diedAtUnix: nowSeconds - 300 + at },
+    ...{ payloadContentType: "application/json", payloadBytes: 2 },
+    lastError: { reason: "max_attempts_exceeded", previous: { detail: cause } },
+  };
+}
+
 export interface MadeUpOptions {
   /** Keys held. */
   readonly keys?: number;
@@ -152,8 +179,10 @@ export class MadeUpSource implements DashboardSource {
     const to = Math.min(keys, from + request.limit);
     const leases = Array.from({ length: to - from }, (_, at) => madeUpLease(from + at));
     const look = madeUpLook({ leases, cursor: to < keys ? String(to) : undefined });
-    const counts = { ...look.counts, keysHeld: keys, keysMatching: keys, staged: 2, waiters: 17 };
-    const whole = { ...look, counts: { liveLeases: keys + 88, ...counts } };
+    const counts = { ...look.counts, keysHeld: keys, keysMatching: keys, staged: 2, waiters: 4 };
+    const awaited = [madeUpStatus(4, ["anna", "bob", "carl", "dora"])];
+    const letters = [madeUpLetter("emails", 1, "552 the mailbox of anna is full")];
+    const whole = { ...look, awaited, letters, counts: { liveLeases: keys + 88, ...counts } };
     if (this.#options.withoutQueues !== true) return whole;
     const detail = "the store is busy; try again";
     const trouble = [{ part: "queues", code: "store_unavailable", detail }] as const;
@@ -166,17 +195,7 @@ export class MadeUpSource implements DashboardSource {
   }
 
   async detail(subject: Subject): Promise<Detail> {
-    const name = subject.kind === "key" ? subject.key : "";
-    const state = { name, step: 3, "text with \u001b[31mcolour": "\u0007", list: [1, 2.5, null] };
-    return {
-      facts: [
-        ["held by", "worker-1-4711"],
-        ["token", "42"],
-        ["version", "17"],
-      ],
-      heading: "committed state, 74 bytes",
-      lines: JSON.stringify(state, undefined, 2).split("\n"),
-    };
+    return madeUpKeyDetail(subject.kind === "key" ? subject.key : "");
   }
 
   async act(action: Action): Promise<string> {

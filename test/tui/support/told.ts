@@ -1,7 +1,10 @@
 import type { OverviewLease } from "../../../src/api/observation.ts";
-import { selectedRow } from "../../../src/tui/view-model/keys.ts";
+import type { Detail } from "../../../src/tui/source/dashboard-source.ts";
+import { frameLines } from "../../../src/tui/view/frame.ts";
+import { lineText, unicodeGlyphs } from "../../../src/tui/view/line.ts";
 import { lookRequest, questionOf } from "../../../src/tui/view-model/looks.ts";
 import { reduce } from "../../../src/tui/view-model/reduce.ts";
+import { selectedRow } from "../../../src/tui/view-model/rows.ts";
 import {
   type DashboardEvent,
   type DashboardState,
@@ -46,6 +49,17 @@ export class Told {
   look(more: Parameters<typeof madeUpLook>[0] = {}, nowMs = madeUpNowMs): this {
     const question = questionOf(lookRequest(this.state, 0));
     return this.tell({ kind: "looked", server: 0, look: madeUpLook(more), question, nowMs });
+  }
+
+  /** Answers the last request for a page. */
+  answer(detail: Detail): this {
+    const effect = this.asked().findLast((one) => one.kind === "detail");
+    if (effect === undefined) throw new Error("no page was asked for");
+    return this.tell({ kind: "detailed", subject: effect.subject, detail });
+  }
+
+  get screen(): string {
+    return frameLines({ state: this.state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
   }
 
   /** The effects since the last call. */

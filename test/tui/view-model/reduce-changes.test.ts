@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type DashboardEvent, focused, listRows } from "../../../src/tui/view-model/state.ts";
-import { madeUpEvents, madeUpLease, madeUpNowMs } from "../support/made-up.ts";
+import { type DashboardEvent, focused } from "../../../src/tui/view-model/state.ts";
+import { madeUpEvents, madeUpKeyDetail, madeUpLease, madeUpNowMs } from "../support/made-up.ts";
 import { leases, Told } from "../support/told.ts";
 
 describe("details", () => {
@@ -8,7 +8,7 @@ describe("details", () => {
     const told = new Told().look().type("2").press("enter");
     const [effect] = told.asked();
     if (effect?.kind !== "detail") throw new Error("no detail was asked for");
-    const detail = { facts: [], heading: "", lines: ["x"] };
+    const detail = madeUpKeyDetail("x");
     told.tell({ kind: "detailed", subject: { ...effect.subject }, detail });
     expect(told.state.overlay).not.toHaveProperty("detail");
     told.tell({ kind: "detailed", subject: effect.subject, detail });
@@ -22,11 +22,11 @@ describe("details", () => {
     const [effect] = told.asked();
     if (effect?.kind !== "detail") throw new Error("no detail was asked for");
     const lines = Array.from({ length: 100 }, (_, at) => String(at));
-    const detail = { facts: [], heading: "", lines };
+    const detail = madeUpKeyDetail("x", lines);
     told.tell({ kind: "detailed", subject: effect.subject, detail });
     told.press("end");
     const { overlay } = told.state;
-    expect(overlay).toMatchObject({ top: 102 - (listRows(told.state) + 1 - 2) });
+    expect(told.screen).toMatch(/\n {2}99\n\n esc back/);
     expect(told.press("down").state.overlay).toEqual(overlay);
     expect(told.press("home").state.overlay).toMatchObject({ top: 0 });
   });
@@ -36,13 +36,19 @@ describe("details", () => {
     const events = madeUpEvents(3);
     told.tell({ kind: "happened", server: 0, events, tally: new Map() });
     told.type("6").press("enter");
-    expect(told.state.overlay).toMatchObject({ subject: { kind: "event", event: events[2] } });
+    expect(told.state.overlay).toMatchObject({ kind: "event", event: events[2] });
     expect(told.asked()).toEqual([]);
   });
 
-  test("y copies the id of the row, or the text of the detail", () => {
-    const told = new Told().look().type("2y");
-    expect(told.asked()).toEqual([{ kind: "copy", text: madeUpLease(0).leaseId }]);
+  test("y copies the name, on a row and on its page; Y the lease id or the state", () => {
+    const told = new Told().look().type("2yY");
+    const copies = () => told.asked().map((effect) => effect.kind === "copy" && effect.text);
+    expect(copies()).toEqual([madeUpLease(0).key, madeUpLease(0).leaseId]);
+    told
+      .press("enter")
+      .answer(madeUpKeyDetail("x", ["{", "}"]))
+      .type("yY");
+    expect(copies()).toEqual([madeUpLease(0).key, "{\n}"]);
     const empty = new Told().type("2y");
     expect(empty.asked()).toEqual([]);
     expect(empty.state.notice?.text).toBe("nothing to copy");
@@ -114,9 +120,15 @@ describe("changes", () => {
     const told = new Told({ writable: true }).look().type("3").press("down").type("D");
     expect(told.state.notice?.text).toBe("default/thumbnails has no dead letters");
     told.press("up").type("X").type("yes").press("enter");
-    const action = { kind: "purge", namespace: "default", queue: "emails" };
+    const action = {
+      kind: "purge",
+      namespace: "default",
+      queue: "emails",
+      count: 2,
+      isAtLeast: false,
+    };
     expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
-    expect(told.type("2X").state.notice?.text).toContain("queues screen");
+    expect(told.type("2X").state.notice?.text).toContain("select a dead letter");
   });
 
   test("nothing is changed on a server that does not answer", () => {

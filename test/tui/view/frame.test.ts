@@ -13,7 +13,15 @@ import {
   type Overlay,
   screenNames,
 } from "../../../src/tui/view-model/state.ts";
-import { madeUpEvents, madeUpLease, madeUpLook, madeUpNowMs } from "../support/made-up.ts";
+import {
+  madeUpEvents,
+  madeUpKeyDetail,
+  madeUpLease,
+  madeUpLetter,
+  madeUpLook,
+  madeUpNowMs,
+  madeUpStatus,
+} from "../support/made-up.ts";
 
 interface Made {
   readonly labels?: readonly string[];
@@ -42,17 +50,16 @@ function text(state: DashboardState): string {
   return frameLines({ state, glyphs: unicodeGlyphs }).map(lineText).join("\n");
 }
 
-const detail = {
-  facts: [["held by", "x".repeat(300)]] as const,
-  heading: "state",
-  lines: Array.from({ length: 400 }, (_, at) => `${at} ${"y".repeat(at)}`),
-};
+const detail = madeUpKeyDetail(
+  "k",
+  Array.from({ length: 60 }, (_, at) => `${at} ${"y".repeat(at * 5)}`),
+);
 const subject = { kind: "key", namespace: "n", key: "k".repeat(120) } as const;
 const overlays: readonly (Overlay | undefined)[] = [
   undefined,
   { kind: "help", top: 0 },
   { kind: "confirm", action: { kind: "release", lease: madeUpLease(7) }, typed: "ye" },
-  { kind: "detail", subject, detail, failure: undefined, top: 120 },
+  { kind: "detail", subject, detail, failure: undefined, top: 4 },
   { kind: "detail", subject, detail: undefined, failure: undefined, top: 0 },
   { kind: "detail", subject, detail: undefined, failure: { code: "c", detail: "d" }, top: 0 },
 ];
@@ -106,7 +113,7 @@ describe("on an island", () => {
     expect(text(state).split("\n")[1]).toMatch(/no majority$/);
     expect(text(state)).toMatch(/no, 40s.*1 of 3 voters answer.*bring back island us/s);
     expect(spokenLines(state).join()).toContain("Problem: no majority");
-    expect(text(cluster(blocked, { rows: 14 }))).toContain("more lines in a taller window");
+    expect(text(cluster(blocked, { rows: 14 }))).toContain("more lines below");
   });
 
   test("an island of another cluster is named", () => {
@@ -114,10 +121,10 @@ describe("on an island", () => {
     expect(text(cluster({ ...well, islands }))).toContain("belongs to another cluster");
   });
 
-  test("all but the table of servers fits a narrow window", () => {
+  test("it fits a narrow window", () => {
     for (let columns = 40; columns <= 110; columns += 1) {
-      const [, header = "", , , , ...rest] = text(cluster(blocked, { columns })).split("\n");
-      for (const one of [header, ...rest]) expect(cellWidth(one), one).toBeLessThanOrEqual(columns);
+      const lines = text(cluster(blocked, { columns })).split("\n");
+      for (const one of lines) expect(cellWidth(one), one).toBeLessThanOrEqual(columns);
     }
   });
 });
@@ -138,14 +145,22 @@ describe("every frame", () => {
     }
   });
 
-  test.each(screenNames)("%s is never wider than a window of 80 or more", (screen) => {
-    for (const columns of [80, 90, 100, 124, 146, 160, 250]) {
-      for (const overlay of overlays) {
-        const look = { leases: [madeUpLease(7, { key: "k".repeat(128), owner: "漢".repeat(60) })] };
-        const state = { ...made({ columns, look }), screen, overlay };
-        for (const line of frameLines({ state, glyphs: unicodeGlyphs })) {
-          expect(cellWidth(lineText(line)), lineText(line)).toBeLessThanOrEqual(columns);
-        }
+  test.each(screenNames)("%s is never wider than its window, and cuts no time left", (screen) => {
+    const owner = "漢🚀\u001b".repeat(20);
+    const long = { key: "k".repeat(128), owner, remainingMs: 754_000 };
+    const look = {
+      leases: [madeUpLease(7, long)],
+      awaited: [{ ...madeUpStatus(7, [owner, owner]), ...long }],
+      letters: [madeUpLetter("emails", 1, owner)],
+    };
+    const wide = [110, 120, 124, 146, 250];
+    for (const columns of [...Array.from({ length: 62 }, (_, at) => 40 + at), ...wide]) {
+      const labels = columns % 2 === 0 ? [owner] : [owner, "b", "c"];
+      for (const overlay of screen === "keys" ? overlays : [undefined]) {
+        const drawn = text({ ...made({ columns, rows: 40, look, labels }), screen, overlay });
+        expect(drawn.split("\n").filter((one) => cellWidth(one) > columns)).toEqual([]);
+        expect(drawn).not.toContain("\u001b");
+        if (screen === "keys" && overlay === undefined) expect(drawn).toContain("12m 34s");
       }
     }
   });
@@ -194,17 +209,20 @@ describe("truncated text is available in full somewhere", () => {
   test("long lines of a detail, an event and an error go on in the next line", () => {
     const lines = [`{"why": "${cause}"}`];
     const shown: readonly Overlay[] = [
-      { kind: "detail", subject, detail: { ...detail, lines }, failure: undefined, top: 0 },
+      { kind: "detail", subject, detail: madeUpKeyDetail("k", lines), failure: undefined, top: 0 },
       { kind: "detail", subject, detail: undefined, failure: { code: "c", detail: cause }, top: 0 },
     ];
+    const failure = { code: "c", detail: cause };
+    const refused = reduce(made(), { kind: "actFailed", failure }).state;
+    expect(text(refused).replace(/\s/g, "")).toContain(cause.replace(/\s/g, ""));
     for (const overlay of shown) {
-      const drawn = text({ ...made(), overlay }).replace(/\s/g, "");
+      const drawn = text({ ...made({ rows: 40 }), overlay }).replace(/\s/g, "");
       expect(drawn).toContain(cause.replace(/\s/g, ""));
     }
   });
 
   test("the overview names the order and filter chosen on the keys screen", () => {
-    const state = made();
+    const state = made({ rows: 40 });
     expect(text(state)).toContain("leases that end first\n");
     const filtered = { ...state, filters: { ...state.filters, keys: "later" } };
     expect(text(filtered)).toContain('leases that end first, filter "later"');

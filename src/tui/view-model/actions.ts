@@ -1,0 +1,127 @@
+/** Release, put back and delete: what they would act on, and the question before them. */
+import type { QueueSummary } from "../../api/queues.ts";
+import { inputCharactersMax } from "../limits.ts";
+import type { Action } from "../source/dashboard-source.ts";
+import { grouped, isAtLeast } from "../view/numbers.ts";
+import { queueId } from "./looks.ts";
+import { closed, selectedLink } from "./pages.ts";
+import { type AwaitedKey, keyId } from "./row.ts";
+import { selectedRow } from "./rows.ts";
+import {
+  type DashboardState,
+  focused,
+  type KeyPress,
+  noticed,
+  type Overlay,
+  type Step,
+  still,
+  warned,
+} from "./state.ts";
+
+export const confirmation = "yes";
+
+/** The key, or the queue and perhaps one of its dead letters, that the user is looking at. */
+export interface Target {
+  readonly key?: AwaitedKey;
+  readonly queue?: QueueSummary;
+  readonly letterId?: string | undefined;
+}
+
+export function targetOf(state: DashboardState): Target {
+  const { overlay } = state;
+  if (overlay === undefined) {
+    const row = selectedRow(state);
+    if (row?.kind === "lease" || row?.kind === "awaited") return { key: row.item };
+    if (row?.kind === "queue" || row?.kind === "letters") return { queue: row.item };
+    return row?.kind === "letter" ? { queue: row.of, letterId: row.item.messageId } : {};
+  }
+  if (overlay.kind !== "detail") return {};
+  const { detail } = overlay;
+  if (detail?.kind === "key") return { key: detail.status };
+  if (detail?.kind === "message") {
+    const { summary: queue, message } = detail;
+    return message && "diedAtUnix" in message ? { queue, letterId: message.messageId } : {};
+  }
+  if (detail?.kind !== "queue") return {};
+  const link = selectedLink(state, overlay);
+  const id = link?.kind === "message" ? link.messageId : undefined;
+  const letter = detail.dead.letters.find(({ messageId }) => messageId === id);
+  return { queue: detail.summary, letterId: letter?.messageId };
+}
+
+/** The action on a target, or why there is none. */
+export function actionOn(target: Target, kind: Action["kind"], isOne = false): Action | string {
+  if (kind === "release") {
+    const { key } = target;
+    if (key === undefined) return "select a held key to release it";
+    if ("held" in key && !key.held) return `nobody holds ${keyId(key)}`;
+    const { owner = "somebody", leaseId, txnId } = key;
+    if (key.inDoubt)
+      return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
+    if (leaseId && txnId) return { kind, lease: { ...key, owner, leaseId, txnId } };
+    return "this server does not report the transaction id that a release needs";
+  }
+  const { queue: summary, letterId: messageId } = target;
+  if (summary === undefined) return "select a dead letter, or a queue that has some";
+  const { namespace, queue, dead } = summary;
+  if (isOne && messageId) return { kind, namespace, queue, messageId, count: 1, isAtLeast: false };
+  if (dead === 0) return `${queueId(summary)} has no dead letters`;
+  if (isOne)
+    return `select a dead letter; ${kind === "purge" ? "X" : "D"} takes all of the queue's`;
+  return { kind, namespace, queue, count: dead, isAtLeast: isAtLeast(summary, "dead") };
+}
+
+const verbs = { release: "release", redrive: "put back", purge: "delete" } as const;
+
+/** Opens the question for an action, or warns why the action is not possible. */
+export function asked(state: DashboardState, kind: Action["kind"], isOne = false): Step {
+  if (!state.writable) return warned(state, `read-only: start with --write to ${verbs[kind]}`);
+  if (focused(state).phase !== "live") {
+    return warned(state, "the server does not answer: nothing can be changed");
+  }
+  const action = actionOn(targetOf(state), kind, isOne);
+  if (typeof action === "string") return warned(state, action);
+  const overlay = { kind: "confirm", action, typed: "", back: state.overlay } as const;
+  return still({ ...state, overlay, notice: undefined });
+}
+
+/** Confirming takes the whole word and Enter, so a stray key cannot trigger an action. */
+export function keyOnQuestion(
+  state: DashboardState,
+  overlay: Overlay & { kind: "confirm" },
+  press: KeyPress,
+): Step {
+  const { action, typed } = overlay;
+  const withTyped = (text: string) => still({ ...state, overlay: { ...overlay, typed: text } });
+  if (press.name === "backspace") return withTyped([...typed].slice(0, -1).join(""));
+  if (press.name === "character") {
+    return withTyped((typed + press.text).slice(0, inputCharactersMax));
+  }
+  if (press.name !== "enter" && press.name !== "escape") return still(state);
+  if (press.name === "escape") return closed(noticed(state, "nothing was changed", "plain"));
+  if (typed.trim().toLowerCase() !== confirmation) {
+    return closed(noticed(state, `nothing was changed: it takes "${confirmation}"`, "caution"));
+  }
+  const next = closed(noticed(state, `${verbs[action.kind]}: under way`, "plain"));
+  return { ...next, effects: [...next.effects, { kind: "act", server: state.focus, action }] };
+}
+
+/** The question, and what follows from a yes. */
+export function consequences(action: Action): readonly [question: string, result: string] {
+  if (action.kind === "release") {
+    const { owner, fencingToken, waiters = 0 } = action.lease;
+    const next = waiters > 0 ? ` Of ${grouped(waiters)} waiting, one gets the key.` : "";
+    return [
+      `Release 1 lease: ${keyId(action.lease)}, held by ${owner} (token ${fencingToken})?`,
+      `What it staged is thrown away. The holder learns of it at its next call.${next}`,
+    ];
+  }
+  const { kind, count, messageId } = action;
+  const isOne = count === 1 && !action.isAtLeast;
+  const many = `all ${grouped(count)}${action.isAtLeast ? " or more" : ""} dead letters`;
+  const which = `${isOne ? "1 dead letter" : many} of ${queueId(action)}`;
+  const subject = messageId === undefined ? (isOne ? "It" : "They") : `Message ${messageId}`;
+  return kind === "redrive"
+    ? [`Put back ${which}?`, `${subject} will be delivered again, with fresh counters.`]
+    : [`Delete ${which} for good?`, `${subject} cannot be recovered.`];
+}

@@ -1,0 +1,149 @@
+/** One row of a screen: its id, the texts that a filter searches, and where Enter leads. */
+import { causeText } from "../../api/last-error.ts";
+import type { StatusResult } from "../../api/lockd.ts";
+import type { OverviewLease } from "../../api/observation.ts";
+import type { DeadLetter, QueueSummary } from "../../api/queues.ts";
+import type { TxnSummary } from "../../api/transactions.ts";
+import type { Happening, Subject } from "../source/dashboard-source.ts";
+import { queueId } from "./looks.ts";
+import type { ServerState } from "./state.ts";
+
+/** A key that somebody waits for; older servers say how many do, but not who. */
+export type AwaitedKey = StatusResult | (OverviewLease & Pick<StatusResult, "waiting" | "inDoubt">);
+
+/** An error, a warning or a command line. */
+export interface Note {
+  readonly text: string;
+  readonly tone: "plain" | "caution" | "bad";
+}
+
+export type SubjectRow =
+  | { readonly kind: "lease"; readonly item: OverviewLease }
+  | { readonly kind: "awaited"; readonly item: AwaitedKey }
+  | { readonly kind: "queue"; readonly item: QueueSummary }
+  | { readonly kind: "letter"; readonly item: DeadLetter; readonly of: QueueSummary }
+  /** Stands for the dead letters of a queue beyond those that are `shown`. */
+  | { readonly kind: "letters"; readonly item: QueueSummary; readonly shown: number }
+  | { readonly kind: "transaction"; readonly item: TxnSummary };
+
+export type Row =
+  | SubjectRow
+  | { readonly kind: "server"; readonly index: number; readonly item: ServerState }
+  | { readonly kind: "event"; readonly item: Happening }
+  | { readonly kind: "note"; readonly item: Note };
+
+export function keyId(of: { readonly namespace: string; readonly key: string }): string {
+  return `${of.namespace}/${of.key}`;
+}
+
+/** Unique on its screen. */
+export function rowId(row: Row): string {
+  switch (row.kind) {
+    case "server":
+      return String(row.index);
+    case "lease":
+      return keyId(row.item);
+    case "awaited":
+      return `awaited ${keyId(row.item)}`;
+    case "queue":
+    case "letters":
+      return `${row.kind} ${queueId(row.item)}`;
+    case "letter":
+      return row.item.messageId;
+    case "transaction":
+      return row.item.txnId;
+    case "event":
+      return row.item.id;
+    case "note":
+      return row.item.text;
+  }
+}
+
+export function subjectOf(row: SubjectRow): Subject {
+  switch (row.kind) {
+    case "lease":
+    case "awaited":
+      return { kind: "key", namespace: row.item.namespace, key: row.item.key };
+    case "queue":
+    case "letters":
+      return { kind: "queue", namespace: row.item.namespace, queue: row.item.queue };
+    case "letter": {
+      const { namespace, queue } = row.of;
+      return { kind: "message", namespace, queue, messageId: row.item.messageId };
+    }
+    case "transaction":
+      return { kind: "transaction", txnId: row.item.txnId };
+  }
+}
+
+export function subjectOfEvent(event: Happening): Subject | undefined {
+  const { namespace = "", key, queue, messageId, txnId } = event;
+  if (queue !== undefined && messageId !== undefined) {
+    return { kind: "message", namespace, queue, messageId };
+  }
+  if (key !== undefined) return { kind: "key", namespace, key };
+  return txnId === undefined ? undefined : { kind: "transaction", txnId };
+}
+
+/** The name as commands take it: without the namespace. */
+export function nameOf(subject: Subject): string {
+  if (subject.kind === "key") return subject.key;
+  if (subject.kind === "queue") return subject.queue;
+  return subject.kind === "message" ? subject.messageId : subject.txnId;
+}
+
+/** What `y` and `Y` copy. */
+export type Copies = readonly [name?: string | undefined, more?: string | undefined];
+
+export function textsOfRow(row: Row): Copies {
+  switch (row.kind) {
+    case "server":
+      return [row.item.label];
+    case "note":
+      return [row.item.text];
+    case "event": {
+      const subject = subjectOfEvent(row.item);
+      return [subject && nameOf(subject), JSON.stringify(row.item)];
+    }
+    case "lease":
+    case "awaited":
+      return [row.item.key, row.item.leaseId];
+    case "letter":
+      return [row.item.messageId, causeText(row.item.lastError)];
+    default:
+      return [nameOf(subjectOf(row))];
+  }
+}
+
+/** Servers and notes are never filtered. */
+export function fitsFilter(filter: string): (row: Row) => boolean {
+  const wanted = filter.trim().toLowerCase();
+  return (row) =>
+    wanted === "" || searched(row)?.some((text) => text.toLowerCase().includes(wanted)) !== false;
+}
+
+function searched(row: Row): readonly string[] | undefined {
+  switch (row.kind) {
+    case "server":
+    case "note":
+      return undefined;
+    case "lease":
+      return [keyId(row.item), row.item.owner];
+    case "awaited": {
+      const { owner = "", waiting = [] } = row.item;
+      return [keyId(row.item), owner, ...waiting.map((one) => one.owner)];
+    }
+    case "queue":
+    case "letters":
+      return [queueId(row.item)];
+    case "letter":
+      return [queueId(row.of), row.item.messageId, causeText(row.item.lastError)];
+    case "transaction":
+      return [row.item.txnId, row.item.state, ...row.item.participants.map(keyId)];
+    case "event": {
+      const { kind, namespace = "", key, queue, owner = "", txnId = "", messageId = "" } = row.item;
+      const what = [kind, kind.replaceAll("_", " ")];
+      return [...what, `${namespace}/${key ?? queue ?? ""}`, owner, txnId, messageId];
+    }
+  }
+}

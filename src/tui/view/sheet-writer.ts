@@ -1,0 +1,98 @@
+/** Lays out the facts, headings, texts and links of a page in a given width. */
+import { cellWidth, wrapped } from "../../cli/output/cells.ts";
+import type { Content, Subject } from "../source/dashboard-source.ts";
+import { emptyLine, type Line, line, span, type Tone } from "./line.ts";
+import { ageText, counted, momentText } from "./numbers.ts";
+
+/** Enter on a line with a `link` opens that page. */
+export type SheetLine = Line & { readonly link?: Subject };
+
+/** `false` stands for a fact that does not apply. */
+export type Fact = readonly [label: string, value: string, tone?: Tone] | false;
+
+/** With less room beside its label, a value goes below it. */
+const valueWidthMin = 20;
+
+export class SheetWriter {
+  readonly lines: SheetLine[] = [];
+  /** For screen readers: no wrapping, and nothing that changes every second. */
+  readonly isSpoken: boolean;
+  readonly #width: number;
+  readonly #nowMs: number;
+
+  constructor(width: number, nowMs: number, isSpoken: boolean) {
+    this.#width = isSpoken ? Number.MAX_SAFE_INTEGER : width;
+    this.#nowMs = nowMs;
+    this.isSpoken = isSpoken;
+  }
+
+  /** `14:05:09 (3m 20s ago)`. */
+  time(unix: number | undefined): string {
+    if (!unix) return "-";
+    const moment = momentText(unix * 1000, this.#nowMs);
+    const aheadMs = unix * 1000 - this.#nowMs;
+    if (this.isSpoken) return moment;
+    return `${moment} (${aheadMs >= 1000 ? `in ${ageText(aheadMs)}` : `${ageText(-aheadMs)} ago`})`;
+  }
+
+  /** An age, as wide as any other. */
+  ago(unix: number): string {
+    return this.isSpoken
+      ? this.time(unix)
+      : `${ageText(this.#nowMs - unix * 1000)} ago`.padStart(11);
+  }
+
+  gap(): this {
+    if (!this.isSpoken) this.lines.push(emptyLine);
+    return this;
+  }
+
+  heading(text: string): this {
+    return this.gap().text(text, "accent");
+  }
+
+  text(text: string, tone: Tone = "plain"): this {
+    for (const one of text.split("\n")) this.#hanging("", one.replaceAll("\t", "  "), tone);
+    return this;
+  }
+
+  content(name: string, { bytes, remark, lines }: Content): this {
+    this.heading(`${name}, ${counted(bytes, "byte")}${remark && `, ${remark}`}`);
+    for (const text of lines) this.text(text);
+    return this;
+  }
+
+  facts(all: readonly Fact[]): this {
+    const facts = all.filter((fact) => fact !== false);
+    const labelWidth = Math.max(0, ...facts.map(([label]) => label.length));
+    for (const [label, value, tone = "plain"] of facts) {
+      const lead = this.isSpoken ? label && `${label}: ` : label.padEnd(labelWidth + 2);
+      this.#hanging(lead, value, tone);
+    }
+    return this;
+  }
+
+  /** Short cells, then one that may go on in further lines. */
+  entry(cells: readonly string[], tone: Tone = "plain"): this {
+    this.#hanging([...cells.slice(0, -1), ""].join("  "), cells.at(-1) ?? "", tone);
+    return this;
+  }
+
+  link(link: Subject, cells: readonly string[]): this {
+    const from = this.lines.length;
+    this.entry(cells);
+    this.lines.push(...this.lines.splice(from).map((one) => ({ ...one, link })));
+    return this;
+  }
+
+  #hanging(lead: string, text: string, tone: Tone): void {
+    const isBelow =
+      this.#width - lead.length < valueWidthMin && cellWidth(lead + text) > this.#width;
+    if (isBelow && lead.trim() !== "") this.lines.push(line(" ", " ", span(lead, "faint")));
+    const first = isBelow ? "  " : lead;
+    wrapped(text, this.#width - first.length).forEach((piece, at) => {
+      const before = at === 0 ? first : " ".repeat(first.length);
+      this.lines.push(line(" ", " ", span(before, "faint"), span(piece, tone)));
+    });
+  }
+}

@@ -1,0 +1,250 @@
+/** What the pages say. Long lines are wrapped, never cut. */
+import { shortHash } from "../../api/island-health.ts";
+import { plainJson, printJson } from "../../api/json-text.ts";
+import { causeText, reasonText } from "../../api/last-error.ts";
+import type { StatusResult } from "../../api/lockd.ts";
+import type { QueuedMessage } from "../../api/observation.ts";
+import type { DeadLetter } from "../../api/queues.ts";
+import type { Detail, Happening, Subject } from "../source/dashboard-source.ts";
+import { queueId } from "../view-model/looks.ts";
+import { keyId, subjectOfEvent } from "../view-model/row.ts";
+import {
+  type DashboardState,
+  focused,
+  type Page,
+  type SheetOverlay,
+  serverNowMs,
+} from "../view-model/state.ts";
+import { helpRows } from "./help.ts";
+import { eventFacts, toneOf } from "./lists.ts";
+import { ageText, clockText, counted, grouped, isAtLeast } from "./numbers.ts";
+import { type Fact, type SheetLine, SheetWriter } from "./sheet-writer.ts";
+
+export interface Sheet {
+  readonly title: string;
+  readonly lines: readonly SheetLine[];
+}
+
+/** Events on a page; the state or the payload below them should stay in view. */
+const shownEventsMax = 5;
+
+export function sheetOf(state: DashboardState, overlay: SheetOverlay, isSpoken = false): Sheet {
+  const out = new SheetWriter(state.size.columns - 4, serverNowMs(state), isSpoken);
+  const titled = (title: string): Sheet => ({ title, lines: out.lines });
+  if (overlay.kind === "help") {
+    out.facts(helpRows(state));
+    return titled("keys and commands");
+  }
+  if (overlay.kind === "text") {
+    out.text(overlay.text);
+    return titled("in full");
+  }
+  if (overlay.kind === "event") {
+    const subject = subjectOfEvent(overlay.event);
+    if (subject !== undefined) out.link(subject, [titleOf(subject)]).gap();
+    out.text(JSON.stringify(overlay.event, undefined, 2));
+    return titled(overlay.event.kind.replaceAll("_", " "));
+  }
+  const { subject, detail, failure } = overlay;
+  if (failure !== undefined) out.text(`${failure.code}: ${failure.detail}`, "bad").gap();
+  else if (detail === undefined) out.text("loading ...", "faint");
+  if (detail?.kind === "key") keyPage(out, detail, overlay);
+  if (detail?.kind === "queue") queuePage(out, detail, state);
+  if (detail?.kind === "message") messagePage(out, detail, overlay);
+  if (detail?.kind === "transaction") transactionPage(out, detail, state);
+  const isDead = detail?.kind === "message" && "diedAtUnix" in (detail.message ?? {});
+  if (isDead) return titled(`dead letter in ${queueId(detail.summary)}`);
+  return titled(detail?.kind === "key" ? `key ${keyId(detail.status)}` : titleOf(subject));
+}
+
+/** The links of a sheet with their first and last lines, and which of them is selected. */
+export function linksOf({ lines }: Sheet, { link: chosen }: SheetOverlay) {
+  const links: { subject: Subject; id: string; first: number; last: number }[] = [];
+  lines.forEach(({ link: subject }, at) => {
+    const before = links.at(-1);
+    if (subject === undefined) return;
+    if (before?.subject === subject) before.last = at;
+    else links.push({ subject, id: JSON.stringify(subject), first: at, last: at });
+  });
+  const found = links.findIndex(({ id }) => id === chosen?.id);
+  return { links, index: found === -1 ? Math.min(chosen?.index ?? 0, links.length - 1) : found };
+}
+
+function titleOf(subject: Subject): string {
+  switch (subject.kind) {
+    case "key":
+      return `key ${subject.namespace === "" ? subject.key : keyId(subject)}`;
+    case "queue":
+      return `queue ${queueId(subject)}`;
+    case "message":
+      return `message in ${queueId(subject)}`;
+    case "transaction":
+      return `transaction ${subject.txnId}`;
+  }
+}
+
+type DetailOf<Kind extends Detail["kind"]> = Extract<Detail, { readonly kind: Kind }>;
+
+function keyPage(out: SheetWriter, { status, state }: DetailOf<"key">, page: Page): void {
+  const { held, owner = "somebody", fencingToken, leaseId = "-", txnId = "-", version } = status;
+  const token = fencingToken === 0 ? "" : `, ${held ? "" : "last "}token ${fencingToken}`;
+  const end: Fact = status.inDoubt
+    ? ["held until", "its transaction is no longer in doubt", "bad"]
+    : ["ends", out.time(status.expiresAtUnix)];
+  const changed = version === 0 ? "" : `, last written ${out.time(status.updatedAtUnix)}`;
+  out.facts([
+    ["held by", `${held ? owner : "nobody"}${token}`, held ? "strong" : "plain"],
+    held && ["since", out.time(status.acquiredAtUnix)],
+    held && end,
+    ...waiterFacts(out, status),
+    held && ["lease", leaseId],
+    held && ["transaction", txnId],
+    ["version", `${version || "none"}${status.staged ? ", more is staged" : held ? "" : changed}`],
+  ]);
+  eventLines(out, withGrant(page.events ?? [], status));
+  if (state === undefined) out.heading("no committed state");
+  else out.content("committed state", state);
+}
+
+function waiterFacts(out: SheetWriter, { waiters, waiting = [] }: StatusResult): readonly Fact[] {
+  if (waiters === undefined) return [["waiting", "known to a server only", "faint"]];
+  if (waiting.length === 0) return [["waiting", waiters === 0 ? "nobody" : grouped(waiters)]];
+  const unnamed = waiters - waiting.length;
+  return [
+    ...waiting.map(({ owner, sinceUnixMs }, at): Fact => {
+      const label = at === 0 ? `${grouped(waiters)} waiting` : "";
+      return [label, `${owner}, since ${out.time(sinceUnixMs / 1000)}`, "caution"];
+    }),
+    unnamed > 0 && ["", `and ${grouped(unnamed)} more`, "caution"],
+  ];
+}
+
+/** Events from before the dashboard began are not kept anywhere, but the lease tells of one. */
+function withGrant(events: readonly Happening[], status: StatusResult): readonly Happening[] {
+  const { held, leaseId, acquiredAtUnix, owner, fencingToken } = status;
+  const isKnown = events.some((one) => one.kind === "lease_granted" && one.leaseId === leaseId);
+  if (!held || isKnown || !acquiredAtUnix) return events;
+  const atUnixMs = acquiredAtUnix * 1000;
+  const grant = { id: "", kind: "lease_granted", atUnixMs, owner, fencingToken };
+  const at = events.findLastIndex(
+    (one) => one.leaseId !== leaseId && one.atUnixMs < atUnixMs + 1000,
+  );
+  return events.toSpliced(at + 1, 0, grant);
+}
+
+function eventLines(out: SheetWriter, events: readonly Happening[]): void {
+  if (events.length === 0) return;
+  out.heading("latest events");
+  for (const event of events.slice(-shownEventsMax).toReversed()) {
+    const what = event.kind.replace(/^(lease|state|queue)_/, "").replaceAll("_", " ");
+    const how = eventFacts({ ...event, messageId: undefined }).join("  ");
+    out.entry([clockText(event.atUnixMs), what.padEnd(9), how], toneOf(event.kind));
+  }
+}
+
+function queuePage(out: SheetWriter, detail: DetailOf<"queue">, state: DashboardState): void {
+  const { summary, stats, dead, live } = detail;
+  const { namespace, queue, ready, delayed, inFlight, oldestAgeSeconds: age } = summary;
+  const more = isAtLeast(summary, "messages") ? "at least " : "";
+  const counts = `${grouped(ready)} ready, ${grouped(delayed)} delayed`;
+  out.facts([
+    ["messages", `${more}${counts}, ${grouped(inFlight)} in flight`],
+    age !== undefined && !out.isSpoken && ["oldest", `ready for ${ageText(age * 1000)}`],
+    focused(state).look?.mode === "server" && [
+      "consumers",
+      `${grouped(stats.waitingConsumers)} waiting`,
+    ],
+  ]);
+  const link = ({ messageId }: Pick<DeadLetter, "messageId">): Subject => {
+    return { kind: "message", namespace, queue, messageId };
+  };
+  // Ids differ at their ends.
+  const id = (whole: string): string => (state.size.columns >= 110 ? whole : `…${whole.slice(-8)}`);
+  const oldest = dead.cursor === undefined ? "" : `, the oldest ${dead.letters.length}`;
+  const total = `${isAtLeast(summary, "dead") ? "at least " : ""}${grouped(summary.dead)}`;
+  out.heading(summary.dead === 0 ? "no dead letters" : `dead letters: ${total}${oldest}`);
+  for (const { detail } of dead.damaged) out.text(`damaged: ${detail}`, "bad");
+  for (const letter of dead.letters) {
+    out.link(link(letter), [
+      id(letter.messageId),
+      out.ago(letter.diedAtUnix),
+      causeText(letter.lastError),
+    ]);
+  }
+  if (live === undefined) out.heading("this server is too old to show the other messages");
+  else if (live.messages.length > 0) {
+    out.heading(`messages${live.more ? `: the oldest ${live.messages.length}` : ""}`);
+  }
+  for (const message of live?.messages ?? []) {
+    const how = `${stateText(message)}, ${counted(message.payloadBytes, "byte")}`;
+    out.link(link(message), [id(message.messageId), out.ago(message.enqueuedAtUnix), how]);
+  }
+}
+
+function stateText({ state, owner }: QueuedMessage): string {
+  return state === "in_flight" ? `in flight at ${owner ?? "a consumer"}` : state;
+}
+
+function messagePage(out: SheetWriter, { message, payload }: DetailOf<"message">, page: Page) {
+  if (message === undefined) {
+    out.text("It has left the queue: acknowledged, expired, deleted, or put back under a new id.");
+    eventLines(out, page.events ?? []);
+    return;
+  }
+  const { lastError, attempts, failureAttempts, maxAttempts, attributes } = message;
+  const isDead = "diedAtUnix" in message;
+  const failures = `${failureAttempts} of ${maxAttempts} failures`;
+  const until = isDead || message.state === "ready" ? undefined : message.notVisibleUntilUnix;
+  out.facts([
+    lastError !== undefined && [isDead ? "cause" : "last error", causeText(lastError), "bad"],
+    isDead ? ["died", out.time(message.diedAtUnix)] : ["state", stateText(message), "strong"],
+    until !== undefined && ["until", out.time(until)],
+    ["enqueued", out.time(message.enqueuedAtUnix)],
+    ["tried", `${counted(attempts, "delivery", "deliveries")}, ${failures}`],
+    ["id", message.messageId],
+    ["type", message.payloadContentType],
+    Object.keys(attributes).length > 0 && ["attributes", printJson(attributes)],
+  ]);
+  if (payload === undefined) out.heading("its payload is gone");
+  else out.content("payload", payload);
+  if (lastError !== undefined)
+    out.heading("error as stored").text(errorLines(plainJson(lastError)).join("\n"));
+  eventLines(out, page.events ?? []);
+}
+
+/** One line per member, so that the one with the reason is not buried among the others. */
+function errorLines(error: unknown): readonly string[] {
+  if (typeof error === "string") return error.split(/\r?\n/);
+  if (typeof error !== "object" || error === null) return [reasonText(error)];
+  return Object.entries(error).flatMap(([name, value]) => {
+    const lines = errorLines(value);
+    if (lines.length === 1) return [`${name}: ${lines[0]}`];
+    return [`${name}:`, ...lines.map((text) => `  ${text}`)];
+  });
+}
+
+function transactionPage(
+  out: SheetWriter,
+  { txn }: DetailOf<"transaction">,
+  state: DashboardState,
+) {
+  out.facts([
+    ["state", `${txn.state}, ${txn.record}`, "strong"],
+    txn.waitsFor !== undefined && ["waits for", txn.waitsFor, "bad"],
+    ["created", out.time(txn.createdAtUnix)],
+    ["decided", out.time(txn.decidedAtUnix)],
+    [txn.state === "pending" ? "deadline" : "remembered", out.time(txn.expiresAtUnix)],
+    ["term", String(txn.tcTerm)],
+  ]);
+  out.heading("story").text(txn.story.join("\n"));
+  if (txn.participants.length > 0) out.heading("participants");
+  const here = focused(state).look?.islands?.backendHash;
+  for (const { namespace, key, applied, now, owner, backendHash } of txn.participants) {
+    const at = txn.islands === undefined ? "" : `@${shortHash(backendHash)}`;
+    const by = owner === undefined ? "" : `, held by ${owner}`;
+    const text = `${namespace}/${key}${at}  ${applied ? "applied" : "not applied"}  ${now}${by}`;
+    const isHere = txn.islands === undefined || backendHash === here;
+    if (isHere && !key.startsWith("q/")) out.link({ kind: "key", namespace, key }, [text]);
+    else out.text(text);
+  }
+}

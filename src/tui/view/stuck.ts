@@ -1,0 +1,206 @@
+/** What is stuck: the verdict in one sentence, and the tables that follow it. */
+import { causeText } from "../../api/last-error.ts";
+import type { TxnSummary } from "../../api/transactions.ts";
+import { cellWidth, clean, cut, wrapped } from "../../cli/output/cells.ts";
+import { stuckOf } from "../view-model/first-screen.ts";
+import { queueId } from "../view-model/looks.ts";
+import { type AwaitedKey, keyId, type Row } from "../view-model/row.ts";
+import {
+  bodyRows,
+  type DashboardState,
+  focused,
+  remainingMs,
+  serverNowMs,
+} from "../view-model/state.ts";
+import { type Line, line, type Span, span, type Tone } from "./line.ts";
+import { nameSpan } from "./lists.ts";
+import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
+import { type Column, column, right, table } from "./table.ts";
+
+/** A table whose rows may take several lines. */
+export interface Block {
+  readonly head: readonly Line[];
+  readonly lines: (row: Row) => readonly Line[];
+}
+
+export interface Verdict {
+  readonly isCalm: boolean;
+  readonly lead: string;
+  readonly text: string;
+}
+
+/** Undefined until a server has answered. Never calm about what it has not seen. */
+export function verdictOf(state: DashboardState): Verdict | undefined {
+  const { look, phase, label } = focused(state);
+  if (look === undefined) return undefined;
+  const { awaited, dead, doubtful, blocks } = stuckOf(look);
+  const named = awaited.reduce((sum, { waiters = 0 }) => sum + waiters, 0);
+  const waiters = look.counts?.waiters ?? named;
+  const orMore = (isOpen: boolean): string => (isOpen ? "at least " : "");
+  const isDeadOpen = look.moreQueues || look.queues.some((queue) => isAtLeast(queue, "dead"));
+  const keys = `${orMore(named < waiters)}${counted(awaited.length, "key")}`;
+  const found = [
+    ...blocks.map(({ kind }) => kind),
+    waiters > 0 && `${grouped(waiters)} waiting${awaited.length > 0 ? ` for ${keys}` : ""}`,
+    dead > 0 && `${orMore(isDeadOpen)}${counted(dead, "dead letter")}`,
+    doubtful.length > 0 && `${counted(doubtful.length, "transaction")} in doubt`,
+  ].filter((text) => text !== false);
+  const where = state.servers.length > 1 ? ` on ${label}` : "";
+  const is = phase === "live" ? "is" : "was";
+  if (found.length > 0) {
+    const lead = `${phase === "live" ? "Stuck" : "Stuck when last seen"}${where}:`;
+    return { isCalm: false, lead, text: found.join(", ") };
+  }
+  const unseen = [
+    look.counts?.waiters === undefined && "who waits is not known here",
+    look.moreQueues && `only ${counted(look.queues.length, "queue")} were looked at`,
+    look.trouble.length > 0 && "not everything could be read",
+    phase !== "live" && "that was when the server last answered",
+  ].filter((text) => text !== false);
+  if (unseen.length > 0) {
+    return { isCalm: false, lead: `Nothing known ${is} stuck${where}:`, text: unseen.join("; ") };
+  }
+  const text = "nobody waits, no dead letters, nothing in doubt";
+  return { isCalm: true, lead: `Nothing is stuck${where}:`, text };
+}
+
+/** A name's column grows no further than its longest name. */
+function nameColumn<Item>(title: string, items: readonly Item[], name: (item: Item) => string) {
+  const widthMax = Math.max(title.length, ...items.map((item) => cellWidth(clean(name(item)))));
+  const cell = (item: Item): Span => span(name(item));
+  return column(title, title.length, cell, { grow: 2, widthMax, cut: "middle" });
+}
+
+/** The first column's title names the section. */
+function titled({ spans }: Line, tone: Tone): readonly Line[] {
+  return [line(...spans.map((one, at) => (at === 1 ? span(one.text, tone) : one)))];
+}
+
+function ageOf(state: DashboardState, unixMs: number | undefined): Span {
+  return unixMs ? span(ageText(serverNowMs(state) - unixMs)) : span("-", "faint");
+}
+
+/** Lines for the waiters of one key; its page names more. */
+const waiterLinesMax = 3;
+
+/** One line of a key: only the first names the key and its holder. */
+interface WaiterLine {
+  readonly key: AwaitedKey | undefined;
+  readonly who: string;
+  readonly sinceUnixMs?: number | undefined;
+}
+
+function waiterLines(key: AwaitedKey, linesMax: number): readonly WaiterLine[] {
+  const { waiters = 0, waiting = [] } = key;
+  const [first] = waiting;
+  if (first === undefined || (waiters > 1 && linesMax === 1)) {
+    return [{ key, who: `${grouped(waiters)} waiting`, sinceUnixMs: first?.sinceUnixMs }];
+  }
+  const named = waiting
+    .slice(0, waiters > linesMax ? linesMax - 1 : linesMax)
+    .map(({ owner, sinceUnixMs }, at) => ({ key: at ? undefined : key, who: owner, sinceUnixMs }));
+  const more = { key: undefined, who: `and ${grouped(waiters - named.length)} more` };
+  return waiters > named.length ? [...named, more] : named;
+}
+
+export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block {
+  // Many keys in little room get one line each.
+  const linesMax = rows.length * waiterLinesMax <= bodyRows(state) - 4 ? waiterLinesMax : 1;
+  const linesOf = ({ item }: Row) => waiterLines(item as AwaitedKey, linesMax);
+  const all = rows.flatMap(linesOf);
+  const name = ({ key }: WaiterLine): string => (key ? keyId(key) : "");
+  const holder = ({ key }: WaiterLine): string => {
+    if (key === undefined) return "";
+    return "held" in key && !key.held ? "nobody" : `${key.owner}${key.inDoubt ? ", in doubt" : ""}`;
+  };
+  const left = ({ key }: WaiterLine): string => {
+    const leftMs = remainingMs(state, focused(state), key?.remainingMs ?? 0);
+    return key === undefined ? "" : leftMs > 0 ? ageText(leftMs) : "ended";
+  };
+  const columns: readonly Column<WaiterLine>[] = [
+    { ...nameColumn("WAITED FOR", all, name), cell: (one, width) => nameSpan(name(one), width) },
+    nameColumn("HOLDER", all, holder),
+    right("HELD", 7, ({ key }) => (key ? ageOf(state, (key.acquiredAtUnix ?? 0) * 1000) : ""), 66),
+    right("LEFT", 7, left, 100),
+    {
+      ...nameColumn("WAITERS", all, ({ who }) => who),
+      width: 9,
+      cell: ({ who }) => span(who, "caution"),
+    },
+    right("SINCE", 7, ({ key, sinceUnixMs }) =>
+      key || sinceUnixMs ? ageOf(state, sinceUnixMs) : "",
+    ),
+  ];
+  const { head, row } = table(columns, state.size.columns);
+  return { head: titled(head, "caution"), lines: (one) => linesOf(one).map(row) };
+}
+
+/** Lines of a cause on the first screen; the page of the letter has the rest. */
+const causeLinesMax = 3;
+
+/** In a narrower window the cause goes below the queue's name. */
+const causeBesideFrom = 60;
+
+export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
+  const { columns } = state.size;
+  const name = (row: Row): string =>
+    row.kind === "letter" ? queueId(row.of) : row.kind === "letters" ? queueId(row.item) : "";
+  const died = (row: Row) =>
+    row.kind === "letter" ? `${ageOf(state, row.item.diedAtUnix * 1000).text} ago` : "";
+  const first = nameColumn("DEAD LETTERS", rows, name);
+  const isBeside = columns >= causeBesideFrom;
+  const nameWidth = Math.min(
+    first.widthMax ?? 0,
+    isBeside ? Math.floor(columns / 3) : columns - 15,
+  );
+  const { head, row } = table(
+    [
+      { ...first, width: nameWidth, cell: (one, width) => nameSpan(name(one), width) },
+      right("DIED", 11, died),
+    ],
+    0,
+  );
+  const indent = isBeside ? nameWidth + 16 : 3;
+  const lines = (one: Row): readonly Line[] => {
+    const { text, tone } = deadText(one);
+    const width = columns - indent - 1;
+    const all = wrapped(text, width);
+    const last = cut(all.slice(causeLinesMax - 1).join(""), width);
+    const pieces = [...all.slice(0, causeLinesMax - 1), last].filter((piece) => piece !== "");
+    const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));
+    if (!isBeside) return [row(one), ...below];
+    return [line(...row(one).spans, "  ", span(pieces[0] ?? "", tone)), ...below.slice(1)];
+  };
+  const cause = isBeside ? [span("  CAUSE", "faint")] : [];
+  return { head: titled(line(...head.spans, ...cause), "bad"), lines };
+}
+
+export function deadText(row: Row): Span {
+  if (row.kind === "letter") return span(causeText(row.item.lastError));
+  if (row.kind !== "letters") return span("");
+  const { item, shown } = row;
+  const count = `${grouped(item.dead - shown)}${isAtLeast(item, "dead") ? "+" : ""}`;
+  return span(shown > 0 ? `and ${count} more` : `${count} in all`, "faint");
+}
+
+export function doubtBlock(state: DashboardState): Block {
+  const since = ({ inDoubtSinceUnix, state: decision, expiresAtUnix, updatedAtUnix }: TxnSummary) =>
+    ageOf(
+      state,
+      (inDoubtSinceUnix ?? (decision === "pending" ? expiresAtUnix : updatedAtUnix)) * 1000,
+    );
+  const columns: readonly Column<TxnSummary>[] = [
+    column("IN DOUBT", 20, ({ txnId }) => span(txnId, "strong")),
+    right("FOR", 7, since),
+    column("WHY", 7, doubtText, { grow: 1, from: 50 }),
+  ];
+  const { head, row } = table(columns, state.size.columns);
+  return { head: titled(head, "bad"), lines: (one) => [row(one.item as TxnSummary)] };
+}
+
+export function doubtText({ state, waitsFor, participants }: TxnSummary): string {
+  const keys = participants.filter(({ applied }) => !applied).map(keyId);
+  const own = state === "pending" ? "not decided in time" : `${state} not carried out`;
+  const why = waitsFor === undefined ? own : `waits for ${waitsFor}`;
+  return keys.length === 0 ? why : `${why}: ${keys.join(" ")}`;
+}
