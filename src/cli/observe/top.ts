@@ -92,9 +92,11 @@ class TableScreen {
   }
 
   readonly #draw = async (): Promise<void> => {
-    const [columns, rows] = [process.stdout.columns || 80, process.stdout.rows || 24];
+    // The last column stays empty: clearing the rest of a full line erases its last character.
+    const [columns, rows] = [(process.stdout.columns || 80) - 1, process.stdout.rows || 24];
     if (this.#shown === undefined) return;
-    const failure = this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, columns);
+    const failure =
+      this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, Math.max(1, columns));
     const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
     await writeOut(tableFrame([...failure, text].join("\n"), rows));
   };
@@ -232,7 +234,7 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
       ...space,
       ...(at === 0 ? notes : []),
       ...shown,
-      ...(more > 0 ? [`... and ${more} more`] : []),
+      ...(more > 0 && share > shown.length ? [`... and ${more} more`] : []),
     ];
   });
   return `${[...head, ...parts].join("\n")}\n`;
@@ -268,7 +270,7 @@ function islandLine({ islands }: Overview): readonly string[] {
 const gap = "  ";
 
 /** Keys and owners are still recognizable at this width. */
-const textWidthMin = 12;
+const textWidthMin = 11;
 
 function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
   if (rows.length === 0) return [];
@@ -280,12 +282,12 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
   );
   let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
-  // Shrink only text columns, from the right: a truncated number would mislead.
-  for (let at = columns.length - 1; at >= 0; at -= 1) {
-    const { right, isWhole = right } = columns[at] ?? {};
-    const given = Math.max(0, Math.min(over, isWhole ? 0 : (widths[at] ?? 0) - textWidthMin));
-    widths[at] = (widths[at] ?? 0) - given;
-    over -= given;
+  // Shrink only text columns, the widest first: a truncated number would mislead.
+  for (; over > 0; over -= 1) {
+    const soft = columns.map(({ right, isWhole = right }, at) => (isWhole ? 0 : (widths[at] ?? 0)));
+    const widest = Math.max(...soft);
+    if (widest <= textWidthMin) break;
+    widths[soft.lastIndexOf(widest)] = widest - 1;
   }
   const spare = Math.max(...columns.map((column) => column.spare ?? 0));
   if (over > 0 && spare > 0) {

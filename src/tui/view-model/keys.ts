@@ -2,12 +2,13 @@
 
 import { inputCharactersMax } from "../limits.ts";
 import type { Subject } from "../source/dashboard-source.ts";
-import { clusterTopMax } from "../view/cluster.ts";
+import { clusterBeyondMax } from "../view/cluster.ts";
+import { overviewBeyondMax } from "../view/overview.ts";
 import { asked, keyOnQuestion } from "./actions.ts";
 import { inNamespaces, resumed } from "./looks.ts";
 import { keyOnSheet, opened, shownSheet, stepOf, textsOfSheet } from "./pages.ts";
 import { subjectOf, textsOfRow } from "./row.ts";
-import { moved, selectedRow } from "./rows.ts";
+import { moved, rowsOf, selectedRow } from "./rows.ts";
 import {
   type DashboardState,
   firstPlace,
@@ -110,7 +111,7 @@ function keyAnywhere(state: DashboardState, key: string): Step {
 
 function keyOnScreen(state: DashboardState, press: KeyPress): Step | undefined {
   const by = stepOf(press, listRows(state));
-  if (by !== undefined) return state.screen === "cluster" ? scrolled(state, by) : moved(state, by);
+  if (by !== undefined) return scrolled(state, by);
   const key = press.name === "character" ? press.text : press.name;
   const filter = state.filters[state.screen];
   switch (key) {
@@ -135,13 +136,20 @@ function keyOnScreen(state: DashboardState, press: KeyPress): Step | undefined {
   }
 }
 
-/** The cluster screen scrolls on below its last server. */
+/** Two screens have more lines below their last row, and scroll on. */
 function scrolled(state: DashboardState, by: number): Step {
-  const topMax = clusterTopMax(state);
-  const top = Math.min(state.clusterTop, topMax);
-  const isBelow = by > 0 ? state.places.cluster.index >= state.servers.length - 1 : top > 0;
-  if (!isBelow) return moved(state, by);
-  return still({ ...state, clusterTop: Math.max(0, Math.min(topMax, top + by)) });
+  const { screen } = state;
+  if (screen !== "overview" && screen !== "cluster") return moved(state, by);
+  const isLast = state.places[screen].index >= rowsOf(state).length - 1;
+  const most = !isLast
+    ? 0
+    : screen === "cluster"
+      ? clusterBeyondMax(state)
+      : overviewBeyondMax(state);
+  const before = Math.min(state.beyond[screen], most);
+  const lines = Math.max(0, Math.min(most, before + by));
+  const next = { ...state, beyond: { ...state.beyond, [screen]: lines } };
+  return lines === before || by === -Infinity ? moved(next, by) : still(next);
 }
 
 /** The next or previous index, wrapping around. */

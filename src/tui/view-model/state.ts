@@ -121,8 +121,8 @@ export interface DashboardState {
   readonly queues: readonly string[];
   /** Command lines that the first screen suggests. */
   readonly tips: readonly string[];
-  /** Lines by which the cluster screen is scrolled. */
-  readonly clusterTop: number;
+  /** Lines by which the first screen and the cluster screen are scrolled beyond their last row. */
+  readonly beyond: Readonly<Record<ScreenName, number>>;
   readonly input: InputLine | undefined;
   readonly overlay: Overlay | undefined;
   readonly paused: boolean;
@@ -160,7 +160,7 @@ export function initialState({ labels, ...given }: InitialState): DashboardState
     namespaces: [],
     queues: [],
     tips: [],
-    clusterTop: 0,
+    beyond: forEachScreen(0),
     input: undefined,
     overlay: undefined,
     paused: false,

@@ -31,11 +31,11 @@ export function clusterBody(drawing: Drawing): readonly Line[] {
   const { state } = drawing;
   const lines = clusterLines(drawing);
   const height = bodyRows(state);
-  const top = Math.min(state.clusterTop, Math.max(0, lines.length - height));
+  const top = Math.min(state.beyond.cluster, Math.max(0, lines.length - height));
   return scrolledLines(lines, top, height);
 }
 
-export function clusterTopMax(state: DashboardState): number {
+export function clusterBeyondMax(state: DashboardState): number {
   return Math.max(0, clusterLines({ state, glyphs: unicodeGlyphs }).length - bodyRows(state));
 }
 

@@ -176,7 +176,7 @@ function oneServer(drawing: Drawing, server: ServerState): Line {
   const tail = islands
     ? [state, span("  "), leaderSpan(islands, Math.floor(columns / 2.5))]
     : [state];
-  const room = columns - 5 - tail.reduce((sum, { text }) => sum + cellWidth(text), 0);
+  const room = columns - 6 - tail.reduce((sum, { text }) => sum + cellWidth(text), 0);
   const facts = [
     // An island is always a server, and the room is needed for its leader.
     look?.islands === undefined ? look?.mode : undefined,
@@ -202,7 +202,7 @@ function said(state: DashboardState): readonly Line[] {
   if (notice !== undefined) return noticeLines(state, notice);
   const { failure, held, look, phase } = focused(state);
   // The first screen shows the error itself.
-  if (failure !== undefined && (screen !== "overview" || overlay !== undefined)) {
+  if (failure !== undefined && (overlay ? overlay.kind !== "text" : screen !== "overview")) {
     const error = span(`${failure.code}: ${failure.detail}`, phase === "lost" ? "bad" : "caution");
     const lines = noticeLines(state, error);
     // It lasts, so it must not cover all else.

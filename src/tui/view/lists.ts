@@ -310,10 +310,15 @@ export function serverTable(drawing: Drawing): readonly Line[] {
       widthMax: 60,
       cut: "middle",
     }),
-    column("STATE", 13, (server, width) => phaseText(drawing, server, width), {
-      grow: 1,
-      widthMax: 32,
-    }),
+    column(
+      "STATE",
+      state.size.columns < 80 ? 13 : 22,
+      (server, width) => phaseText(drawing, server, width),
+      {
+        grow: 1,
+        widthMax: 32,
+      },
+    ),
     column("MODE", 6, ({ look }) => look?.mode ?? "-", { from: 70 }),
     column("VERSION", 8, ({ look }) => look?.version ?? "-", { from: 62 }),
     right("UP", 7, ({ look }) => (look?.uptimeMs === undefined ? "-" : ageText(look.uptimeMs)), 52),

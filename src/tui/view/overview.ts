@@ -16,14 +16,26 @@ import {
   selectedLines,
   span,
   type Tone,
+  unicodeGlyphs,
 } from "./line.ts";
 import { leaseTable, phaseText, queueTable, signOf } from "./lists.ts";
 import { compact, counted, grouped, isAtLeast } from "./numbers.ts";
 import { awaitedBlock, type Block, deadBlock, doubtBlock, verdictOf } from "./stuck.ts";
 import { type Column, column, right, type Table, table } from "./table.ts";
 
-/** Scrolled so that the selected row is in the middle, as far as that goes. */
 export function overviewBody(drawing: Drawing): readonly Line[] {
+  const { lines, top, topMax } = scrolled(drawing);
+  const { state } = drawing;
+  return scrolledLines(lines, Math.min(top + state.beyond.overview, topMax), bodyRows(state));
+}
+
+export function overviewBeyondMax(state: DashboardState): number {
+  const { top, topMax } = scrolled({ state, glyphs: unicodeGlyphs });
+  return topMax - top;
+}
+
+/** All lines, and the `top` that has the selected row in the middle, as far as that goes. */
+function scrolled(drawing: Drawing) {
   const { state } = drawing;
   const sections = firstScreen(state);
   const named = (...names: readonly Section["name"][]) =>
@@ -37,7 +49,7 @@ export function overviewBody(drawing: Drawing): readonly Line[] {
   ];
   const lines = laidOut(drawing, groups, state.places.overview.index);
   const height = bodyRows(state);
-  if (lines.length <= height) return lines;
+  const topMax = Math.max(0, lines.length - height);
   const first = Math.max(
     0,
     lines.findIndex(({ selected }) => selected),
@@ -45,8 +57,7 @@ export function overviewBody(drawing: Drawing): readonly Line[] {
   const last = lines.findLastIndex(({ selected }) => selected);
   const isTop = state.places.overview.index === 0;
   const wanted = isTop ? last + 1 - height : Math.ceil((first + last + 1 - height) / 2);
-  const top = Math.max(0, Math.min(wanted, first, lines.length - height));
-  return scrolledLines(lines, top, height);
+  return { lines, top: Math.max(0, Math.min(wanted, first, topMax)), topMax };
 }
 
 /** For `--once`: the verdict and its tables, at their full length. */
@@ -185,7 +196,7 @@ function serversTable(drawing: Drawing): Table<ServerState> {
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => signOf(drawing, server)),
     column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
-    column("STATE", 13, (one, width) => phaseText(drawing, one, width), {
+    column("STATE", size.columns < 76 ? 13 : 22, (one, width) => phaseText(drawing, one, width), {
       grow: 1,
       widthMax: 32,
       from: 60,

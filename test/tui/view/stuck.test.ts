@@ -59,6 +59,8 @@ describe("the first screen", () => {
       told.press("down");
     }
     expect([seen.size, seen.has(undefined)]).toEqual([6, false]);
+    expect(told.press("end", "end").screen).toContain("disk:///var/lib/lockd");
+    expect(told.press("home").screen).toContain("Stuck:");
   });
 
   test("says who owns the store and how far a standby is behind", () => {
