@@ -82,9 +82,10 @@ function notesOf({ failure, phase, look }: ServerState): readonly Note[] {
     return [{ text: `${failure.code}: ${failure.detail}`, tone }];
   }
   return [
-    ...stuckOf(look).blocks.map(
-      ({ text, fix }): Note => ({ text: `${text}; ${fix}`, tone: "bad" }),
-    ),
+    // One cause brings others with it; the cluster screen has them all.
+    ...stuckOf(look)
+      .blocks.slice(0, 1)
+      .map(({ text }): Note => ({ text: `${text}; press 5 for what to do`, tone: "bad" })),
     ...(look?.trouble ?? []).map(
       ({ part, code, detail }): Note => ({ text: `${part}: ${code}: ${detail}`, tone: "caution" }),
     ),
