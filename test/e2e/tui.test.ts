@@ -196,7 +196,7 @@ describe("in a terminal", () => {
     const before = await one.shows("TOKEN", "shop/0", "shop/11");
     expect(one.flag("history_size")).toBe("0");
     one.resize({ columns: 60, rows: 12 });
-    const small = await one.shows("... and 6 more");
+    const small = await one.shows("... and 5 more");
     expect(small.split("\n").slice(0, 2)).toEqual([
       expect.stringMatching(/^lockd /),
       expect.stringMatching(/^12 held/),
