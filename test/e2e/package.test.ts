@@ -168,6 +168,11 @@ describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) 
     expect(JSON.parse(run(file))).toEqual(right);
   });
 
+  test.runIf(format === "cjs")("with SQLite inside, it says to leave that out", async () => {
+    const file = await bundle(path.join(directory, "database-inside"), { external: ["@a*"] });
+    expect(run(file)).toContain("let a bundler leave it out");
+  });
+
   test("without SQLite it reaches servers, and explains why a disk store fails", async () => {
     const into = mkdtempSync(path.join(tmpdir(), "lockd-bundle-"));
     try {

@@ -63,6 +63,9 @@ export type ExtendingNews =
 /** Heap of the thread in MiB: an HTTP client, or an engine over a store. */
 const heapMegabytes = 64;
 
+/** A shorter lease may end before the thread has started; the event loop then takes it back. */
+const startMsMax = 5_000;
+
 /** Extends a message's lease from this event loop. Calls `lost` once, unless it is settled. */
 export function loopExtender(
   message: Message,
@@ -106,7 +109,7 @@ function threadFile(moduleUrl: string | undefined): URL | undefined {
 interface Run {
   readonly message: Message;
   readonly lost: (error: unknown) => void;
-  /** Called when the thread no longer extends the message; `isGone`: because it has exited. */
+  /** Called when the thread no longer extends the message; `isGone`: the event loop must. */
   readonly stopped: (isGone: boolean) => void;
   /** Set while the run is offered; true if the thread had not taken it. */
   withdraw?: (() => boolean) | undefined;
@@ -146,7 +149,12 @@ export class ExtendingThread {
           resolve();
           if (isGone) startLoop();
         };
-        run = { id: this.#begin({ message, lost, stopped }), over };
+        const id = this.#begin({ message, lost, stopped });
+        run = { id, over };
+        if (message.visibilityMs > startMsMax) return;
+        clock.schedule(message.visibilityMs / 3, () => {
+          if (this.#withdraw(id)) stopped(true);
+        });
       }
     };
     const stop = async (): Promise<void> => {

@@ -34,8 +34,14 @@ export function storeFailureOf(error: unknown, what: string): StoreFailure {
   const code = codeOf(error);
   const kind = kinds.find(([prefix]) => code.startsWith(prefix))?.[1] ?? "failed";
   const reason = error instanceof Error ? error.message : String(error);
-  return new StoreFailure(kind, `${what}: ${reason}`, { cause: error });
+  // Its native part is loaded with the first database, and is not where a bundled copy looks.
+  const isBundled = code === "MODULE_NOT_FOUND";
+  const said = isBundled ? `${bundledAdvice} (${reason.split("\n")[0]})` : `${what}: ${reason}`;
+  return new StoreFailure(kind, said, { cause: error });
 }
+
+const bundledAdvice =
+  "better-sqlite3 cannot be loaded; install it beside the program, and let a bundler leave it out";
 
 /** How long a call is retried while the database is busy. */
 export const busyMsMax = 10_000;

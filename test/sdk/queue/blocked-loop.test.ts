@@ -5,7 +5,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { promisify } from "node:util";
 import { test } from "vitest";
+import { ExtendingThread } from "../../../src/sdk/queue/extending-thread.ts";
+import type { Message } from "../../../src/sdk/queue/message.ts";
 import { startRealServer } from "../../support/real-server.ts";
+import { sessionFixture } from "../session-fixture.ts";
 
 const consumer = path.join(import.meta.dirname, "blocking-consumer.ts");
 
@@ -23,3 +26,18 @@ test.concurrent.for(["over HTTP", "inline on disk"])(
     expect(JSON.parse(stdout)).toEqual({ seen: [1], errors: [] });
   },
 );
+
+test("a short lease is extended while the thread is still starting", async ({ expect }) => {
+  const { client, clock } = sessionFixture();
+  await client.enqueue("q", "x");
+  const message = (await client.dequeue("q", { owner: "me", visibilityMs: 600 })) as Message;
+  const thread = new ExtendingThread({ kind: "http", endpoints: "unix:///nowhere/lockd.sock" });
+  const extender = thread.extender(message, clock, () => {});
+  extender.start();
+  // At once, before the thread can have taken the lease.
+  await clock.sleep(250);
+  await clock.advance(1_000);
+  expect(message.leaseExpiresAt.getTime()).toBeGreaterThan(clock.wallMs());
+  await extender.stop();
+  await thread.close();
+});
