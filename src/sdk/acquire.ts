@@ -2,7 +2,6 @@
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
-import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
@@ -33,7 +32,6 @@ export async function acquireLease(
   const ttlSeconds = wireSeconds("ttlMs", given.ttlMs);
   checkOwner(given.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = given;
-  if (key?.trim()) normalizeKey(acquiredKeyText(key, normalizeNamespace(namespace, "default")));
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);

@@ -35,7 +35,7 @@ import type {
   UpdateContext,
   Work,
 } from "./types.ts";
-import { leaseCall, openSession, runOnce, trySession } from "./with-lease.ts";
+import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./with-lease.ts";
 
 /**
  * A client over the carrier that `open` makes; the carrier is closed with it. `extending` says how
@@ -85,31 +85,24 @@ class Client extends QueryCalls implements LockdClient {
     this.shared.tokens.set(leaseId, token);
   }
 
-  async withLease<T>(...args: unknown[]): Promise<T> {
-    const call = leaseCall<Work<T>>("withLease", args);
-    return await runOnce(await openSession(this, call), call);
-  }
+  // Not async: a mistake is thrown while the caller is on the stack, whether it awaits or not.
+  readonly withLease = <T>(...args: unknown[]): Promise<T> =>
+    withLease(this, leaseCall<Work<T>>(this, "withLease", args));
 
-  async tryWithLease<T>(...args: unknown[]): Promise<{ acquired: true; value: T } | Busy> {
-    const call = leaseCall<Work<T>>("tryWithLease", args);
-    const got = await trySession(this, call);
-    return got instanceof Session ? { acquired: true, value: await runOnce(got, call) } : got;
-  }
+  readonly tryWithLease = <T>(...args: unknown[]): Promise<{ acquired: true; value: T } | Busy> =>
+    tryWithLease(this, leaseCall<Work<T>>(this, "tryWithLease", args));
 
-  async acquire(...args: unknown[]): Promise<LeaseSession> {
-    return await openSession(this, leaseCall("acquire", args));
-  }
+  readonly acquire = (...args: unknown[]): Promise<LeaseSession> =>
+    openSession(this, leaseCall(this, "acquire", args));
 
-  async tryAcquire(...args: unknown[]): Promise<{ acquired: true; lease: LeaseSession } | Busy> {
-    const got = await trySession(this, leaseCall("tryAcquire", args));
-    return got instanceof Session ? { acquired: true, lease: got } : got;
-  }
+  readonly tryAcquire: LockdClient["tryAcquire"] = (...args) =>
+    trySession(this, leaseCall(this, "tryAcquire", args));
 
-  async acquireForUpdate<T>(...args: unknown[]): Promise<T> {
-    const call = leaseCall<(c: UpdateContext) => Promise<T>>("acquireForUpdate", args);
-    const { request, options, work } = call;
-    if (work === undefined) return (await startForUpdate(this, request, options)) as T;
-    return await acquireForUpdate(this, request, work, options);
+  acquireForUpdate<T>(...args: unknown[]): Promise<T> {
+    type Handler = (c: UpdateContext) => Promise<T>;
+    const { request, options, work } = leaseCall<Handler>(this, "acquireForUpdate", args);
+    if (work === undefined) return startForUpdate(this, request, options) as Promise<T>;
+    return acquireForUpdate(this, request, work, options);
   }
 
   readonly get: LockdClient["get"] = async (key, o) => {

@@ -1,5 +1,6 @@
 /** The short ways to a lease: by its key alone, around a function, and without waiting. */
 import { LockdError } from "../api/errors.ts";
+import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
 import { acquireLease } from "./acquire.ts";
 import { callOptions, defaultOwner, ttlMsDefault } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
@@ -23,7 +24,11 @@ export interface LeaseCall<Work = never> {
  * Reads a key or a request, followed by options and a function in either order. An option counts in
  * the request as well as in the options. @throws LockdConfigError
  */
-export function leaseCall<Work>(method: string, args: readonly unknown[]): LeaseCall<Work> {
+export function leaseCall<Work>(
+  client: ClientBase,
+  method: string,
+  args: readonly unknown[],
+): LeaseCall<Work> {
   const [first, ...rest] = args;
   const work = rest.find((arg) => typeof arg === "function") as Work | undefined;
   const last = rest.find((arg) => arg !== work && arg !== undefined) ?? {};
@@ -39,13 +44,15 @@ export function leaseCall<Work>(method: string, args: readonly unknown[]): Lease
   const named = typeof first === "string" ? { key: first } : first;
   const all = { ...own, ...named } as Partial<AcquireRequest> & LeaseCall["options"];
   checkOptions(method, leaseOptions, all as Record<string, unknown>);
+  const { key, namespace = client.namespace } = all;
+  if (key?.trim()) normalizeKey(acquiredKeyText(key, normalizeNamespace(namespace, "default")));
   const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
   const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
   // The request of an acquire is complete by contract, and without a key it gets a new one.
   if (named === first && method.startsWith("acquire")) {
     return { request: (rest.length === 0 ? first : all) as AcquireRequest, options, work };
   }
-  if (!all.key?.trim() && ("key" in all || all.owner === undefined)) {
+  if (!key?.trim() && ("key" in all || all.owner === undefined)) {
     throw mistake(`${usage}: the key is missing or empty`);
   }
   const { owner = defaultOwner(), ttlMs = ttlMsDefault } = all;
@@ -66,12 +73,12 @@ export async function openSession(
 export async function trySession(
   client: ClientBase,
   call: LeaseCall<unknown>,
-): Promise<Session | Busy> {
+): Promise<{ acquired: true; lease: Session } | Busy> {
   const { waitMs = "none" } = call.request;
   for (let tries = 1; ; tries += 1) {
     const request = { ...call.request, waitMs: tries === 1 ? waitMs : "none" } as const;
     try {
-      return await openSession(client, { ...call, request });
+      return { acquired: true, lease: await openSession(client, { ...call, request }) };
     } catch (error) {
       if (!isBusy(error)) throw error;
     }
@@ -86,7 +93,8 @@ async function holderOf(
   { request, options }: LeaseCall<unknown>,
 ): Promise<Holder> {
   const { namespace = client.namespace, slots } = request;
-  const key = slots === undefined ? request.key : `${request.key}/1`;
+  const named = acquiredKeyText(request.key ?? "", normalizeNamespace(namespace, "default"));
+  const key = slots === undefined ? named : `${named}/1`;
   try {
     const status = await client.lockd.status({ namespace, key }, client.carrierCall(options));
     const { held, owner, remainingMs = 0 } = status;
@@ -97,10 +105,24 @@ async function holderOf(
   }
 }
 
+type WorkCall<T> = LeaseCall<(lease: Session) => T | Promise<T>>;
+
+export async function withLease<T>(client: ClientBase, call: WorkCall<T>): Promise<T> {
+  return await runOnce(await openSession(client, call), call);
+}
+
+export async function tryWithLease<T>(
+  client: ClientBase,
+  call: WorkCall<T>,
+): Promise<{ acquired: true; value: T } | Busy> {
+  const got = await trySession(client, call);
+  return got.acquired ? { acquired: true, value: await runOnce(got.lease, call) } : got;
+}
+
 /** Runs `work` once while the lease is renewed; commits if it returns, else rolls back. */
-export async function runOnce<T>(
+async function runOnce<T>(
   session: Session,
-  { options: { signal }, work }: LeaseCall<(lease: Session) => T | Promise<T>>,
+  { options: { signal }, work }: WorkCall<T>,
 ): Promise<T> {
   if (signal !== undefined) session.stopWorkWith(signal);
   let value: T;

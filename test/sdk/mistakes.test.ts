@@ -61,6 +61,12 @@ it.each<[string, (lockd: Loose) => unknown]>([
   expect(firstFrame(error)).toContain("mistakes.test.ts");
 });
 
+it("a mistake shows its line also where nobody awaits the call, of a detached method", async () => {
+  const { acquire } = sessionFixture().client;
+  const floats = () => acquire("a:b").catch(firstFrame);
+  expect(await floats()).toContain("floats");
+});
+
 it("a program's own settings may be spread into options", async () => {
   const { client } = sessionFixture();
   const settings = { ttl: 30, name: "nightly", id: 7, region: "eu", timeout: undefined };

@@ -24,8 +24,7 @@ export function guard<Target extends object>(
     const method = methods[name];
     if (method === undefined) continue;
     const parameters = Object.entries(signature);
-    // A function that is no body is the caller's work.
-    const takesWork = !Object.values(signature).includes("body");
+    const takesWork = parameters.length === 0 || Object.values(signature).includes("function");
     const checked: Method = function (...args) {
       checkArguments(name, parameters, args);
       const hasWork = takesWork && args.some(isFunction);

@@ -5,11 +5,11 @@ import { nearest } from "../../api/nearest.ts";
 const otherNames: Readonly<Record<string, string>> = {
   waitMs: "block timeout acquiretimeout maxwait nowait retry retries retrycount retrydelay",
   ttlMs: "duration expire expirein expires expiresin expiry lease leasetime locktimeout stale",
-  key: "resource resources",
+  key: "name resource resources",
   delayMs: "after runat startafter",
   maxAttempts: "attempts maxretries retries retrycount retrylimit",
   dedupeKey: "deduplicationid idempotencykey jobid jobkey singletonkey",
-  visibilityMs: "lockduration visibilitytimeout",
+  visibilityMs: "expire expirein lockduration visibilitytimeout",
   byMs: "extendby ttl visibility",
   pageSize: "batchsize limit",
   workers: "concurrency localconcurrency teamconcurrency teamsize",
@@ -20,6 +20,7 @@ const otherNames: Readonly<Record<string, string>> = {
   store: "connectionstring dir directory path url",
   bundlePath: "bundle",
   autoKeepAlive: "autoextend autorenew keepalive",
+  rollback: "abort commit discard",
   signal: "abortsignal",
   lql: "filter query where",
 };
