@@ -143,6 +143,9 @@ function operationObject(face: CalledFace, name: string, comments: Comments): Js
     ...(more === summary ? {} : { description: more }),
     parameters: [
       ...request.flatMap((row) => parametersOf(row, method !== undefined)),
+      ...(request.some((row) => row.name.endsWith("Seconds"))
+        ? [{ $ref: "#/components/parameters/ExactSeconds" }]
+        : []),
       { $ref: "#/components/parameters/CorrelationId" },
     ],
     ...(hasBody
@@ -288,7 +291,15 @@ export function openApiText(): string {
         },
       },
       schemas: { Error: errorSchema },
-      parameters: { CorrelationId: { name: "X-Correlation-Id", in: "header", ...correlationId } },
+      parameters: {
+        CorrelationId: { name: "X-Correlation-Id", in: "header", ...correlationId },
+        ExactSeconds: {
+          name: "X-Lockd-Exact-Seconds",
+          in: "header",
+          schema: { type: "string" },
+          description: "Such as `ttl_seconds=1.5`, beside the same seconds rounded up in the body.",
+        },
+      },
       headers: { CorrelationId: correlationId },
       responses: {
         Error: {
