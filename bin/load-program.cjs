@@ -34,7 +34,9 @@ function cacheDirectory() {
   if (process.getuid === undefined || NODE_DISABLE_COMPILE_CACHE) return undefined;
   if (XDG_CACHE_HOME && path.isAbsolute(XDG_CACHE_HOME))
     return path.join(XDG_CACHE_HOME, "lockd", "code");
-  return HOME && path.isAbsolute(HOME) ? path.join(HOME, ".cache", "lockd", "code") : undefined;
+  // A missing home is not made for a cache: the command has to see that it is missing.
+  const hasHome = HOME && path.isAbsolute(HOME) && isDirectory(HOME);
+  return hasHome ? path.join(HOME, ".cache", "lockd", "code") : undefined;
 }
 
 /** True when only this user can have written the file; bytecode is run without verification. */

@@ -51,7 +51,7 @@ test("root with a user's HOME leaves nothing of its own, and others are told who
 
 test("only a default store in a missing home gets a note", async () => {
   const HOME = path.join(place.directory, "missing");
-  const env = { HOME, LOCKD_CONFIG_DIR: "" };
+  const env = { HOME, LOCKD_CONFIG_DIR: "", XDG_CACHE_HOME: "" };
   const asked = await place.run(["status", "k", "--store", `disk://${HOME}-not`], { env });
   const made = await place.run(["status", "k"], { env });
   expect([asked.stderr, made.stderr]).toEqual(["", expect.stringContaining("is a new store")]);
