@@ -127,14 +127,18 @@ export class LongPolls {
       await (await current.catch(() => undefined))?.close?.();
     };
     async function* items(): AsyncGenerator<Item> {
-      for (; ; current = next()) {
+      for (let cut: unknown; ; current = next()) {
         try {
           return yield* await current;
         } catch (error) {
           if (isClosed) return;
           const isLate = clock.monotonicMs() >= (progress.deadlineMs ?? Infinity);
           const isCut = error instanceof LockdTransportError && error.code === "truncated";
-          if (!isCut || isLate || isStoresOwn || open === undefined) throw error;
+          // If nobody is there any more, the stream has simply broken off.
+          const isGone = error instanceof LockdTransportError && !error.fatal;
+          if (open === undefined) throw isGone ? cut : error;
+          if (!isCut || isLate || isStoresOwn) throw error;
+          cut = error;
         }
       }
     }

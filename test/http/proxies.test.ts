@@ -121,7 +121,7 @@ describe("a stream that is cut", () => {
     await events.next();
     proxy.downFor = Infinity;
     proxy.cut();
-    expect(await failureOf(events.next())).toMatchObject({ code: "transport" });
+    expect(await failureOf(events.next())).toMatchObject({ code: "truncated" });
     expect(proxy.requests).toHaveLength(4);
   });
 

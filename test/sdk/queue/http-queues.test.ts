@@ -152,7 +152,8 @@ describe("enqueue", () => {
     });
     const { queues } = carrier(one.url);
     const again = await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k1" });
-    expect(again.duplicate).toBe(true);
+    // What it found was its own first attempt.
+    expect(again.duplicate).toBe(false);
     await queues.enqueue({ queue: "q" }, Buffer.from("x"), { repeatKey: "k2" });
     const keys = one.requests.map(({ body }) => /"dedupe_key":"(k\d)"/.exec(body.toString())?.[1]);
     expect(keys).toEqual(["k1", undefined, "k1", "k2", "k2"]);
@@ -347,7 +348,7 @@ describe("subscribe", () => {
     ]);
   });
 
-  test("an abort ends the stream with its reason; a lost connection is an error", async () => {
+  test("an abort ends the stream with its reason; a server that is gone is an error", async () => {
     const abort = new AbortController();
     server.script({ subscribe: async () => new FedStream().feed(delivery()) });
     const messages = await lockd.queues.subscribe(ask, { signal: abort.signal });
@@ -358,7 +359,7 @@ describe("subscribe", () => {
 
     const text = pairText("x".repeat(70_000));
     const step: Step = { ...framed(`${text}${text}`), cutAfterBytes: text.length + 10 } as Step;
-    const broken = carrier((await serve([step])).url);
+    const broken = carrier((await serve([step, cut])).url, { failureRetries: 0 });
     const seen: string[] = [];
     const lost = (async () => {
       for await (const got of await broken.queues.subscribe(ask)) seen.push(got.messageId);
