@@ -155,7 +155,11 @@ export abstract class BaseCommand {
     const { args, strict } = options;
     const input = { context: this, ...options, args, strict, flags: defined };
     const own = ownWords(argv);
-    const shielded = own.map((word) => word.replace(/^--[\w-]+=(?=-\D)/, `$&${shield}`));
+    const shielded = own.map((word) =>
+      word.replace(/^--([\w-]+)=(?=-\D)/, (head, name: string) =>
+        "options" in (defined[name] ?? {}) ? head : head + shield,
+      ),
+    );
     const words = [...shielded, ...argv.slice(own.length)];
     const parsed = await parse(words, input as unknown as ParserInput);
     const typed = new Set(parsed.raw.flatMap((one) => (one.type === "flag" ? [one.flag] : [])));

@@ -43,8 +43,12 @@ export function plainWords(words: readonly string[], grammar: Grammar): string[]
   const own = ownWords(words);
   const tokens = withLists(tokensOf(own, grammar.flags), grammar);
   const given = tokens.filter(({ name }) => name === undefined).map(({ value }) => String(value));
+  // With `enqueue -q jobs ""` the first argument is the payload.
+  const isFlagged = (name: string) => name === "queue" && tokens.some((one) => one.name === name);
+  const all = [...given, ...words.slice(own.length + 1)];
   for (const [at, name] of Object.keys(grammar.args).entries()) {
-    if (given[at]?.trim() === "" && !mayBeEmpty.has(name)) throw isEmpty(`the ${name}`);
+    if (all[at]?.trim() !== "" || mayBeEmpty.has(name) || isFlagged(name)) continue;
+    throw isEmpty(`the ${name}`);
   }
   const flags = tokens.flatMap(({ name, value }, at) => {
     if (name === undefined) return [];

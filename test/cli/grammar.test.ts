@@ -85,6 +85,7 @@ describe("every command", () => {
       }
       if (!("key" in grammar.args || "queue" in grammar.args)) continue;
       expect(() => plainWords([""], grammar)).toThrow(/the (key|queue) is empty/);
+      expect(() => plainWords(["--", ""], grammar)).toThrow(/the (key|queue) is empty/);
     }
   });
 });
@@ -104,6 +105,7 @@ test.each([
   ["backup -n shop file", "backup file --namespace=shop"],
   ["enqueue --attr a=1 b=2 jobs hello", "enqueue jobs hello --attr=a=1 --attr=b=2"],
   ["ack --txn-id '' --state-lease ''", "ack --txn-id= --state-lease="],
+  ["enqueue -q jobs ''", "enqueue  --queue=jobs"],
   ["update --if-etag ''", "update --if-etag="],
 ])("lockd %s", async (line, expected) => expect(await spelled(line)).toBe(expected));
 
