@@ -112,3 +112,13 @@ it("other callers keep whole seconds, and exact ones must agree with those", asy
     expect(await renew({ "x-lockd-exact-seconds": text })).toMatchObject({ error: "invalid_body" });
   }
 });
+
+it("the exact end is stored: another engine on the store keeps to it", async () => {
+  const { engine, clock, store } = testEngine();
+  await createClient({ transport: engine }).acquire({ ...mine, ttlMs: 300 });
+  const next = createClient({ transport: testEngine({ store, clock }).engine });
+  await clock.advance(299);
+  expect(await next.tryAcquire(theirs)).toMatchObject({ acquired: false });
+  await clock.advance(1);
+  expect(await next.tryAcquire(theirs)).toMatchObject({ acquired: true });
+});
