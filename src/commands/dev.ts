@@ -40,7 +40,9 @@ export default class Dev extends BaseCommand {
     const looks = terminalLooks(process.env, flags["screen-reader"]);
     const { version } = this.context;
     const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
-    const namespace = flags.empty ? undefined : (options.namespaces[0] ?? sampleNamespace);
+    // The dashboard must show the samples, whatever -n says.
+    const [shown = sampleNamespace] = flags.tui ? options.namespaces : [];
+    const namespace = flags.empty ? undefined : shown;
     process.exitCode = await runServer({
       plan: servePlan(settings, process.env, { isPlain: true }),
       version,

@@ -46,7 +46,7 @@ export async function addSamples(lockd: Lockd, namespace: string): Promise<void>
 export function linesToTry(endpoint: string, namespace: string | undefined): readonly string[] {
   const word = /^[\w:/.-]+$/.test(endpoint) ? endpoint : `'${endpoint.replaceAll("'", "'\\''")}'`;
   const server = `export LOCKD_CLIENT_SERVER=${word}`;
-  const run = "lockd run backup -- sleep 30 & lockd run backup -- echo my turn";
+  const run = "lockd run backup -- sleep 30 & sleep 1; lockd run backup -- echo my turn";
   if (namespace === undefined) return [server, run, "lockd enqueue mail -d hello"];
   return [
     server,

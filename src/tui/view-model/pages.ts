@@ -84,8 +84,8 @@ function isAbout(event: Happening, subject: Subject): boolean {
   if (subject.kind === "transaction") return event.txnId === subject.txnId;
   if (event.namespace !== (subject.namespace || "default")) return false;
   if (subject.kind === "key") return event.key === subject.key;
-  if (subject.kind === "queue") return event.queue === subject.queue;
-  return event.messageId === subject.messageId;
+  // A busy queue would be loaded without pause.
+  return subject.kind === "message" && event.messageId === subject.messageId;
 }
 
 /** Undefined for the keys that mean the same everywhere. */
@@ -106,6 +106,9 @@ export function keyOnSheet(
 }
 
 export function selectedLink(state: DashboardState, overlay: SheetOverlay): Subject | undefined {
+  // These have no links, and may be long.
+  const kind = overlay.kind === "detail" ? overlay.subject.kind : undefined;
+  if (kind === "key" || kind === "message") return undefined;
   const { links, index } = linksOf(sheetOf(state, overlay), overlay);
   return links[index]?.subject;
 }

@@ -232,15 +232,17 @@ function hintsOf(state: DashboardState): readonly string[] {
   if (input !== undefined)
     return [`enter ${input.kind === "filter" ? "keep" : "run"}`, "esc cancel"];
   if (overlay?.kind === "help") return ["esc back"];
-  const target = state.writable ? targetOf(state) : {};
+  const target = targetOf(state);
   const can = (kind: "release" | "purge", isOne = false): boolean =>
     typeof actionOn(target, kind, isOne) !== "string";
   const all = can("purge") ? ["D put all back", "X delete all"] : [];
   const letters = can("purge", true) ? ["d put back", "x delete", "D/X all"] : all;
-  const actions = can("release") ? ["R release"] : letters;
+  const possible = can("release") ? ["R release"] : letters;
+  const actions = state.writable ? possible : [];
   if (overlay !== undefined) {
     const open = selectedLink(state, overlay) === undefined ? [] : ["enter open"];
-    return ["esc back", ...open, ...actions, "y copy name", "? help"];
+    const locked = possible.length > actions.length ? ["--write for actions"] : [];
+    return ["esc back", ...open, ...actions, "y copy", "? help", ...locked];
   }
   const tab = state.servers.length > 1 ? ["tab next server"] : [];
   return ["? help", "q quit", "enter open", ...actions, ...tab, "y copy", "/ filter", ": command"];

@@ -310,15 +310,7 @@ export function serverTable(drawing: Drawing): readonly Line[] {
       widthMax: 60,
       cut: "middle",
     }),
-    column(
-      "STATE",
-      state.size.columns < 80 ? 13 : 22,
-      (server, width) => phaseText(drawing, server, width),
-      {
-        grow: 1,
-        widthMax: 32,
-      },
-    ),
+    phaseColumn(drawing),
     column("MODE", 6, ({ look }) => look?.mode ?? "-", { from: 70 }),
     column("VERSION", 8, ({ look }) => look?.version ?? "-", { from: 62 }),
     right("UP", 7, ({ look }) => (look?.uptimeMs === undefined ? "-" : ageText(look.uptimeMs)), 52),
@@ -327,6 +319,13 @@ export function serverTable(drawing: Drawing): readonly Line[] {
   ];
   const { head, row } = table(columns, state.size.columns);
   return [head, ...withSelected(state.servers.map(row), state.places.cluster.index, state)];
+}
+
+/** As wide as its longest text. */
+export function phaseColumn(drawing: Drawing): Column<ServerState> {
+  const { servers, size } = drawing.state;
+  const cell = (server: ServerState) => phaseText(drawing, server, size.columns < 80 ? 0 : 22);
+  return column("STATE", Math.max(5, ...servers.map((one) => cell(one).text.length)), cell);
 }
 
 /** The symbol for a server's state; its shape says the same as its colour. */

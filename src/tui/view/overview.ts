@@ -18,7 +18,7 @@ import {
   type Tone,
   unicodeGlyphs,
 } from "./line.ts";
-import { leaseTable, phaseText, queueTable, signOf } from "./lists.ts";
+import { leaseTable, phaseColumn, queueTable, signOf } from "./lists.ts";
 import { compact, counted, grouped, isAtLeast } from "./numbers.ts";
 import { awaitedBlock, type Block, deadBlock, doubtBlock, verdictOf } from "./stuck.ts";
 import { type Column, column, right, type Table, table } from "./table.ts";
@@ -196,11 +196,7 @@ function serversTable(drawing: Drawing): Table<ServerState> {
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => signOf(drawing, server)),
     column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
-    column("STATE", size.columns < 76 ? 13 : 22, (one, width) => phaseText(drawing, one, width), {
-      grow: 1,
-      widthMax: 32,
-      from: 60,
-    }),
+    { ...phaseColumn(drawing), from: 60 },
     right(
       "HELD",
       5,

@@ -1,5 +1,5 @@
 /** What is stuck: the verdict in one sentence, and the tables that follow it. */
-import { causeText } from "../../api/last-error.ts";
+import { beginningOf, causeText } from "../../api/last-error.ts";
 import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, wrapped } from "../../cli/output/cells.ts";
 import { stuckOf } from "../view-model/first-screen.ts";
@@ -164,7 +164,7 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
   const lines = (one: Row): readonly Line[] => {
     const { text, tone } = deadText(one);
     const width = columns - indent - 1;
-    const all = wrapped(text, width);
+    const all = wrapped(beginningOf(text, 4 * causeLinesMax * width), width);
     const last = cut(all.slice(causeLinesMax - 1).join(""), width);
     const pieces = [...all.slice(0, causeLinesMax - 1), last].filter((piece) => piece !== "");
     const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));
