@@ -115,8 +115,8 @@ export function tableFrame(text: string, rows: number): string {
 interface Column<Row> {
   readonly title: string;
   readonly right?: true;
-  /** Never shortened, like a number. */
-  readonly isWhole?: true;
+  /** A narrow window shortens it no further. */
+  readonly widthMin?: number;
   readonly cell: (row: Row) => string;
   /** Longer cells are shortened in the middle. */
   readonly widthMax: number;
@@ -133,7 +133,7 @@ function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
     { title: "WAITED FOR", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
     { title: "OWNER", widthMax: 28, cell: ({ held, owner = "" }) => (held ? owner : "-") },
     { title: "WAITING", right: true, widthMax: 8, cell: longest },
-    { title: "WAITERS", widthMax: 44, cell: who, spare: 1 },
+    { title: "WAITERS", widthMax: 44, widthMin: 24, cell: who, spare: 1 },
   ];
 }
 
@@ -180,7 +180,7 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
 ];
 
 const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
-  { title: "TRANSACTION", widthMax: 20, isWhole: true, cell: ({ txnId }) => txnId },
+  { title: "TRANSACTION", widthMax: 20, widthMin: 20, cell: ({ txnId }) => txnId },
   { title: "STATE", widthMax: 9, cell: ({ state }) => state, spare: 1 },
   {
     title: "APPLIED",
@@ -270,7 +270,7 @@ function islandLine({ islands }: Overview): readonly string[] {
 const gap = "  ";
 
 /** Keys and owners are still recognizable at this width. */
-const textWidthMin = 11;
+const textWidthMin = 12;
 
 function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room: number): string[] {
   if (rows.length === 0) return [];
@@ -282,12 +282,12 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
     Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
   );
   let over = widths.reduce((sum, width) => sum + width + gap.length, -gap.length) - room;
-  // Shrink only text columns, the widest first: a truncated number would mislead.
-  for (; over > 0; over -= 1) {
-    const soft = columns.map(({ right, isWhole = right }, at) => (isWhole ? 0 : (widths[at] ?? 0)));
-    const widest = Math.max(...soft);
-    if (widest <= textWidthMin) break;
-    widths[soft.lastIndexOf(widest)] = widest - 1;
+  // Shrink only text columns, from the right: a truncated number would mislead.
+  for (let at = columns.length - 1; at >= 0; at -= 1) {
+    const { right, widthMin = right ? Infinity : textWidthMin } = columns[at] ?? {};
+    const given = Math.max(0, Math.min(over, (widths[at] ?? 0) - widthMin));
+    widths[at] = (widths[at] ?? 0) - given;
+    over -= given;
   }
   const spare = Math.max(...columns.map((column) => column.spare ?? 0));
   if (over > 0 && spare > 0) {

@@ -5,6 +5,7 @@ import type { TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, sized, wrapped } from "../../cli/output/cells.ts";
 import type { Happening } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/looks.ts";
+import { keyId } from "../view-model/row.ts";
 import { rowsOf } from "../view-model/rows.ts";
 import {
   bodyRows,
@@ -102,9 +103,16 @@ export function troubleOf(state: DashboardState): Span | undefined {
 
 const unknown = span("-", "faint");
 
-/** `namespace/name`; if that does not fit, the default namespace goes first. */
-export function nameSpan(path: string, width: number): Span {
-  return span(path.length > width ? path.replace(/^default\//, "") : path, "strong");
+/**
+ * Draws one of `paths`, each a `namespace/name`. If some do not fit and all are in the default
+ * namespace, all go without it.
+ */
+export function nameCell(paths: readonly string[]): (path: string, width: number) => Span {
+  const prefix = "default/";
+  const isDefault = paths.every((path) => path === "" || path.startsWith(prefix));
+  const longest = Math.max(0, ...paths.map(({ length }) => length));
+  return (path, width) =>
+    span(isDefault && longest > width ? path.slice(prefix.length) : path, "strong");
 }
 
 /** A lease with less time left is highlighted. */
@@ -116,10 +124,11 @@ export function leaseTable(drawing: Drawing): Table<OverviewLease> {
   const { state } = drawing;
   const barWidth = state.size.columns < 64 ? 0 : state.size.columns < 100 ? 5 : 10;
   const serverNow = serverNowMs(state);
+  const name = nameCell(focused(state).look?.leases.map(keyId) ?? []);
   const heldFor = ({ acquiredAtUnix: since }: OverviewLease) =>
     since === 0 ? unknown : ageText(serverNow - since * 1000);
   const columns: readonly Column<OverviewLease>[] = [
-    column("KEY", 12, ({ namespace, key }, width) => nameSpan(`${namespace}/${key}`, width), {
+    column("KEY", 12, (lease, width) => name(keyId(lease), width), {
       grow: 3,
       cut: "middle",
     }),
@@ -173,6 +182,7 @@ function timeLeft(
 
 export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
   const { rates, following, look } = focused(state);
+  const name = nameCell(look?.queues.map(queueId) ?? []);
   // Without the events of a server the rates are unknown, which is not the same as zero.
   const rateOf = (queue: QueueSummary) =>
     following === "yes" && look?.mode === "server" ? rates.get(queueId(queue)) : undefined;
@@ -188,7 +198,7 @@ export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
     };
   };
   const columns: readonly Column<QueueSummary>[] = [
-    column("QUEUE", 14, (queue, width) => nameSpan(queueId(queue), width), {
+    column("QUEUE", 14, (queue, width) => name(queueId(queue), width), {
       grow: 1,
       widthMax: 64,
       cut: "middle",
@@ -264,10 +274,10 @@ const eventColumns: readonly Column<Happening>[] = [
   column("TRANSACTION", 20, ({ txnId = "" }) => span(txnId, "faint"), { from: 120 }),
 ];
 
-function placeOf({ namespace, key, queue, txnId }: Happening, width: number): Span {
+function placeOf({ namespace, key, queue, txnId }: Happening): Span {
   const isNamed = key !== undefined || queue !== undefined;
   const where = isNamed ? `${namespace ?? ""}/${key ?? queue}` : (txnId ?? namespace ?? "");
-  return nameSpan(where, width);
+  return span(where, "strong");
 }
 
 function eventTable({ state }: Drawing): Table<Happening> {

@@ -13,7 +13,7 @@ import {
   serverNowMs,
 } from "../view-model/state.ts";
 import { type Line, line, type Span, span, type Tone } from "./line.ts";
-import { nameSpan } from "./lists.ts";
+import { nameCell } from "./lists.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import { type Column, column, right, table } from "./table.ts";
 
@@ -117,8 +117,9 @@ export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block
     const leftMs = remainingMs(state, focused(state), key?.remainingMs ?? 0);
     return key === undefined ? "" : leftMs > 0 ? ageText(leftMs) : "ended";
   };
+  const named = nameCell(all.map(name));
   const columns: readonly Column<WaiterLine>[] = [
-    { ...nameColumn("WAITED FOR", all, name), cell: (one, width) => nameSpan(name(one), width) },
+    { ...nameColumn("WAITED FOR", all, name), cell: (one, width) => named(name(one), width) },
     nameColumn("HOLDER", all, holder),
     right("HELD", 7, ({ key }) => (key ? ageOf(state, (key.acquiredAtUnix ?? 0) * 1000) : ""), 66),
     right("LEFT", 7, left, 100),
@@ -148,6 +149,7 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
   const died = (row: Row) =>
     row.kind === "letter" ? `${ageOf(state, row.item.diedAtUnix * 1000).text} ago` : "";
   const first = nameColumn("DEAD LETTERS", rows, name);
+  const named = nameCell(rows.map(name));
   const isBeside = columns >= causeBesideFrom;
   const nameWidth = Math.min(
     first.widthMax ?? 0,
@@ -155,7 +157,7 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
   );
   const { head, row } = table(
     [
-      { ...first, width: nameWidth, cell: (one, width) => nameSpan(name(one), width) },
+      { ...first, width: nameWidth, cell: (one, width) => named(name(one), width) },
       right("DIED", 11, died),
     ],
     0,
