@@ -103,16 +103,12 @@ export function troubleOf(state: DashboardState): Span | undefined {
 
 const unknown = span("-", "faint");
 
-/**
- * Draws one of `paths`, each a `namespace/name`. If some do not fit and all are in the default
- * namespace, all go without it.
- */
-export function nameCell(paths: readonly string[]): (path: string, width: number) => Span {
+/** Draws one of `paths`. A narrow window leaves the namespace out if all are in the default one. */
+export function nameCell(state: DashboardState, paths: readonly string[]): (path: string) => Span {
   const prefix = "default/";
-  const isDefault = paths.every((path) => path === "" || path.startsWith(prefix));
-  const longest = Math.max(0, ...paths.map(({ length }) => length));
-  return (path, width) =>
-    span(isDefault && longest > width ? path.slice(prefix.length) : path, "strong");
+  const isBare =
+    state.size.columns < 60 && paths.every((path) => path === "" || path.startsWith(prefix));
+  return (path) => span(isBare ? path.slice(prefix.length) : path, "strong");
 }
 
 /** A lease with less time left is highlighted. */
@@ -124,11 +120,11 @@ export function leaseTable(drawing: Drawing): Table<OverviewLease> {
   const { state } = drawing;
   const barWidth = state.size.columns < 64 ? 0 : state.size.columns < 100 ? 5 : 10;
   const serverNow = serverNowMs(state);
-  const name = nameCell(focused(state).look?.leases.map(keyId) ?? []);
+  const name = nameCell(state, focused(state).look?.leases.map(keyId) ?? []);
   const heldFor = ({ acquiredAtUnix: since }: OverviewLease) =>
     since === 0 ? unknown : ageText(serverNow - since * 1000);
   const columns: readonly Column<OverviewLease>[] = [
-    column("KEY", 12, (lease, width) => name(keyId(lease), width), {
+    column("KEY", 12, (lease) => name(keyId(lease)), {
       grow: 3,
       cut: "middle",
     }),
@@ -182,7 +178,7 @@ function timeLeft(
 
 export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
   const { rates, following, look } = focused(state);
-  const name = nameCell(look?.queues.map(queueId) ?? []);
+  const name = nameCell(state, look?.queues.map(queueId) ?? []);
   // Without the events of a server the rates are unknown, which is not the same as zero.
   const rateOf = (queue: QueueSummary) =>
     following === "yes" && look?.mode === "server" ? rates.get(queueId(queue)) : undefined;
@@ -198,7 +194,7 @@ export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
     };
   };
   const columns: readonly Column<QueueSummary>[] = [
-    column("QUEUE", 14, (queue, width) => name(queueId(queue), width), {
+    column("QUEUE", 14, (queue) => name(queueId(queue)), {
       grow: 1,
       widthMax: 64,
       cut: "middle",
@@ -334,7 +330,8 @@ export function serverTable(drawing: Drawing): readonly Line[] {
 /** As wide as its longest text. */
 export function phaseColumn(drawing: Drawing): Column<ServerState> {
   const { servers, size } = drawing.state;
-  const cell = (server: ServerState) => phaseText(drawing, server, size.columns < 80 ? 0 : 22);
+  const width = size.columns < 80 ? 0 : size.columns * 0.3;
+  const cell = (server: ServerState) => phaseText(drawing, server, width);
   return column("STATE", Math.max(5, ...servers.map((one) => cell(one).text.length)), cell);
 }
 

@@ -117,9 +117,9 @@ export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block
     const leftMs = remainingMs(state, focused(state), key?.remainingMs ?? 0);
     return key === undefined ? "" : leftMs > 0 ? ageText(leftMs) : "ended";
   };
-  const named = nameCell(all.map(name));
+  const named = nameCell(state, all.map(name));
   const columns: readonly Column<WaiterLine>[] = [
-    { ...nameColumn("WAITED FOR", all, name), cell: (one, width) => named(name(one), width) },
+    { ...nameColumn("WAITED FOR", all, name), cell: (one) => named(name(one)) },
     nameColumn("HOLDER", all, holder),
     right("HELD", 7, ({ key }) => (key ? ageOf(state, (key.acquiredAtUnix ?? 0) * 1000) : ""), 66),
     right("LEFT", 7, left, 100),
@@ -149,17 +149,14 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
   const died = (row: Row) =>
     row.kind === "letter" ? `${ageOf(state, row.item.diedAtUnix * 1000).text} ago` : "";
   const first = nameColumn("DEAD LETTERS", rows, name);
-  const named = nameCell(rows.map(name));
+  const named = nameCell(state, rows.map(name));
   const isBeside = columns >= causeBesideFrom;
   const nameWidth = Math.min(
     first.widthMax ?? 0,
     isBeside ? Math.floor(columns / 3) : columns - 15,
   );
   const { head, row } = table(
-    [
-      { ...first, width: nameWidth, cell: (one, width) => named(name(one), width) },
-      right("DIED", 11, died),
-    ],
+    [{ ...first, width: nameWidth, cell: (one) => named(name(one)) }, right("DIED", 11, died)],
     0,
   );
   const indent = isBeside ? nameWidth + 16 : 3;
