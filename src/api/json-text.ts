@@ -134,13 +134,9 @@ const ownDepthMax = 4;
 export function printJson(value: unknown): string {
   const text = holdsText(value, ownDepthMax) ? printed(value) : JSON.stringify(value);
   // JSON.stringify(undefined) returns undefined.
-  return text && withoutHalves(text, "\ufffd");
-}
-
-/** Replaces the escapes of lone surrogates in JSON. */
-export function withoutHalves(json: string, replacement: string): string {
-  if (!json.includes("\\u")) return json;
-  return json.replace(surrogates, (found) => (found.length === halfLength ? replacement : found));
+  return text?.includes("\\u") === true
+    ? text.replace(surrogates, (found) => (found.length === halfLength ? "\ufffd" : found))
+    : text;
 }
 
 function holdsText(value: unknown, depth: number): boolean {

@@ -2,7 +2,7 @@
 import path from "node:path";
 import type { DocumentRow } from "../../api/queries.ts";
 import { replaceFile, writing } from "../output/replace-file.ts";
-import { writeJson } from "../state/state-format.ts";
+import { writeTo } from "../state/state-format.ts";
 
 export interface RowsTarget {
   /** A file; undefined or `-` for standard output. */
@@ -17,7 +17,7 @@ export async function writeRows(
   all: AsyncIterable<DocumentRow>,
   { file, directory, rows: whole }: RowsTarget,
 ): Promise<void> {
-  if (directory === undefined) return await writeJson(file, linesOf(all, whole));
+  if (directory === undefined) return await writeTo(file, linesOf(all, whole));
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   await writing(directory, () => makeDirectory(directory, 0o755));
   const names = new DocumentNames();

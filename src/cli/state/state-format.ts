@@ -1,6 +1,5 @@
 /** Reads and writes states as JSON, with number literals preserved, or as YAML. */
 import path from "node:path";
-import { withoutHalves } from "../../api/json-text.ts";
 import type {
   Lockd,
   LockdCall,
@@ -12,7 +11,7 @@ import { positionAfter } from "../../bytes/text-encoding.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
-import { note, prettyJson, writeOut } from "../output/output.ts";
+import { prettyJson, writeOut } from "../output/output.ts";
 import { type Content, replaceFile } from "../output/replace-file.ts";
 import { emptyInput, UsageError } from "../usage-error.ts";
 
@@ -75,8 +74,7 @@ export async function printState(
     await writeTo(to.file, withLineEnd(body));
   else {
     const bytes = body instanceof Uint8Array ? body : await collected(body);
-    const formatted = await formatState(bytes, type);
-    await (type === "json" ? writeJson : writeTo)(to.file, formatted);
+    await writeTo(to.file, await formatState(bytes, type));
   }
   return exists ? size : 0;
 }
@@ -91,36 +89,6 @@ export async function writeTo(file: string | undefined, content: Content): Promi
   if (file !== undefined && file !== "-") return await replaceFile(file, content);
   if (typeof content === "string" || content instanceof Uint8Array) return await writeOut(content);
   for await (const chunk of content) await writeOut(chunk);
-}
-
-/** As {@link writeTo}. Files get documents as they are; standard output gets what `jq` can read. */
-export async function writeJson(
-  file: string | undefined,
-  json: Uint8Array | AsyncIterable<Uint8Array | string>,
-): Promise<void> {
-  if (file !== undefined && file !== "-") return await replaceFile(file, json);
-  let rest = "";
-  let isChanged = false;
-  for await (const chunk of json instanceof Uint8Array ? [json] : json) {
-    // As Latin-1 every byte stays what it is, wherever the chunk was cut.
-    const text = rest + Buffer.from(chunk).toString("latin1");
-    const whole = withoutOpenEscape(text);
-    const mended = withoutHalves(whole, "\\ufffd");
-    rest = text.slice(whole.length);
-    isChanged ||= mended !== whole;
-    await writeOut(Buffer.from(mended, "latin1"));
-  }
-  if (isChanged)
-    note("half a character (a lone surrogate) was printed as U+FFFD; files get it as it is");
-}
-
-/** Cuts off an escape at the end that the next chunk may complete, or pair with another. */
-function withoutOpenEscape(json: string): string {
-  const escapes = /\\\\|\\ud[89ab]..\\ud[c-f]..|((?:\\ud[89ab]..)?\\(?:u.{0,3})?$|\\ud[89ab]..$)/gi;
-  for (const found of json.matchAll(escapes)) {
-    if (found[1] !== undefined) return json.slice(0, found.index);
-  }
-  return json;
 }
 
 /** Reads the input and stages it; JSON and YAML are checked here, raw text is streamed. */

@@ -3,7 +3,8 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { collectOut } from "../../../src/cli/output/output.ts";
 import { oddTimeNote } from "../../../src/cli/query/odd-times.ts";
 import { QueryPages } from "../../../src/cli/query/query-pages.ts";
-import { writeJson } from "../../../src/cli/state/state-format.ts";
+import { writeRows } from "../../../src/cli/query/query-rows.ts";
+import { printState } from "../../../src/cli/state/state-format.ts";
 import { recordName } from "../../../src/engine/record/key-record.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -53,16 +54,13 @@ test("a value that is compared with a time but is none is named", async () => {
   expect(await noteOf("not.date{f=/unix,since=today}")).toMatch(/^\/unix of a and others /);
 });
 
-test("half a character is printed as U+FFFD, wherever the chunks are cut", async () => {
-  vi.spyOn(process.stderr, "write").mockReturnValue(true);
-  const json = String.raw`["ü\ud83e","\ud83e\udd16","\\ud83e","\udd16\\\ud83e\u0041"]`;
-  const printed = String.raw`["ü\ufffd","\ud83e\udd16","\\ud83e","\ufffd\\\ufffd\u0041"]`;
-  const bytes = Buffer.from(json);
-  for (let size = 1; size <= bytes.length; size += 1) {
-    async function* chunks(): AsyncGenerator<Uint8Array> {
-      for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
-    }
-    expect(await collectOut(() => writeJson(undefined, chunks()))).toBe(printed);
-  }
-  vi.restoreAllMocks();
+test("half a character is printed as it is stored", async () => {
+  const [namespace, key] = ["halves", "a"];
+  await save(namespace, key, "\ud83e");
+  const rows = new QueryPages(queries, { namespace }, 1, {}).documents();
+  const target = { file: undefined, directory: undefined, rows: false };
+  expect(await collectOut(() => writeRows(rows, target))).toBe('"\\ud83e"\n');
+  const state = await engine.get({ namespace, key, public: true });
+  const printed = await collectOut(() => printState(state, { file: undefined, type: "json" }));
+  expect(printed).toBe('"\\ud83e"\n');
 });
