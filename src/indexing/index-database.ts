@@ -9,10 +9,7 @@ import Database from "better-sqlite3";
 import { copiesOnWrite } from "../storage/disk/file-systems.ts";
 import { openPrivate } from "../storage/disk/private-database.ts";
 import { codeOf } from "../storage/disk/sqlite-failure.ts";
-import { isDamage } from "./index-files.ts";
-
-/** Version of the schema and term encoding; a file of another version is replaced. */
-export const formatVersion = 2;
+import { formatVersion, isDamage } from "./index-files.ts";
 
 /** Page cache sizes of the writer and of each reader. */
 const writerCacheKib = 24 * 1024;

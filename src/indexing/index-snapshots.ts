@@ -1,7 +1,7 @@
 /**
- * Snapshots of an encrypted store's index: `index/<number>.sealed`, sealed like a large body. A
- * snapshot is replaced by renaming, so any number of processes may read and write it. The number
- * changes only with a rebuild.
+ * Snapshots of an encrypted store's index: `index/<number>.sealed-v<format>`, sealed like a large
+ * body. A snapshot is replaced by renaming, so any number of processes may read and write it. The
+ * number changes only with a rebuild.
  *
  * The plaintext is a series of frames, each a length (u32 LE) and that many bytes: a header in
  * JSON, then the image of each part.
@@ -19,10 +19,12 @@ import { storeFailureOf } from "../storage/disk/sqlite-failure.ts";
 import { removeAbandoned, writeWhole } from "../storage/disk/whole-file.ts";
 import { BodyCipher } from "../storage/encryption/body-cipher.ts";
 import { makeStorePart } from "../storage/make-directory.ts";
-import { formatVersion, placeOfStore } from "./index-database.ts";
+import { placeOfStore } from "./index-database.ts";
 import {
+  deleteFormerFormat,
   deleteOlder,
   deletePlaintext,
+  formatVersion,
   indexDirectory,
   indexFile,
   indexNumbers,
@@ -131,6 +133,7 @@ export class IndexSnapshots {
       throw storeFailureOf(error, temporaries);
     }
     await this.tidy();
+    deleteFormerFormat(directory, "sealed");
     const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
     if ((await fileSystemOf(directory)).freeBytes < needed) {
       throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);

@@ -45,7 +45,7 @@ test("root with a user's HOME leaves nothing of its own, and others are told who
   const add = ["context", "add", "x", "--store", "disk://~/x"];
   expect((await place.run(add, { env })).code).toBe(0);
   const names = readdirSync(home, { recursive: true, encoding: "utf8" });
-  expect(names).toContain(".lockd/store/index/1.db");
+  expect(names).toContain(".lockd/store/index/1.db-v2");
   expect(names.filter((name) => statSync(path.join(home, name)).uid !== nobody)).toEqual([]);
 });
 

@@ -22,7 +22,7 @@ test("a server that stops leaves an index of all documents beside its store", as
   }
   server.child.kill("SIGTERM");
   expect((await server.ended).code).toBe(0);
-  const file = path.join(place.directory, "config", "store", "index", "1.db");
+  const file = path.join(place.directory, "config", "store", "index", "1.db-v2");
   const db = new Database(file, { readonly: true });
   expect(db.prepare("SELECT key FROM docs ORDER BY key").pluck().all()).toEqual([
     "key-1",

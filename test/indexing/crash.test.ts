@@ -112,7 +112,7 @@ describe("a process killed while it commits and publishes", () => {
     const children = await Promise.all(
       ["a", "b"].map((name) => startWriter("shared", name, 9, bundle)),
     );
-    await until(() => existsSync(path.join(directory, "index", "1.sealed")));
+    await until(() => existsSync(path.join(directory, "index", "1.sealed-v2")));
     for (const child of children) {
       child.kill("SIGKILL");
       await once(child, "exit");

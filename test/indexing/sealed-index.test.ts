@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import path from "node:path";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { scannedKeysMax } from "../../src/indexing/on-demand-index.ts";
@@ -47,7 +47,7 @@ async function filled(options: StoreOptions): Promise<IndexedStore> {
 }
 
 const snapshot = (number = 1, { directory } = indexed): string =>
-  path.join(directory, "index", `${number}.sealed`);
+  path.join(directory, "index", `${number}.sealed-v2`);
 const indexFiles = (): string[] =>
   readdirSync(path.join(indexed.directory, "index"), { recursive: true }).map(String).sort();
 const logged = (event: string) => indexed.log.filter((line) => line.event === `index.${event}`);
@@ -145,12 +145,33 @@ describe("a snapshot", () => {
 
   test("replaces plaintext index files and what a crash left half written", async () => {
     const inIndex = (name: string): string => path.join(indexed.directory, "index", name);
-    const left = ["7.db", "7.db-wal", "7.db-shm", "8.db-journal", "tmp/2147483646-abandoned"];
+    const left = ["7.db", "7.db-v2", "7.db-v2-wal", "8.db-journal", "tmp/2147483646-abandoned"];
     for (const name of left) writeFileSync(inIndex(name), "plain");
     await indexed.index.flush("default");
-    expect(indexFiles()).toEqual(["1.sealed", "tmp"]);
+    expect(indexFiles()).toEqual(["1.sealed-v2", "tmp"]);
   });
 });
+
+test.each(["db", "sealed"])(
+  "a .%s index of format 1 is deleted once, not each time",
+  async (kind) => {
+    const other = await filled(kind === "db" ? {} : { bundle: await serverBundle() });
+    onTestFinished(() => other.close());
+    const directory = path.join(other.directory, "index");
+    const former = path.join(directory, `1.${kind}`);
+    async function outlivesUse(): Promise<boolean> {
+      writeFileSync(former, "of an older lockd");
+      await other.reopenIndex();
+      await other.index.rebuild("default", {});
+      expect(await found("/name=k3", other.index)).toEqual(["k3"]);
+      await other.reopenIndex();
+      return readdirSync(directory).includes(`1.${kind}`);
+    }
+    for (const name of readdirSync(directory))
+      rmSync(path.join(directory, name), { recursive: true });
+    expect([await outlivesUse(), await outlivesUse()]).toEqual([false, true]);
+  },
+);
 
 describe("a snapshot is named in the log and rebuilt when it is", () => {
   const flipped = (at: number) => () => {
@@ -220,13 +241,13 @@ test("a server adopts the index that another process has rebuilt", async () => {
   const server = indexed.openIndex(true);
   const { seq } = await server.flush("default");
   expect(await indexed.index.rebuild("default", {})).toEqual({ seq, rebuilt: true });
-  expect(indexFiles()).toEqual(["2.sealed", "tmp"]);
+  expect(indexFiles()).toEqual(["2.sealed-v2", "tmp"]);
   indexed.log.length = 0;
   expect(await server.flush("default")).toMatchObject({ seq });
   expect(logged("snapshot_loaded")).toHaveLength(1);
   expect(await found("/name=k4", server)).toEqual(["k4"]);
   await server.close();
-  expect(indexFiles()).toEqual(["2.sealed", "tmp"]);
+  expect(indexFiles()).toEqual(["2.sealed-v2", "tmp"]);
 });
 
 test("the largest namespace is scanned when the index does not fit into memory", async () => {
