@@ -1,7 +1,7 @@
 /**
  * What lockd creates in a directory must not lock out those who use it. So the files that root
- * makes go to the directory's owner, and a directory that is set up for a group (setgid, writable,
- * not sticky) passes that on, whatever the umask. All else is private.
+ * makes go to the directory's owner, and a store's directory that is set up for a group passes that
+ * on, whatever the umask. All else is private.
  */
 
 import { fchmodSync, fchownSync, type Stats, statSync } from "node:fs";
@@ -18,9 +18,9 @@ export interface Access {
 export const groupFileMode = 0o660;
 export const groupDirectoryMode = 0o2770;
 
-/** Of a directory. */
+/** Setgid and open to the group, but neither sticky nor writable by everybody. */
 export function isSetUpForGroup({ mode }: Stats): boolean {
-  return (mode & 0o3070) === 0o2070;
+  return (mode & 0o3072) === 0o2070;
 }
 
 /**
@@ -36,6 +36,12 @@ export function accessIn(directory: string): Access | undefined {
   const isForGroup = isSetUpForGroup(found) && (mode & 0o020) !== 0;
   const owner = isRoot && uid !== 0 ? { uid, gid } : undefined;
   return owner === undefined && !isForGroup ? undefined : { owner, isForGroup };
+}
+
+/** For a directory that is no part of a store: only its parent's owner counts. */
+export function ownerAccessIn(directory: string): Access | undefined {
+  const { uid = 0, gid = 0 } = (process.geteuid?.() === 0 && statOf(directory)) || {};
+  return uid === 0 ? undefined : { owner: { uid, gid }, isForGroup: false };
 }
 
 /**

@@ -10,10 +10,16 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
-import { type Access, accessIn, grant, groupDirectoryMode } from "./inherited-access.ts";
+import {
+  type Access,
+  accessIn,
+  grant,
+  groupDirectoryMode,
+  ownerAccessIn,
+} from "./inherited-access.ts";
 
 /** What a new directory takes from its parent: see `inherited-access.ts`. */
-type Inherits = "nothing" | "owner" | "access";
+const accessOf = { nothing: () => undefined, owner: ownerAccessIn, access: accessIn };
 
 /**
  * Creates a directory and its missing parents. Avoids Node's `recursive` option, which loops
@@ -24,17 +30,16 @@ type Inherits = "nothing" | "owner" | "access";
 export function makeDirectory(
   directory: string,
   mode: number,
-  inherits: Inherits = "nothing",
+  inherits: keyof typeof accessOf = "nothing",
 ): string | undefined {
   if (isThere(directory)) return undefined;
   const parent = path.dirname(directory);
   const above =
     parent === directory || existsSync(parent) ? undefined : makeDirectory(parent, mode, inherits);
-  const access = inherits === "nothing" ? undefined : accessIn(parent);
+  const access = accessOf[inherits](parent);
   try {
     if (access === undefined) mkdirSync(directory, { mode });
-    else
-      makeWith(directory, mode, inherits === "owner" ? { ...access, isForGroup: false } : access);
+    else makeWith(directory, mode, access);
   } catch (error) {
     // Another process may have been faster.
     if (!isThere(directory)) throw error;

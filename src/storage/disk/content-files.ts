@@ -3,7 +3,7 @@
  * the directory synced, before anything may point at them.
  */
 
-import { chmod, open, rm, stat } from "node:fs/promises";
+import { chmod, lstat, open, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { byBytes } from "../../bytes/byte-order.ts";
@@ -95,9 +95,10 @@ export class ContentFiles {
 
   /** Removes leftovers of crashed uploads, and makes a world-writable root private. */
   async clean(nowMs: number): Promise<void> {
-    const root = await stat(this.#root).catch(() => undefined);
+    const root = await lstat(this.#root).catch(() => undefined);
     // File names reveal key names, and write access would allow swapping files.
-    if (((root?.mode ?? 0) & 0o002) !== 0) await chmod(this.#root, 0o700).catch(() => undefined);
+    if (root?.isDirectory() && (root.mode & 0o002) !== 0)
+      await chmod(this.#root, 0o700).catch(() => {});
     await removeAbandoned(this.#temporary, nowMs);
   }
 

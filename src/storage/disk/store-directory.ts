@@ -20,7 +20,8 @@ export function makeStoreDirectory(directory: string): void {
     throw new StoreFailure("failed", `${mistake}; ${wayOut}`);
   }
   try {
-    makeDirectory(directory, 0o755, "access");
+    // Never for a group: that takes a directory which somebody has set up for this store.
+    makeDirectory(directory, 0o755, "owner");
   } catch (error) {
     throw storeFailureOf(error, directory);
   }

@@ -9,6 +9,8 @@ import {
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
+  writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -52,8 +54,8 @@ test.each(kinds)("all of %s is open to its directory's group", async (_, option,
   chmodSync(top, 0o2770);
   const umask = process.umask(0o077);
   onTestFinished(() => void process.umask(umask));
-  const parts = await partsOf(`disk://${top}/a/store${option}`, gear);
-  expect(parts.length).toBeGreaterThan(8);
+  const parts = await partsOf(`disk://${top}${option}`, gear);
+  expect(parts.length).toBeGreaterThan(6);
   const wrong = parts.filter(
     ({ found }) => (found.mode & 0o7777) !== (found.isDirectory() ? 0o2770 : 0o660),
   );
@@ -69,6 +71,36 @@ test.skipIf(!isRoot).each(kinds)(
     expect(parts.filter(({ found }) => found.uid !== user).map(({ name }) => name)).toEqual([]);
   },
 );
+
+test.each([
+  ["below a group's directory", 0o2775, "/a/store"],
+  ["in a directory that everybody may write", 0o2777, ""],
+])("a new store %s is private", async (_, mode, below) => {
+  chmodSync(top, mode);
+  const files = (await partsOf(`disk://${top}${below}`, "exclusive")).filter(({ found }) =>
+    found.isFile(),
+  );
+  expect(new Set(files.map(({ found }) => found.mode & 0o777))).toEqual(new Set([0o600]));
+});
+
+test.skipIf(!isRoot)("root's store does not go to the owner of a database beside it", async () => {
+  chmodSync(top, 0o1777);
+  writeFileSync(path.join(top, "lockd.db"), "");
+  chownSync(path.join(top, "lockd.db"), user, user);
+  const parts = await partsOf(`disk://${top}/store`, "shared");
+  expect(parts.filter(({ found }) => found.uid !== 0).map(({ name }) => name)).toEqual([
+    "lockd.db",
+  ]);
+});
+
+test("a directory that the store links to keeps its mode", async () => {
+  const target = path.join(top, "everybody's");
+  mkdirSync(target);
+  chmodSync(target, 0o1777);
+  symlinkSync(target, path.join(top, "content"));
+  await partsOf(`disk://${top}`, "exclusive");
+  expect(statSync(target).mode & 0o7777).toBe(0o1777);
+});
 
 test.skipIf(!isRoot)("root keeps no cache in a user's home", () => {
   expect(cacheRoot({ HOME: top })).toBe(path.join(top, ".cache", "lockd"));

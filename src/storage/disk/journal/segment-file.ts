@@ -57,7 +57,9 @@ export const systemFiles: JournalFiles = {
     return systemFile(handle);
   },
   async openSynced(file) {
-    return systemFile(await open(file, constants.O_RDWR | constants.O_DSYNC));
+    return systemFile(
+      await open(file, constants.O_RDWR | constants.O_DSYNC | constants.O_NOFOLLOW),
+    );
   },
   names: (directory) => readdir(directory),
   rename,
