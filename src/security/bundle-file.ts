@@ -18,7 +18,7 @@ const caElsewhere =
 export function expandPath(text: string, env: NodeJS.ProcessEnv): string {
   const expanded = text
     .replace(/^~(?=\/|$)/, () => {
-      const home = homeDirectory(env);
+      const home = homeDirectory(env, text.slice(1) || undefined);
       if (home === undefined) throw invalidBundle(text, "this user has no home directory");
       return home;
     })

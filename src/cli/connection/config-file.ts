@@ -45,10 +45,12 @@ const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
  * @throws UsageError when the user has no home directory, and for `~user` or another variable
  */
 export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
-  if (homeWord.test(text)) return text.replace(homeWord, () => needed(homeDirectory(env)));
-  // Taken as it is, it would be another place in each working directory.
   const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
-  if (word === undefined || existsSync(word)) return text;
+  // What is kept in a directory of that very name must not be left behind.
+  if (word !== undefined && existsSync(word)) return text;
+  if (homeWord.test(text)) return text.replace(homeWord, () => homeOf(text, env));
+  if (word === undefined) return text;
+  // Taken as it is, it would be another place in each working directory.
   throw new UsageError(`no shell has expanded ${word} in ${text}; write the whole path`);
 }
 
@@ -56,7 +58,13 @@ export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
 export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
   const [, scheme = "", rest = ""] = /^\s*(disk:\/\/)(.*)$/is.exec(url) ?? [];
   if (!homeWord.test(rest)) return url;
-  return scheme + rest.replace(homeWord, () => pathToFileURL(needed(homeDirectory(env))).pathname);
+  return scheme + rest.replace(homeWord, () => pathToFileURL(homeOf(rest, env)).pathname);
+}
+
+/** The home that a path begins with. */
+function homeOf(text: string, env: NodeJS.ProcessEnv): string {
+  const inside = text.replace(homeWord, "").replace(/\?.*/s, "");
+  return needed(homeDirectory(env, inside || undefined));
 }
 
 export interface LoadedConfig {

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import { expandHome, expandStoreUrl, loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { doubtAboutHome } from "../../../src/cli/connection/store-notes.ts";
 import { expandPath } from "../../../src/security/bundle-file.ts";
@@ -25,6 +25,17 @@ test("$HOME is expanded like ~, and other words are refused", () => {
   expect(expandStoreUrl("disk://$HOME/x?shared=0", env)).toBe("disk:///h%20%231/x?shared=0");
   expect(() => expandHome("~bob/x", env)).toThrow("no shell has expanded ~bob");
   expect(() => expandHome("$STATE/x", env)).toThrow("no shell has expanded $STATE");
+});
+
+test("what is there already is not left for another place", () => {
+  expect(path.resolve(expandHome(`~${top}`, { HOME: "/" }))).toBe(top);
+  expect(expandPath(`~${top}`, { HOME: "/" })).toBe(top);
+  expect(expandStoreUrl(`disk://~${top}?shared=0`, { HOME: "/" })).toBe(`disk:///${top}?shared=0`);
+  mkdirSync(path.join(top, "$HOME"));
+  const before = process.cwd();
+  process.chdir(top);
+  onTestFinished(() => process.chdir(before));
+  expect(expandHome("$HOME/.lockd", { HOME: "/h" })).toBe("$HOME/.lockd");
 });
 
 test("a config file that links to nothing is not passed over", async () => {
