@@ -8,6 +8,7 @@ import type { FileValue } from "./built-value.ts";
 export type OpenFile = (file: string) => AsyncIterable<Uint8Array>;
 
 const quoteMark = Buffer.from('"');
+const utf8Mark = Buffer.from("\ufeff");
 
 /** The bytes of one JSON string. @throws invalid_document for a text file that is none */
 export async function* fileString(value: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
@@ -17,30 +18,48 @@ export async function* fileString(value: FileValue, open: OpenFile): AsyncGenera
   yield quoteMark;
 }
 
-/** Binary data may happen to be valid UTF-16 or UTF-32; text in these has a mark and some ASCII. */
-async function isText({ file }: FileValue, open: OpenFile): Promise<boolean> {
-  let encoding: Encoding | undefined;
-  async function* watched(): AsyncGenerator<Uint8Array> {
+/**
+ * Any text may be in the file, so only a mark tells UTF-16 or UTF-32 from other data with zero
+ * bytes. `onEncoding` is called before the first piece. @throws NotText
+ */
+function textOf(file: string, open: OpenFile, onEncoding?: (found: Encoding) => void) {
+  async function* marked(): AsyncGenerator<Uint8Array> {
+    let encoding: Encoding | undefined;
     for await (const chunk of open(file)) {
-      encoding ??= encodingOf(chunk);
+      if (encoding === undefined) {
+        encoding = encodingOf(chunk);
+        onEncoding?.(encoding);
+        if (encoding.markBytes === 0) yield utf8Mark;
+      }
       yield chunk;
     }
   }
+  return readTextChunks(marked(), file);
+}
+
+/** Sound samples may begin like a mark; text has some ASCII, and no odd control characters. */
+async function isText({ file }: FileValue, open: OpenFile): Promise<boolean> {
+  let isWide = false;
   let hasAscii = false;
   try {
-    for await (const utf8 of readTextChunks(watched(), file)) {
-      hasAscii ||= /[\n -~]/.test(utf8Text(utf8));
+    for await (const utf8 of textOf(file, open, ({ unitBytes, markBytes }) => {
+      isWide = unitBytes > 1 && markBytes > 0;
+    })) {
+      if (!isWide) continue;
+      const text = utf8Text(utf8);
+      if (/[^\P{Cc}\t\n\f\r]|\p{Noncharacter_Code_Point}/u.test(text)) return false;
+      hasAscii ||= /[\n -~]/.test(text);
     }
   } catch (error) {
     if (error instanceof NotText) return false;
     throw error;
   }
-  return encoding === undefined || encoding.unitBytes === 1 || (encoding.markBytes > 0 && hasAscii);
+  return !isWide || hasAscii;
 }
 
 async function* escapedText({ file }: FileValue, open: OpenFile): AsyncGenerator<Uint8Array> {
   try {
-    for await (const utf8 of readTextChunks(open(file), file)) {
+    for await (const utf8 of textOf(file, open)) {
       yield Buffer.from(JSON.stringify(utf8Text(utf8)).slice(1, -1));
     }
   } catch (error) {

@@ -1,8 +1,10 @@
 /** Text files as Windows, spreadsheets and old programs save them. */
+
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
+import { encodingOf } from "../../../src/bytes/text-encoding.ts";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { changeContexts, readContexts } from "../../../src/cli/connection/contexts.ts";
 import { collected } from "../../../src/cli/input/input.ts";
@@ -87,10 +89,17 @@ describe("edit", () => {
   });
 
   test("the text of a file is a value; other bytes become base64", async () => {
-    for (const [, bytes] of readable) expect(await withNote("textfile", bytes)).toBe(text);
+    for (const [, bytes] of readable) {
+      const { unitBytes, markBytes } = encodingOf(bytes);
+      const value = await withNote("textfile", bytes).catch(() => "refused");
+      expect(value).toBe(unitBytes === 1 || markBytes > 0 ? text : "refused");
+    }
+    await expect(withNote("textfile", old("a\0b\0notes\0"))).rejects.toThrow("base64file:");
     expect(await withNote("file", utf16le)).toBe(text);
     expect(await withNote("file", Buffer.from(`\ufeff${text}`))).toBe(text);
-    for (const bytes of ["\xff\xfe\0\x01", "\xff\xfe", "a\0b\0", "Müller"].map(old)) {
+    for (const bytes of ["\xff\xfe\0\x01", "\xff\xfe", "\xff\xfeA\0\x03\0", "a\0b\0", "Müller"].map(
+      old,
+    )) {
       expect(await withNote("file", bytes)).toBe(bytes.toString("base64"));
     }
     expect(await withNote("base64file", utf16le)).toBe(utf16le.toString("base64"));
