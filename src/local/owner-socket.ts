@@ -3,14 +3,12 @@ import { join } from "node:path";
 import { LockdApiError, type LockdError, LockdTransportError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { withDetails } from "../api/with-details.ts";
+import { socketPathBytesMax, usableSocketPath } from "../host/socket-path.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import type { OwnerFailure, OwnerLink, OwnerOptions } from "./owner-link.ts";
 
 /** Name of the socket that a server keeps inside the store directory it owns. */
 export const socketName = "lockd.sock";
-
-/** The limit of macOS; Linux allows four more. */
-export const socketPathBytesMax = 104;
 
 /** Milliseconds that a write waits for an owner that has no socket, as it starts or stops. */
 const ownerAppearsMs = 3_000;
@@ -52,7 +50,7 @@ export class OwnerSocket implements OwnerLink {
     // No retries here: LocalCarrier makes them, as it knows whether the owner is still there.
     this.#lockd ??= new HttpLockd({
       ...this.#options,
-      socketPath: this.path,
+      socketPath: usableSocketPath(this.path) ?? this.path,
       failureRetries: 0,
     });
     return this.#lockd;
@@ -72,7 +70,7 @@ export class OwnerSocket implements OwnerLink {
     // A new socket is closed to other users for a moment.
     this.#dead = undefined;
     if (elapsedMs <= ownerAppearsMs) return ownerPollMs;
-    const isLong = Buffer.byteLength(this.path) >= socketPathBytesMax;
+    const isLong = usableSocketPath(this.path) === undefined;
     const why = isLong ? ` (a socket's path must be shorter than ${socketPathBytesMax} bytes)` : "";
     const where = `its socket ${this.path} cannot be reached${why}`;
     return withDetails(error, { detail: `${error.detail} and ${where}; use its address instead` });

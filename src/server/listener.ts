@@ -23,6 +23,8 @@ export type ListenerAddress =
   | {
       readonly proto: "unix";
       readonly path: string;
+      /** A shorter name for `path`, to bind by. */
+      readonly via?: string;
       /** Who may connect besides this process's user; nobody by default. */
       readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
       readonly isForGroup?: boolean;
@@ -81,7 +83,7 @@ export async function listen(
   address: ListenerAddress,
   scheme: "http" | "https" = "http",
 ): Promise<string> {
-  if (address.proto === "unix") await removeStaleSocket(address.path);
+  if (address.proto === "unix") await removeStaleSocket(address.via ?? address.path);
   await new Promise<void>((resolve, reject) => {
     server.once("error", (error) => reject(bindError(address, error)));
     // `listen` creates the socket file synchronously; it must be private from the first moment.
@@ -107,7 +109,7 @@ export function isLoopbackAddress(address: string): boolean {
 }
 
 function listenOptions(address: ListenerAddress) {
-  if (address.proto === "unix") return { path: address.path, backlog: backlogMax };
+  if (address.proto === "unix") return { path: address.via ?? address.path, backlog: backlogMax };
   const { host, port, proto } = address;
   // Without a host Node takes both IP versions, or IPv4 on a machine that has no IPv6.
   const any = { tcp: undefined, tcp4: "0.0.0.0", tcp6: "::" }[proto];

@@ -57,13 +57,16 @@ test("only a default store in a missing home gets a note", async () => {
   expect([asked.stderr, made.stderr]).toEqual(["", expect.stringContaining("is a new store")]);
 });
 
-test("the socket of a server is open to the group of its store", async () => {
-  const store = path.join(place.directory, "shared");
+test("the socket of a server is open to the group of its store, however long its path", async () => {
+  const store = path.join(place.directory, "shared".repeat(process.platform === "linux" ? 20 : 1));
   mkdirSync(store);
   chmodSync(store, 0o2770);
-  const words = ["serve", "--store", `disk://${store}`, "--listen", "127.0.0.1:0"];
-  const server = place.start(words);
+  const url = ["--store", `disk://${store}`];
+  const server = place.start(["serve", ...url, "--listen", "127.0.0.1:0"]);
   await until(() => (statSync(path.join(store, "lockd.sock")).mode & 0o777) === 0o660);
-  server.child.kill("SIGKILL");
+  const sent = await place.run(["enqueue", "jobs", "-d", "x", ...url]);
+  expect([sent.code, sent.stderr]).toEqual([0, ""]);
+  server.child.kill("SIGTERM");
   await server.ended;
+  expect(readdirSync(store)).not.toContain("lockd.sock");
 });

@@ -155,7 +155,7 @@ async function serversFindings(input: ConnectInput, version: string): Promise<Fi
 async function ownerFindings(storeUrl: string, version: string): Promise<Finding[]> {
   const found = await storeSocket(storeUrl);
   if (found === undefined) return [];
-  if (found.isTooLong) {
+  if (found.via === undefined) {
     const text = `${found.socketPath} is too long for a socket, so commands find no server there`;
     return [warned("socket", text, "name the store by a shorter path, such as a symbolic link")];
   }
@@ -166,7 +166,7 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
   }
   const { HttpLockd } = await import("../../http/http-lockd.ts");
   const lockd = new HttpLockd({
-    socketPath,
+    socketPath: found.via,
     httpLibrary: "node",
     wire: "never",
     failureRetries: 0,

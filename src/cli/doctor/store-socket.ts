@@ -2,7 +2,8 @@
 
 import net from "node:net";
 import path from "node:path";
-import { socketName, socketPathBytesMax } from "../../local/owner-socket.ts";
+import { usableSocketPath } from "../../host/socket-path.ts";
+import { socketName } from "../../local/owner-socket.ts";
 import { statOf } from "./config-findings.ts";
 
 const connectMsMax = 2_000;
@@ -13,10 +14,11 @@ export async function storeSocket(storeUrl: string) {
   const parsed = parseStoreUrl(storeUrl);
   if (parsed.kind !== "disk") return undefined;
   const socketPath = path.join(parsed.directory, socketName);
-  const isTooLong = Buffer.byteLength(socketPath) >= socketPathBytesMax;
-  if (isTooLong) return { socketPath, isTooLong, listens: false };
+  if (statOf(parsed.directory) === undefined) return undefined;
+  const via = usableSocketPath(socketPath);
+  if (via === undefined) return { socketPath, via, listens: false };
   if (statOf(socketPath)?.isSocket() !== true) return undefined;
-  return { socketPath, isTooLong, listens: await listens(socketPath) };
+  return { socketPath, via, listens: await listens(via) };
 }
 
 function listens(socketPath: string): Promise<boolean> {

@@ -6,7 +6,8 @@ import { normalizeNamespace } from "../../api/names.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
-import { socketName, socketPathBytesMax } from "../../local/owner-socket.ts";
+import { usableSocketPath } from "../../host/socket-path.ts";
+import { socketName } from "../../local/owner-socket.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
@@ -206,8 +207,8 @@ async function ownerSocket(place: StorePlace, telemetry: Telemetry): Promise<Lis
   if (place.kind !== "sqlite") return [];
   const { accessIn } = await import("../../storage/inherited-access.ts");
   const path = `${place.directory}/${socketName}`;
-  const access = accessIn(place.directory);
-  if (Buffer.byteLength(path) < socketPathBytesMax) return [{ proto: "unix", path, ...access }];
+  const via = usableSocketPath(path);
+  if (via !== undefined) return [{ proto: "unix", path, via, ...accessIn(place.directory) }];
   telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });
   return [];
 }
