@@ -57,7 +57,7 @@ test("only a default store in a missing home gets a note", async () => {
   expect([asked.stderr, made.stderr]).toEqual(["", expect.stringContaining("is a new store")]);
 });
 
-test("the socket of a server is open to the group of its store, however long its path", async () => {
+test("a server's socket is open to the group of its store, however long its path", async () => {
   const store = path.join(place.directory, "shared".repeat(process.platform === "linux" ? 20 : 1));
   mkdirSync(store);
   chmodSync(store, 0o2770);

@@ -1,8 +1,10 @@
 /** Validates the settings and turns them into the server's options. */
+
 import { isIPv4 } from "node:net";
 import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
+import type { ListenerAddress } from "../../server/listener.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSize } from "../values.ts";
@@ -13,9 +15,7 @@ import { protectionPlan } from "./protection-plan.ts";
 import { givenStore, readers, type SettingName, type SettingValues } from "./settings.ts";
 import { serverBundlePath, tlsPlan, usualListen } from "./tls-plan.ts";
 
-export type ListenPlan =
-  | { readonly proto: "unix"; readonly path: string }
-  | { readonly proto: "tcp" | "tcp4" | "tcp6"; readonly host: string; readonly port: number };
+export type ListenPlan = ListenerAddress;
 
 export type ServePlan = ReturnType<typeof servePlan>;
 

@@ -3,7 +3,7 @@
  * the directory synced, before anything may point at them.
  */
 
-import { chmod, lstat, open, rm, stat } from "node:fs/promises";
+import { chmod, lstat, open, rm } from "node:fs/promises";
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { byBytes } from "../../bytes/byte-order.ts";
