@@ -206,3 +206,37 @@ test("a grant that expired while it was being written is not handed out", async 
   letGo();
   await expect(acquiring).resolves.toMatchObject({ fencingToken: 2 });
 });
+
+describe("a waiter with an idempotency key", () => {
+  const keyed = { ...forever, owner: "a", idempotencyKey: "nobody-can-guess-this" };
+
+  test.each([true, false])("keeps its place when it asks again (left: %s)", async (hasLeft) => {
+    const parts = testEngine();
+    const holder = await parts.engine.acquire(noWait);
+    const cut = new AbortController();
+    parts.engine.acquire(keyed, { signal: cut.signal }).catch(() => {});
+    await settled();
+    const served: string[] = [];
+    void queueUp(parts, served, "b");
+    await settled();
+    if (hasLeft) cut.abort();
+    await parts.clock.advance(1000);
+    void parts.engine.acquire(keyed).then(() => served.push("a"));
+    await settled();
+    await parts.engine.release(addressOf(holder));
+    await settled();
+    expect(served).toEqual(["a"]);
+  });
+
+  test("gets the lease that is being written when its time ends", async () => {
+    const { engine, clock, store } = testEngine();
+    await engine.acquire({ ...noWait, ttlSeconds: 1 });
+    const waiting = engine.acquire({ ...keyed, blockSeconds: 3 }).catch((error) => error);
+    await settled();
+    const written = Promise.withResolvers<void>();
+    store.scripts.push({ kind: "wait", until: written.promise });
+    await clock.advance(4000);
+    written.resolve();
+    expect(await waiting).toMatchObject({ fencingToken: 2 });
+  });
+});

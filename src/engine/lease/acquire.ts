@@ -170,11 +170,21 @@ async function wait(
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
   const { promise, resolve, reject } = Promise.withResolvers<Granted>();
+  let isTrying = false;
+  let isLate = false;
   const waiter: Waiter = {
     gone: false,
     owner: request.owner,
+    keyHash: request.binding?.keyHash,
+    ticket: 0,
     sinceUnixMs: options.clock.wallMs(),
-    attempt: () => attempt(parts, request),
+    attempt: async () => {
+      isTrying = true;
+      const result = await attempt(parts, request);
+      isTrying = false;
+      if (isLate && result.kind === "held") late();
+      return result;
+    },
     withdraw: (granted) => withdraw(parts, request, granted),
     resolve,
     reject,
@@ -186,8 +196,12 @@ async function wait(
   };
   const onAbort = (): void => leave(signal?.reason);
   signal?.addEventListener("abort", onAbort, { once: true });
-  const late = (): void =>
+  const late = (): void => {
+    isLate = true;
+    // Such a grant is never withdrawn, so its caller must hear of it.
+    if (isTrying && request.binding !== undefined) return;
     leave(waitingError(options, request, room.lastHeld(request.name) ?? seen));
+  };
   const { waitSeconds } = request;
   const deadline =
     waitSeconds === undefined ? undefined : options.clock.schedule(msOfSeconds(waitSeconds), late);

@@ -4,7 +4,8 @@
  *
  * Two races are handled: (1) lost wake-ups: a line woken during its head's attempt tries again; (2)
  * a head that gives up while its grant is being written withdraws the grant before the next waiter
- * tries, so a caller that has gone never ends up holding the key.
+ * tries, so a caller that has gone never ends up holding the key, unless it may come back for it
+ * with an idempotency key.
  */
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { KeyWaiter } from "../../api/lockd.ts";
@@ -37,7 +38,20 @@ const waitRecheckMs = 5_000;
 /** A shorter wait is not posted for other processes: it would only slow a busy key down. */
 const postAfterMs = 250;
 
-export interface Waiter extends KeyWaiter {
+/** A line keeps so many places, for so long, for waiters that a proxy's timeout has sent away. */
+const keptPlaces = { countMax: 1_000, msMax: 10_000 };
+
+/** `join` sets a waiter's place. A repeated request gets that of the one before it. */
+interface Place {
+  /** Of the request's idempotency key, if it has one. */
+  readonly keyHash: string | undefined;
+  /** The lowest is served first. */
+  ticket: number;
+  sinceUnixMs: number;
+}
+
+export interface Waiter extends Place {
+  readonly owner: string;
   attempt(): Promise<Granted | Held>;
   /** Takes a grant back that came too late. */
   withdraw(granted: Granted): Promise<void>;
@@ -50,6 +64,8 @@ export interface Waiter extends KeyWaiter {
 interface Line {
   readonly name: string;
   readonly waiters: Waiter[];
+  /** Places of those who have left lately, oldest first. */
+  readonly kept: (Place & { readonly untilMs: number })[];
   trying: boolean;
   wokenAgain: boolean;
   timer: ScheduledCall | undefined;
@@ -67,6 +83,7 @@ export class WaitingRoom {
   total = 0;
   readonly #ports: RoomPorts;
   readonly #lines = new Map<string, Line>();
+  #tickets = 0;
   #board: Promise<WaitBoard> | undefined;
   #nextPost: ScheduledCall | undefined;
   /** The last post; undefined while there has been none. */
@@ -116,13 +133,15 @@ export class WaitingRoom {
     }
     this.total += 1;
     if (this.#ports.waitBoard !== undefined) this.#nextPost ??= this.#postAfter(postAfterMs);
+    waiter.ticket = this.#tickets++;
     if (line !== undefined) {
-      line.waiters.push(waiter);
+      this.#insert(line, waiter);
       return;
     }
     const fresh: Line = {
       name,
       waiters: [waiter],
+      kept: [],
       trying: false,
       wokenAgain: false,
       timer: undefined,
@@ -195,8 +214,28 @@ export class WaitingRoom {
     void this.#advance(line);
   }
 
+  #insert({ waiters, kept, trying }: Line, waiter: Waiter): void {
+    const nowMs = this.#ports.clock.monotonicMs();
+    while ((kept[0]?.untilMs ?? Infinity) <= nowMs) kept.shift();
+    const isOwn = ({ keyHash }: Place): boolean => keyHash === waiter.keyHash;
+    // The server may not have noticed yet that the earlier request has ended.
+    const before = waiter.keyHash && (kept.find(isOwn) ?? waiters.find(isOwn));
+    if (before) {
+      waiter.ticket = before.ticket;
+      waiter.sinceUnixMs = before.sinceUnixMs;
+    }
+    const ahead = waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket) + 1;
+    waiters.splice(Math.max(ahead, trying ? 1 : 0), 0, waiter);
+  }
+
   #removeAt(line: Line, at: number): void {
-    line.waiters.splice(at, 1);
+    const [left] = line.waiters.splice(at, 1);
+    if (left?.gone && left.keyHash !== undefined) {
+      const { keyHash, ticket, sinceUnixMs } = left;
+      const untilMs = this.#ports.clock.monotonicMs() + keptPlaces.msMax;
+      line.kept.push({ keyHash, ticket, sinceUnixMs, untilMs });
+      if (line.kept.length > keptPlaces.countMax) line.kept.shift();
+    }
     this.total -= 1;
     if (this.total === 0 && this.#nextPost !== undefined) {
       this.#nextPost.cancel();
