@@ -59,10 +59,8 @@ export class PartHeaders {
     return parseHeaderValue(this.#fields.get("content-disposition") ?? "")?.parameters.get("name");
   }
 
-  /** Undefined unless the part says that it is compressed. */
-  get contentEncoding(): string | undefined {
-    const coding = this.#fields.get("content-encoding");
-    return coding === "" || coding?.toLowerCase() === "identity" ? undefined : coding;
+  get contentEncoding(): string {
+    return this.#fields.get("content-encoding") ?? "";
   }
 
   get contentLength(): number | undefined {

@@ -1,7 +1,7 @@
 /** Request bodies that come compressed. */
 import { pipeline } from "node:stream";
 import { failure } from "../api/errors.ts";
-import type { HttpRequest } from "./http-messages.ts";
+import { type HttpRequest, hasNoBody } from "./http-messages.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
 const unpackers = {
@@ -11,18 +11,28 @@ const unpackers = {
   br: "createBrotliDecompress",
 } as const;
 
+/**
+ * Attachments and payloads have no limit, and a proxy's counts packed bytes: a kilobyte of Brotli
+ * could fill the store. Beyond `freeBytes`, a body may only swell by `factorMax`.
+ */
+const swelling = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
+
 type Coding = keyof typeof unpackers;
 
 /** Undefined for a body that is not compressed. @throws unsupported_encoding */
-export function codingOf({ headers }: HttpRequest): Coding | undefined {
-  const { "content-encoding": content, "transfer-encoding": transfer } = headers;
+export function codingOf(request: HttpRequest): Coding | undefined {
+  const { "content-encoding": content, "transfer-encoding": transfer } = request.headers;
   // Node takes the chunks apart, and would hand on the rest of `gzip, chunked` as it is.
   if (transfer?.includes(",")) throw unsupportedEncoding("Transfer-Encoding", transfer);
-  if (content === undefined) return undefined;
+  if (content === undefined || isPlainCoding(content) || hasNoBody(request)) return undefined;
   const coding = content.trim().toLowerCase();
-  if (coding === "" || coding === "identity") return undefined;
   if (Object.hasOwn(unpackers, coding)) return coding as Coding;
   throw unsupportedEncoding("Content-Encoding", content);
+}
+
+/** Many clients put the character set into `Content-Encoding`, or say that there is none. */
+export function isPlainCoding(coding: string): boolean {
+  return /^(identity|none|binary|[78]bit|utf-?8|(us-)?ascii|iso-8859-1|)$/i.test(coding.trim());
 }
 
 export function unsupportedEncoding(header: string, value: string): Error {
@@ -37,9 +47,14 @@ export async function* unpacked(request: HttpRequest, coding: Coding): AsyncGene
   const source = new RequestChunks(request);
   const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]();
   let broken: unknown;
+  let packedBytes = 0;
+  let bytes = 0;
   async function* copies(): AsyncGenerator<Buffer> {
     try {
-      for await (const chunk of source) yield Buffer.from(chunk);
+      for await (const chunk of source) {
+        packedBytes += chunk.length;
+        yield Buffer.from(chunk);
+      }
     } catch (error) {
       if (!unpacker.destroyed) broken = error;
       throw error;
@@ -50,6 +65,12 @@ export async function* unpacked(request: HttpRequest, coding: Coding): AsyncGene
   let last: Buffer | undefined;
   try {
     for await (const chunk of unpacker) {
+      bytes += chunk.length;
+      if (bytes > swelling.freeBytes && bytes > packedBytes * swelling.factorMax) {
+        const detail = `the body unpacks to over ${swelling.factorMax} times its size`;
+        broken = failure("invalid_body", `${detail}; send it uncompressed`);
+        throw broken;
+      }
       if (last !== undefined) yield last;
       last = chunk;
     }

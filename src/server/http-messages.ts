@@ -51,3 +51,10 @@ export interface HttpResponse {
 export function isHttp2(request: HttpRequest): boolean {
   return request.httpVersion === "2.0";
 }
+
+export function hasNoBody(request: HttpRequest): boolean {
+  const length = request.headers["content-length"];
+  if (length !== undefined) return length === "0";
+  // HTTP/2 needs no header to announce a body.
+  return !isHttp2(request) && !("transfer-encoding" in request.headers);
+}

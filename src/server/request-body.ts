@@ -5,7 +5,7 @@ import { freeBytes } from "../bytes/free-bytes.ts";
 import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
 import { codingOf, unpacked } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
-import { type HttpRequest, isHttp2 } from "./http-messages.ts";
+import { type HttpRequest, hasNoBody } from "./http-messages.ts";
 import { collectedBodyBytesMax } from "./limits.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
@@ -13,13 +13,6 @@ import { RequestChunks } from "./request-chunks.ts";
 function announcedLength(request: HttpRequest): number | undefined {
   const header = request.headers["content-length"];
   return header === undefined ? undefined : Number(header);
-}
-
-function hasNoBody(request: HttpRequest): boolean {
-  const length = request.headers["content-length"];
-  if (length !== undefined) return length === "0";
-  // HTTP/2 needs no header to announce a body.
-  return !isHttp2(request) && !("transfer-encoding" in request.headers);
 }
 
 /**

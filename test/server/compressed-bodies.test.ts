@@ -68,6 +68,18 @@ test("limits count the unpacked bytes", async () => {
   }
 });
 
+test("where there is no limit, a body still cannot swell without end", async () => {
+  const head = gzipSync('--b\r\nContent-Disposition: form-data; name="skipped"\r\n\r\n');
+  const members = Array<Buffer>(129).fill(gzipSync(Buffer.alloc(1024 * 1024)));
+  const answer = await post(
+    "/v1/queue/enqueue",
+    "gzip",
+    Buffer.concat([head, ...members]),
+    multipart,
+  );
+  expect(answer).toMatchObject({ status: 400, detail: expect.stringContaining("100 times") });
+});
+
 test.each([
   ["plain", (whole: Buffer) => whole],
   ["cut", (whole: Buffer) => gzipSync(whole).subarray(0, -4)],
@@ -99,4 +111,13 @@ test("any other coding is refused by its name, on every path", async () => {
   raw.say("POST /v1/update HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n");
   expect(await raw.until(/\}/)).toMatch(/^HTTP\/1\.1 415 .*gzip, chunked/s);
   raw.socket.destroy();
+});
+
+test("a character set in the header's place, or a coding without a body, does no harm", async () => {
+  for (const coding of ["UTF-8", "none"]) {
+    const sent = form("sloppy", "x", `Content-Encoding: ${coding}\r\n`);
+    expect(await post("/v1/queue/enqueue", coding, sent, multipart)).toMatchObject({ status: 200 });
+  }
+  const health = await fetch(`${server.url}/healthz`, { headers: { "content-encoding": "zstd" } });
+  expect(health.status).toBe(200);
 });

@@ -3,7 +3,7 @@ import type { BodyIn } from "../../api/lockd.ts";
 import { MultipartDecoder } from "../../multipart/multipart-decoder.ts";
 import { MultipartReader } from "../../multipart/multipart-reader.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../multipart/part-headers.ts";
-import { unsupportedEncoding } from "../content-coding.ts";
+import { isPlainCoding, unsupportedEncoding } from "../content-coding.ts";
 import { collectedBodyBytesMax, queueBodyBytesMax } from "../limits.ts";
 import { bodyText } from "../request-body.ts";
 
@@ -63,8 +63,8 @@ async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
     const event = await reader.next();
     if (event.kind === "end") return { meta, payload: new Uint8Array(0) };
     const name = event.kind === "part" ? event.headers.name : undefined;
-    const coding = event.kind === "part" ? event.headers.contentEncoding : undefined;
-    if (coding !== undefined) throw unsupportedEncoding("a part's Content-Encoding", coding);
+    const coding = event.kind === "part" ? event.headers.contentEncoding : "";
+    if (!isPlainCoding(coding)) throw unsupportedEncoding("a part's Content-Encoding", coding);
     if (name === "payload") return { meta, payload: await payloadOf(reader) };
     if (name === "meta" && meta === undefined) meta = await metaOf(reader);
     else await reader.skip();
