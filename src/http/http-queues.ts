@@ -37,7 +37,12 @@ export class HttpQueues extends CarriedQueues implements Queues {
   #dedupes: boolean | undefined;
 
   constructor(carrier: HttpCarrier) {
-    super(carrier.carry);
+    super((operation, request, call) => {
+      // Commands know nothing of a lease but its id, so the server must recognize a repetition.
+      const isKeyed = operation.changes && carrier.options.insistence !== undefined;
+      const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
+      return carrier.call(operation, request, call, details);
+    });
     this.#carrier = carrier;
   }
 

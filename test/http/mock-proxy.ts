@@ -16,6 +16,8 @@ export class MockProxy {
   readonly requests: { readonly path: string; readonly body: string }[] = [];
   /** The next request for this path is carried out, and then answered with 502. */
   loses: { readonly path: string; readonly after?: Promise<void> } | undefined;
+  /** The next request for this path gets its 502 without being passed on. */
+  drops: string | undefined;
   /** Passes on only this many lines of an answer, as if that were all. */
   linesMax: number | undefined;
   /** So many of the next requests have their connection closed at once. */
@@ -49,6 +51,10 @@ export class MockProxy {
     const [path = ""] = url.split("?");
     this.requests.push({ path, body: String(body) });
     if (this.downFor-- > 0) return void response.destroy();
+    if (this.drops === path) {
+      this.drops = undefined;
+      return page(response, 502, "Bad Gateway");
+    }
     const lost = this.loses?.path === path ? this.loses : undefined;
     if (lost !== undefined) this.loses = undefined;
     const { "transfer-encoding": _chunked, host: _host, ...headers } = asked.headers;

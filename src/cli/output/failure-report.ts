@@ -61,6 +61,10 @@ export function failureReport(error: unknown): FailureReport {
   if (retryAfter !== undefined && retryAfter > 0) {
     lines.push(`retry after ${Math.ceil(retryAfter / 1000)}s`);
   }
+  // A repeated request may have been refused for what its first attempt did.
+  if (api?.outcomeUnknown && api.status < 500 && api.code !== "waiting") {
+    lines.push("an earlier attempt got no answer, and may have been carried out");
+  }
   const next = isBusy ? "try waiting longer, or see `lockd status KEY`" : nextStep(error);
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);
   return {

@@ -131,7 +131,10 @@ export class Message implements QueueMessage {
     return this.#settled !== undefined;
   }
 
-  /** `not_found` after an ack of unknown outcome means that the earlier ack succeeded. */
+  /**
+   * `not_found` after an ack of unknown outcome means that the earlier ack succeeded, as long as
+   * nobody else can have had the message.
+   */
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
       const { queues } = this.#host.lockd;
@@ -146,6 +149,7 @@ export class Message implements QueueMessage {
       } catch (error) {
         if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;
         if (!error.outcomeUnknown && !this.#outcomeUnknown) throw error;
+        if (this.#host.options.clock.monotonicMs() >= this.hold.sureUntil) throw error;
       }
     });
   }

@@ -2,6 +2,8 @@
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { exitCodes } from "../../../src/api/error-registry.ts";
+import type { Delivery } from "../../../src/api/queues.ts";
 import { MockProxy } from "../../http/mock-proxy.ts";
 import { commandClass } from "../../support/command-class.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -92,7 +94,7 @@ test.concurrent.for(repeatable)("%s is repeated as often as it says", async (lin
   expect(counts).toEqual([2, 2, 1, 1]);
 });
 
-test.concurrent.for([`mutate ${lease} /n++`])(
+test.concurrent.for([`mutate ${lease} /n++`, `queue:dlq:redrive jobs ${id}`])(
   "%s is repeated only when it is known not to have happened",
   async (line, { expect }) => {
     const steps = [cut, failed(502, "bad_gateway"), draining, failed(429, "throttled")];
@@ -119,8 +121,33 @@ test("enqueue, extend, nack and ack end well when a proxy loses their first answ
       await queues.enqueue({ queue: "jobs" }, Buffer.from("y"));
     }
     const [taken] = await queues.dequeue({ queue: "jobs", owner: "w", waitSeconds: -1 });
-    const { messageId = "", leaseId = "", fencingToken, metaEtag = "" } = taken ?? {};
-    const ids = ["--message", messageId, "--lease", leaseId, "--fencing-token", `${fencingToken}`];
-    await losing(name, ...ids, "--meta-etag", metaEtag);
+    await losing(name, ...flagsOf(taken as Delivery));
   }
 });
+
+test("a repeated nack or ack fails if the message went to somebody else", async () => {
+  const server = await startRealServer({});
+  onTestFinished(() => server.stop());
+  const proxy = await MockProxy.before(server.url);
+  const { queues } = server.lockd;
+  const take = async () =>
+    (await queues.dequeue({ queue: "jobs", owner: "w", waitSeconds: -1 }))[0] as Delivery;
+  await queues.enqueue({ queue: "jobs" }, Buffer.from("x"));
+  const ours = await take();
+  await queues.nack(ours);
+  const theirs = await take();
+  const exitCodeOf = async (name: string) => {
+    proxy.drops = `/v1/queue/${name}`;
+    process.exitCode = 0;
+    await execute(name, ["jobs", ...flagsOf(ours), "-s", proxy.url]);
+    return process.exitCode;
+  };
+  expect(await exitCodeOf("nack")).toBe(exitCodes.leaseLost);
+  await queues.ack(theirs);
+  expect(await exitCodeOf("ack")).toBe(exitCodes.notFound);
+});
+
+function flagsOf({ messageId, leaseId, fencingToken, metaEtag }: Delivery): string[] {
+  const ids = ["--message", messageId, "--lease", leaseId, "--fencing-token", `${fencingToken}`];
+  return [...ids, "--meta-etag", metaEtag];
+}

@@ -215,6 +215,14 @@ describe("settling", () => {
     await other.ack();
   });
 
+  test("after its lease, a message that is gone may have been acked by another", async () => {
+    const fixture = queueFixture();
+    const message = await inHand(fixture);
+    await fixture.clock.advance(31_000);
+    fixture.fail("ack", apiErrorOf("not_found", "gone", { status: 404, outcomeUnknown: true }));
+    expect(await failureOf(message.ack())).toMatchObject({ outcomeUnknown: true });
+  });
+
   test("closing a message whose lease is lost is fine; other errors are thrown", async () => {
     const fixture = queueFixture();
     const message = await inHand(fixture);
