@@ -113,7 +113,7 @@ test("any other coding is refused by its name, on every path", async () => {
   raw.socket.destroy();
 });
 
-test("a character set in the header's place, or a coding without a body, does no harm", async () => {
+test("a character set as the coding, or a coding without a body, does no harm", async () => {
   for (const coding of ["UTF-8", "none"]) {
     const sent = form("sloppy", "x", `Content-Encoding: ${coding}\r\n`);
     expect(await post("/v1/queue/enqueue", coding, sent, multipart)).toMatchObject({ status: 200 });
