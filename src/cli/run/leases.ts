@@ -90,15 +90,35 @@ export function termAt(hold: Hold, timing: LeaseTiming): number {
 }
 
 /**
- * Seconds that renewals ask for beyond the lease time. Of 3 s less than one is left after the time
- * to stop the command, which is too little where a round trip takes 300 ms.
+ * How long the renewals of one lease ask for. Of 3 s less than one is left after the time to stop
+ * the command, which is too little where a round trip takes 300 ms, so a slow line gets more.
+ *
+ * A renewal also shortens a lease, and one without an answer may still arrive at any time. So no
+ * more is asked for, and relied on, than such a renewal would leave.
  */
-export function extraSeconds(timing: LeaseTiming, tripMs: number): number {
-  const roomMs = termAt(heldSince(0, timing.ttlSeconds * 1000), timing);
-  return Math.max(
-    0,
-    Math.min(extraSecondsMax, Math.ceil((tripsPerLease * tripMs - roomMs) / 1000)),
-  );
+export class RenewalLength {
+  readonly #clock: LeaseClock;
+  #slowestMs = 0;
+  #extraSeconds = 0;
+  #unanswered = 0;
+
+  constructor(clock: LeaseClock) {
+    this.#clock = clock;
+  }
+
+  async send<T>(timing: LeaseTiming, renew: (seconds: number) => Promise<T>): Promise<T> {
+    if (this.#unanswered === 0) {
+      const roomMs = termAt(heldSince(0, timing.ttlSeconds * 1000), timing);
+      const missingSeconds = Math.ceil((tripsPerLease * this.#slowestMs - roomMs) / 1000);
+      this.#extraSeconds = Math.max(0, Math.min(extraSecondsMax, missingSeconds));
+    }
+    const sentAt = this.#clock.nowMs();
+    this.#unanswered += 1;
+    const answer = await renew(timing.ttlSeconds + this.#extraSeconds);
+    this.#unanswered -= 1;
+    this.#slowestMs = Math.max(this.#slowestMs, this.#clock.nowMs() - sentAt);
+    return answer;
+  }
 }
 
 /**
@@ -157,6 +177,7 @@ class JudgedLease {
   readonly lease: AcquireResult;
   readonly address: LeaseAddress & OnIsland;
   readonly #parts: LeaseParts;
+  readonly #length: RenewalLength;
   /** When the last successful request was sent, and when its answer arrived. */
   #sentAt: number;
   #answeredAt: number;
@@ -168,6 +189,7 @@ class JudgedLease {
 
   constructor(parts: LeaseParts, { lease, sentAt, on }: GrantedLease) {
     this.#parts = { clock: parts.clock, lockd: on?.lockd ?? parts.lockd };
+    this.#length = new RenewalLength(parts.clock);
     this.lease = lease;
     const { leaseId, txnId, fencingToken, namespace, key, expiresAtUnix } = lease;
     this.address = {
@@ -180,34 +202,37 @@ class JudgedLease {
     };
     this.#sentAt = sentAt;
     this.#answeredAt = parts.clock.nowMs();
-    this.#endsMs = expiresAtUnix * 1000;
+    this.#endsMs = lease.expiresAtMs ?? expiresAtUnix * 1000;
   }
 
   /** The lease time that was really granted; time spent on requests does not reduce it. */
-  async grantedSeconds(asked: number, signal: AbortSignal): Promise<number> {
+  async grantedSeconds(timing: LeaseTiming, signal: AbortSignal): Promise<number> {
     const { clock } = this.#parts;
+    const asked = timing.ttlSeconds;
     if (isStale(this.#sentAt, asked, clock)) {
       if (await this.#needsNoRenewal(asked)) return asked;
-      await this.renew(asked, signal);
+      await this.renew(timing, signal);
     }
     const { leftMs } = await this.#measure();
     const longestMs = clock.nowMs() + leftMs - this.#sentAt;
     // On a slow connection, the status request itself has used up part of the lease.
-    if (isStale(this.#sentAt, asked, clock)) await this.renew(asked, signal);
+    if (isStale(this.#sentAt, asked, clock)) await this.renew(timing, signal);
     return longestMs > asked * 1000 - roundedMs ? asked : Math.max(0, Math.floor(longestMs / 1000));
   }
 
-  async renew(seconds: number, signal: AbortSignal, extra = 0): Promise<void> {
+  async renew(timing: LeaseTiming, signal: AbortSignal): Promise<void> {
     const { lockd, clock } = this.#parts;
-    const ttlSeconds = seconds + extra;
     const sentAt = clock.nowMs();
-    const { expiresAtUnix } = await lockd.keepAlive({ ...this.address, ttlSeconds }, { signal });
+    const { expiresAtUnix } = await this.#length.send(timing, async (ttlSeconds) => {
+      const answer = await lockd.keepAlive({ ...this.address, ttlSeconds }, { signal });
+      this.#extraSeconds = ttlSeconds - timing.ttlSeconds;
+      return answer;
+    });
     const movedMs = expiresAtUnix * 1000 - this.#endsMs;
     const passedMs = Math.max(0, sentAt - this.#answeredAt);
     this.#sentAt = sentAt;
     this.#answeredAt = clock.nowMs();
     this.#endsMs = expiresAtUnix * 1000;
-    this.#extraSeconds = extra;
     // The expiry moved less than the elapsed time: the lease was capped, or a clock was set.
     if (movedMs < passedMs * (1 - clockRateShare) - roundedMs) await this.#measure();
   }
@@ -256,8 +281,6 @@ export class LeaseSet implements HeldLease {
   readonly isLost = saysLost;
   readonly #parts: LeaseParts;
   readonly #members: JudgedLease[] = [];
-  /** The slowest renewal so far. */
-  #tripMs = 0;
 
   constructor(parts: LeaseParts, asked: LeaseTiming) {
     this.#parts = parts;
@@ -297,25 +320,20 @@ export class LeaseSet implements HeldLease {
   async judge(signal: AbortSignal): Promise<void> {
     const asked = this.timing;
     for (const member of this.#members) {
-      const granted = await member.grantedSeconds(asked.ttlSeconds, signal);
+      const granted = await member.grantedSeconds(asked, signal);
       if (granted < this.timing.ttlSeconds) this.timing = leaseTiming(granted, asked.termGraceMs);
     }
   }
 
   /** Renews all leases. @throws if any fails, preferring a lost lease to a transient error */
   async renew(signal: AbortSignal): Promise<Hold> {
-    const { clock } = this.#parts;
-    const { ttlSeconds } = this.timing;
-    const extra = extraSeconds(this.timing, this.#tripMs);
-    const sentAt = clock.nowMs();
     const results = await Promise.allSettled(
-      this.#members.map((member) => member.renew(ttlSeconds, signal, extra)),
+      this.#members.map((member) => member.renew(this.timing, signal)),
     );
     const failures = results.flatMap((result) =>
       result.status === "rejected" ? [result.reason] : [],
     );
     if (failures.length > 0) throw failures.find(saysLost) ?? failures[0];
-    this.#tripMs = Math.max(this.#tripMs, clock.nowMs() - sentAt);
     return this.hold;
   }
 }
@@ -351,7 +369,7 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
       const waitedMs = clock.nowMs() - parts.startedAt;
       const asked = {
         ...acquire,
-        blockSeconds: blockSecondsLeft(acquire.blockSeconds ?? 0, waitedMs),
+        blockSeconds: blockSecondsLeft(acquire.blockSeconds ?? 0, waitedMs, acquire.exact),
       };
       const there = on?.lockd ?? lockd;
       const taking = takeOne({ ...parts, lockd: there, signal: calledOff }, asked);

@@ -7,12 +7,12 @@ import { Message } from "../../sdk/queue/message.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
 import type { CommandTransaction } from "../run/command-transaction.ts";
 import {
-  extraSeconds,
   type HeldLease,
   isStale,
   type LeaseTiming,
   leaseTiming,
   makeRoom,
+  RenewalLength,
   type RunClock,
   runTtlSecondsMin,
 } from "../run/leases.ts";
@@ -36,9 +36,7 @@ export class HeldMessage implements HeldLease {
   readonly isLost = isNotOurs;
   /** The transaction in which the message was dequeued, if any. */
   readonly transaction: CommandTransaction | undefined;
-  readonly #clock: RunClock;
-  /** The slowest extension so far. */
-  #tripMs = 0;
+  readonly #length: RenewalLength;
 
   /**
    * `sentAt` is the time just before the dequeue was sent. If that is too long ago, or the lease is
@@ -76,7 +74,7 @@ export class HeldMessage implements HeldLease {
     held: Pick<HeldMessage, "delivery" | "message" | "timing" | "transaction">,
     clock: RunClock,
   ) {
-    this.#clock = clock;
+    this.#length = new RenewalLength(clock);
     this.delivery = held.delivery;
     this.message = held.message;
     this.timing = held.timing;
@@ -88,10 +86,9 @@ export class HeldMessage implements HeldLease {
   }
 
   async renew(signal: AbortSignal): Promise<Hold> {
-    const seconds = this.timing.ttlSeconds + extraSeconds(this.timing, this.#tripMs);
-    const sentAt = this.#clock.nowMs();
-    await this.message.extendNow({ byMs: seconds * 1000, signal });
-    this.#tripMs = Math.max(this.#tripMs, this.#clock.nowMs() - sentAt);
+    await this.#length.send(this.timing, (seconds) =>
+      this.message.extendNow({ byMs: seconds * 1000, signal }),
+    );
     return this.hold;
   }
 

@@ -112,3 +112,27 @@ test.for([
   expect(leases.hold.sureUntil - runClock.nowMs()).toBeLessThanOrEqual(remainingMs);
   expect(leases.hold.sureUntil - runClock.nowMs()).toBeGreaterThan(20_000);
 });
+
+test("a renewal that was given up and arrives late does not undercut a longer one", async () => {
+  const { engine, clock } = testEngine({});
+  const lockd = new ProbedLockd(engine);
+  const runClock = new RunClock({ steadyMs: () => clock.monotonicMs(), bootMs: undefined });
+  const leases = new LeaseSet({ lockd, clock: runClock }, leaseTiming(3, undefined));
+  const lease = await engine.acquire({ key: "k", owner: "w", ttlSeconds: 3, blockSeconds: -1 });
+  leases.add({ lease, sentAt: runClock.nowMs() });
+  const { signal } = new AbortController();
+  await leases.judge(signal);
+  let arrive = async (): Promise<unknown> => undefined;
+  lockd.next("keepAlive", async (_probed, through) => {
+    arrive = through;
+    throw new Error("no answer");
+  });
+  await expect(leases.renew(signal)).rejects.toThrow("no answer");
+  for (let time = 0; time < 2; time += 1) {
+    lockd.next("keepAlive", (_probed, through) => through().finally(() => clock.advance(900)));
+    await leases.renew(signal);
+  }
+  await arrive();
+  const { remainingMs = 0 } = await engine.status({ key: "k" });
+  expect(leases.hold.sureUntil - runClock.nowMs()).toBeLessThanOrEqual(remainingMs);
+});
