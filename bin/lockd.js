@@ -57,12 +57,39 @@ lockd_try() { # FILE, then the words of the command line
   lockd_found=${lockd_found:-$lockd_version}
 }
 
+# False if anybody but this user, root or lockd's owner could have put a file there: it or a folder
+# on the way, links followed, belongs to somebody else, or everybody can replace what is in it.
+lockd_is_trusted() ( # FILE
+  PATH=/usr/bin:/bin:$PATH IFS=' ' lockd_way=$1
+  case $1 in /*) ;; *) lockd_way=$PWD/$1 ;; esac
+  set -f -- $(ls -dnL -- "$lockd_file")
+  lockd_owners=" 0 $3 $(id -u) "
+  set --
+  while [ -n "$lockd_way" ]; do
+    set -- "$@" "$lockd_way"
+    lockd_way=${lockd_way%/*}
+  done
+  lockd_way=$(ls -dn "$@" && ls -dnL "$@") || exit
+  printf '%s\n' "$lockd_way" | while read -r lockd_mode lockd_name lockd_number lockd_name; do
+    case $lockd_mode in
+      -???????w* | d???????w[!tT]*) exit 1 ;;
+      [-dl]?????????*) case $lockd_owners in *" $lockd_number "*) ;; *) exit 1 ;; esac ;;
+    esac
+  done
+)
+
+# For a place that lockd guesses, such as /tmp/node_modules or the home of another user under sudo.
+lockd_guess() { # as lockd_try
+  [ -x "$1" ] || return
+  if lockd_is_trusted "$1" 2>/dev/null; then lockd_try "$@"; else lockd_refused=$1; fi
+}
+
 # Resolves symbolic links to this file. The dot preserves newlines at the end of a name.
 lockd_file=$0
 [ "${0%/*}" = "$0" ] && lockd_file=./$0
 lockd_beside=${lockd_file%/*}
 while [ -h "$lockd_file" ]; do
-  lockd_link=$(PATH=$PATH:/usr/bin:/bin && readlink -n "$lockd_file" && echo .) || break
+  lockd_link=$(PATH=/usr/bin:/bin:$PATH && readlink -n "$lockd_file" && echo .) || break
   [ "${lockd_link#/}" = "$lockd_link" ] && lockd_link=${lockd_file%/*}/$lockd_link
   lockd_file=${lockd_link%.}
   lockd_beside=$lockd_beside:${lockd_file%/*}
@@ -129,27 +156,33 @@ case " $* " in *" run "* | *" work "* | *" subscribe "*)
 esac
 export LOCKD_INHERITED="$lockd_ignored $lockd_limit$lockd_open"
 
-lockd_above=${lockd_file%/*}/..
+lockd_above=${lockd_file%/*}/.. lockd_refused=
 lockd_try "$lockd_above/node_modules/node/bin/node" "$@"
 until [ "$lockd_above" -ef / ]; do
-  lockd_above=$lockd_above/..
-  lockd_try "$lockd_above/node_modules/node/bin/node" "$@"
+  lockd_below=$lockd_above lockd_above=$lockd_above/.. lockd_how=lockd_guess
+  # The folder of packages that holds lockd itself needs no check, which takes milliseconds.
+  [ "$lockd_above/node_modules" -ef "$lockd_below" ] && lockd_how=lockd_try
+  "$lockd_how" "$lockd_above/node_modules/node/bin/node" "$@"
 done
 set -f
 IFS=:
-for lockd_place in $PATH $lockd_beside; do
+for lockd_place in $PATH; do
   lockd_try "${lockd_place:-.}/node" "$@"
-  lockd_try "${lockd_place%/*}/lib/node_modules/node/bin/node" "$@"
+  lockd_guess "${lockd_place%/*}/lib/node_modules/node/bin/node" "$@"
+done
+for lockd_place in $lockd_beside; do
+  lockd_guess "$lockd_place/node" "$@"
+  lockd_guess "${lockd_place%/*}/lib/node_modules/node/bin/node" "$@"
 done
 set +f
 
 # The PATH of cron and systemd has neither the Node.js that installed lockd, nor that of a version
 # manager or Homebrew.
 lockd_on_path=$lockd_found
-lockd_try "${lockd_file%/lib/node_modules/*}/bin/node" "$@"
+lockd_guess "${lockd_file%/lib/node_modules/*}/bin/node" "$@"
 lockd_user=$HOME
 if [ -z "$lockd_user" ]; then
-  lockd_name=$(PATH=$PATH:/usr/bin:/bin && id -un 2>/dev/null)
+  lockd_name=$(PATH=/usr/bin:/bin:$PATH && id -un 2>/dev/null)
   case $lockd_name in *[!A-Za-z0-9._-]*) ;; *) eval "lockd_user=~$lockd_name" ;; esac
 fi
 lockd_data=${XDG_DATA_HOME:-$lockd_user/.local/share}
@@ -161,18 +194,20 @@ for lockd_versions in \
   "${ASDF_DATA_DIR:-$lockd_user/.asdf}/installs/nodejs" \
   "$lockd_data/mise/installs/node" "$lockd_user/.nodenv/versions"; do
   for lockd_place in "$lockd_versions/"*; do
-    lockd_try "$lockd_place/bin/node" "$@"
-    lockd_try "$lockd_place/installation/bin/node" "$@"
+    lockd_guess "$lockd_place/bin/node" "$@"
+    lockd_guess "$lockd_place/installation/bin/node" "$@"
   done
 done
 for lockd_prefix in ${HOMEBREW_PREFIX:-/opt/homebrew:/usr/local:/home/linuxbrew/.linuxbrew}; do
   for lockd_place in "$lockd_prefix" "$lockd_prefix/opt/node@"*; do
-    lockd_try "$lockd_place/bin/node" "$@"
+    lockd_guess "$lockd_place/bin/node" "$@"
   done
 done
 
 lockd_found=${LOCKD_STARTED_BY:-$lockd_on_path}
 echo "lockd needs Node.js >= 22.19, ${lockd_found:+this is }${lockd_found:-there is none on the PATH}" >&2
+[ -z "$lockd_refused" ] ||
+  printf '%s\n' "$lockd_refused is not used: another user can change it; put it on the PATH to trust it" >&2
 echo "next: npm install --global --no-bin-links --allow-scripts=node node@24" >&2
 # `eval "$(lockd acquire ...)"` only sees the exit code of the printed text.
 case ":$*:" in

@@ -50,6 +50,10 @@ export interface Told {
   readonly env: Readonly<Record<string, string>>;
 }
 
+export function whereIs(program: string): string {
+  return spawnSync("/bin/sh", ["-c", `command -v ${program}`], { encoding: "utf8" }).stdout.trim();
+}
+
 export class NodePlaces {
   readonly directory = realpathSync(mkdtempSync(path.join(tmpdir(), "lockd-start-")));
   readonly #started: ChildProcess[] = [];
@@ -58,8 +62,7 @@ export class NodePlaces {
   constructor() {
     this.#tools = this.#folder("tools");
     for (const name of ["sh", "readlink", "grep", "base64", "sleep"]) {
-      const found = spawnSync("/bin/sh", ["-c", `command -v ${name}`], { encoding: "utf8" });
-      symlinkSync(found.stdout.trim(), path.join(this.#tools, name));
+      symlinkSync(whereIs(name), path.join(this.#tools, name));
     }
     writeFileSync(path.join(this.directory, "old.cjs"), pretendOld);
   }

@@ -1,12 +1,12 @@
 /** `bin/lockd.js` execs the right Node.js wherever and however it is started. */
 import { once } from "node:events";
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
-import { NodePlaces } from "./node-places.ts";
+import { NodePlaces, whereIs } from "./node-places.ts";
 
 let places: NodePlaces;
 beforeEach(() => {
@@ -133,6 +133,27 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
       expect([told.pid, told.words]).toEqual([told.startedPid, ["tell", "\\n *", "ü"]]);
     }
     expect(places.asked().length).toBe(2);
+  });
+
+  test("a Node.js that others can replace is run only if the PATH names it", () => {
+    const script = places.install("open/lockd");
+    const guessed = ["open/node_modules/node", "open/.nvm/versions/node/v24", "open/brew"];
+    const [folder] = guessed.map((name) => places.node(name, "new"));
+    const open = path.join(places.directory, "open");
+    const start = { env: { HOME: open, HOMEBREW_PREFIX: `${open}/brew`, PATH: "" } };
+    const words = [whereIs(shell), ...sh(script).slice(2), "exit", "0"];
+    chmodSync(open, 0o777);
+    const { status, stderr } = places.run(words, start);
+    expect([status, stderr]).toEqual([1, expect.stringContaining("another user can change it")]);
+    // As in /tmp, where everybody can add files but not replace those of others.
+    chmodSync(open, 0o1777);
+    if (process.getuid?.() === 0) {
+      for (const name of guessed) chownSync(path.join(open, "..", name), 12_345, 12_345);
+      expect(places.run(words, start).status).toBe(1);
+      start.env.PATH = folder ?? "";
+    }
+    expect(places.asked()).toEqual([]);
+    expect(places.run(words, start).status).toBe(0);
   });
 
   test("a command that lockd runs gets variables of any name", () => {
