@@ -25,11 +25,14 @@ import { explainingWait } from "./waiting.ts";
  */
 export async function acquireLease(
   lockd: Lockd,
-  { island, ...request }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
+  { island, ...asked }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,
   { say, ...call }: LockdCall & { readonly say: (text: string) => void },
 ): Promise<AcquireResult> {
-  if (env[runLeasesVariable] !== undefined) {
+  const isInside = env[runLeasesVariable] !== undefined;
+  // The enclosing process renews the lease in whole seconds, and needs time to learn of it.
+  const request = isInside ? { ...asked, ttlSeconds: Math.ceil(asked.ttlSeconds) } : asked;
+  if (isInside) {
     const own = await ownLease(lockd, { ...request, island }, env, call);
     if (own !== undefined) return own;
     await refuseOwnKeys(lockd, [request], env, call);
