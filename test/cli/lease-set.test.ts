@@ -89,3 +89,9 @@ test("one failed renewal fails all, and a permanent error takes precedence", asy
   lockd.fail("keepAlive", cut).fail("keepAlive", gone);
   await expect(leases.renew(noSignal)).rejects.toBe(gone);
 });
+
+test("only a wait with a fraction of a second makes the request exact", () => {
+  const asked = (wait: string) => runPlan({ ttl: "3500ms", "commit-on": "0", wait }).acquire;
+  expect(asked("0.2")).toEqual({ ttlSeconds: 4, blockSeconds: 0.2, exact: true });
+  expect(asked("2")).toEqual({ ttlSeconds: 4, blockSeconds: 2 });
+});

@@ -3,7 +3,9 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { needsProgram } from "../support/needs.ts";
 import { until } from "../support/until.ts";
+import { Terminal } from "../tui/support/tmux.ts";
 import { beating, beatsOf, expectNoOverlap, installBeat } from "./beats.ts";
 import { Place } from "./lockd-process.ts";
 
@@ -131,6 +133,21 @@ describe.concurrent("ordinary runs", () => {
     own.remove();
   });
 
+  test("Ctrl-C leaves a shell's loop, and the key is released", async (context) => {
+    needsProgram("tmux", context);
+    const env = `LOCKD_CONFIG_DIR=${path.join(place.directory, "config")}`;
+    const run = `${lockd()} run loop -- sh -c "echo round $i; exec sleep 600"`;
+    const loop = `${env} bash -c 'for i in 1 2; do ${run}; done'`;
+    const command = `trap : INT; ${loop}; echo "ended with $?"; cat`;
+    const terminal = new Terminal(command, { columns: 80, rows: 24 });
+    context.onTestFinished(() => terminal.close());
+    await terminal.shows("round 1");
+    terminal.press("C-c");
+    expect(await terminal.shows("ended with 130")).not.toContain("round 2");
+    const { stdout } = await place.run(["status", "loop", "--json"]);
+    expect(JSON.parse(stdout)).toMatchObject({ held: false, fencing_token: 1 });
+  });
+
   test("signals reach the command; what is left of its group is killed", async () => {
     const mark = path.join(place.directory, "signalled");
     const script = `trap 'echo usr1 >>${mark}; exit 7' USR1; sleep 60 & echo $! >${mark}; wait`;
@@ -212,6 +229,14 @@ describe.concurrent("when things go wrong", () => {
     await own.run(["run", "fenced", "--", "./beat.sh", file, "5"]);
     expectNoOverlap(beatsOf(file), 2);
     own.remove();
+  });
+
+  test("the store is deleted: the command is stopped, and the cause is named", async () => {
+    const store = path.join(place.directory, "doomed");
+    const command = ["sh", "-c", 'rm -r "$0"; exec sleep 600', store];
+    const words = ["run", "k", "--store", `disk://${store}`, ...short, "--", ...command];
+    const { code, stderr } = await place.run(words);
+    expect([code, stderr]).toEqual([6, expect.stringMatching(/deleted.*the lease is lost/s)]);
   });
 
   test("the lease is taken away: the command is stopped, exit 6", async () => {

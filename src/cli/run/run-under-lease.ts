@@ -17,21 +17,14 @@ import { reasonOf, UsageError } from "../usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
 import { CommandTransaction } from "./command-transaction.ts";
 import type { LastRun, Period } from "./last-run.ts";
-import {
-  killAt,
-  type LeaseSet,
-  type LeaseTiming,
-  makeRoom,
-  RunClock,
-  takeLeases,
-  termAt,
-} from "./leases.ts";
+import { killAt, type LeaseSet, type LeaseTiming, makeRoom, RunClock, termAt } from "./leases.ts";
 import { refuseOwnKeys, runKeysVariable } from "./own-transaction.ts";
 import { survivorText } from "./process-tree.ts";
 import { runEnvironment } from "./run-environment.ts";
 import { type RunAcquire, type RunKey, runAcquires } from "./run-plan.ts";
 import { SignalRelay } from "./signals.ts";
 import { type HaltReason, type Supervised, supervise } from "./supervise.ts";
+import { takeLeases } from "./take-leases.ts";
 import type { TimeLimit } from "./time-limit.ts";
 import type { TxnIslands } from "./txn-islands.ts";
 import { type Guard, keepingPlan, Watchdog } from "./watchdog.ts";
