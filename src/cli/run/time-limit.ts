@@ -30,14 +30,14 @@ export class LimitedChild implements SupervisedChild {
     const report = (): void => say(`${survivorText(child.survivors())}; the lease is kept`);
     const kill = (): void => {
       this.#mode = "killed";
-      say("the command did not stop in time; killed");
       child.kill();
+      say("the command did not stop in time; killing it");
       if (!hasEnded) this.#timer = setTimeout(report, goneMsMax);
     };
     this.#timer = setTimeout(() => {
       this.#mode = "stopping";
-      say(`the command has reached its limit of ${limit.text}; stopping it`);
       child.terminate();
+      say(`the command has reached its limit of ${limit.text}; stopping it`);
       this.#timer = setTimeout(kill, limit.graceMs);
     }, limit.ms);
     this.ended = child.ended.finally(() => {

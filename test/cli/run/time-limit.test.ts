@@ -10,7 +10,7 @@ afterEach(() => void vi.useRealTimers());
 function limited() {
   const done: string[] = [];
   const exit = Promise.withResolvers<number>();
-  const left = [{ pid: 7 } as ProcessEntry];
+  const left = [{ pid: 7, name: "job" } as ProcessEntry];
   const command = {
     ended: exit.promise,
     terminate: () => void done.push("TERM"),
@@ -18,9 +18,11 @@ function limited() {
     survivors: () => left,
     clear: async ({ all }: Clearing) => void done.push(all() ? "clear all" : "clear"),
   };
-  const child = new LimitedChild(command, { ms: 600_000, text: "10m", graceMs: 60_000 }, () => {});
+  const said: string[] = [];
+  const limit = { ms: 600_000, text: "10m", graceMs: 60_000 };
+  const child = new LimitedChild(command, limit, (text) => void said.push(text));
   void child.ended.then(() => child.clear({ all: () => false } as Clearing));
-  return { child, done, left, exit: exit.resolve };
+  return { child, done, said, left, exit: exit.resolve };
 }
 
 test("a command that ends in time is left alone", async () => {
@@ -43,4 +45,13 @@ test.each([
   if (ends) left.pop();
   await vi.advanceTimersByTimeAsync(5_000);
   expect([child.isOver, done]).toEqual([true, steps]);
+});
+
+test("a command that survives SIGKILL is named, and not called killed", async () => {
+  const { said } = limited();
+  await vi.advanceTimersByTimeAsync(700_000);
+  expect(said.slice(1)).toEqual([
+    expect.stringMatching(/killing it$/),
+    expect.stringMatching(/process 7 .*the lease is kept/),
+  ]);
 });
