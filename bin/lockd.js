@@ -63,10 +63,11 @@ lockd_is_trusted() ( # FILE
   PATH=/usr/bin:/bin:$PATH IFS=' ' lockd_way=$1
   case $1 in /*) ;; *) lockd_way=$PWD/$1 ;; esac
   set -f -- $(ls -dnL -- "$lockd_file")
-  lockd_owners=" 0 $3 $(id -u) "
+  lockd_owners=" 0 $3 $(id -u) " lockd_detour=
   set --
   while [ -n "$lockd_way" ]; do
     set -- "$@" "$lockd_way"
+    if [ -h "$lockd_way" ] || [ "${lockd_way%/..}" != "$lockd_way" ]; then lockd_detour=yes; fi
     lockd_way=${lockd_way%/*}
   done
   lockd_way=$(ls -dn "$@" && ls -dnL "$@") || exit
@@ -75,6 +76,8 @@ lockd_is_trusted() ( # FILE
       -???????w* | d???????w[!tT]*) exit 1 ;;
       [-dl]?????????*) case $lockd_owners in *" $lockd_number "*) ;; *) exit 1 ;; esac ;;
     esac
+    # Nobody else gets into a closed folder, such as /root, whose files tar may have given any owner.
+    case $lockd_detour$lockd_mode in d???------*) exit 0 ;; esac
   done
 )
 

@@ -142,6 +142,7 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const open = path.join(places.directory, "open");
     const start = { env: { HOME: open, HOMEBREW_PREFIX: `${open}/brew`, PATH: "" } };
     const words = [whereIs(shell), ...sh(script).slice(2), "exit", "0"];
+    chmodSync(places.directory, 0o755);
     chmodSync(open, 0o777);
     const { status, stderr } = places.run(words, start);
     expect([status, stderr]).toEqual([1, expect.stringContaining("another user can change it")]);
@@ -150,10 +151,14 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     if (process.getuid?.() === 0) {
       for (const name of guessed) chownSync(path.join(open, "..", name), 12_345, 12_345);
       expect(places.run(words, start).status).toBe(1);
-      start.env.PATH = folder ?? "";
+      expect(places.asked()).toEqual([]);
+      const named = { env: { ...start.env, PATH: folder ?? "" } };
+      expect(places.run(words, named).status).toBe(0);
+      // Nobody else can reach those in a closed folder, but ".." may lead out of it.
+      chmodSync(open, 0o700);
     }
-    expect(places.asked()).toEqual([]);
     expect(places.run(words, start).status).toBe(0);
+    if (process.getuid?.() === 0) expect(places.asked().at(-1)).toContain("nvm");
   });
 
   test("a command that lockd runs gets variables of any name", () => {
