@@ -57,7 +57,7 @@ describe("on a full copy-on-write file system", () => {
       const put = async (name: string, size: number): Promise<string> => {
         const step = { kind: "put", name, bytes: Buffer.alloc(size, "x") } as const;
         return store.apply([{ ...step, when: { kind: "any" } }]).then(
-          ({ kind }) => kind,
+          (result) => (result.kind === "unknown" ? `unknown: ${result.cause}` : result.kind),
           (error: unknown) => String((error as { kind?: unknown }).kind),
         );
       };

@@ -92,7 +92,9 @@ export class SharedStore extends DiskStore {
    * changes the keys afterwards finds that file.
    */
   async *#underOurKeys(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    await whenFree(() => this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)));
+    await this.#whenFree(() =>
+      this.#parts.rows.read((rows) => rows.refuseOtherKeyNote(this.#keyNote)),
+    );
     yield* source;
   }
 
@@ -212,7 +214,11 @@ export class SharedStore extends DiskStore {
 
   /** Retries while the database is busy, or is claimed by an owner that turns out to be dead. */
   #whenFree<T>(run: () => T): Promise<T> {
-    return whenFree(run, async ({ kind }, elapsedMs) => {
+    const checked = (): T => {
+      this.#parts.rows.refuseIfReplaced();
+      return run();
+    };
+    return whenFree(checked, async ({ kind }, elapsedMs) => {
       if (kind !== "owned") return false;
       return (await this.#parts.takeOver()) ? elapsedMs < busyMsMax : elapsedMs < ownedMsMax;
     });
@@ -236,13 +242,12 @@ export class SharedRows {
   /** For writing. @throws StoreFailure "full" while there is no room */
   open(): SqliteRows {
     this.#rows ??= SqliteRows.open({ path: this.path });
-    this.#rows.refuseIfReplaced();
     return this.#rows;
   }
 
   /** @throws StoreFailure */
   read<T>(look: (rows: SqliteRows) => T): T {
-    if (this.#rows !== undefined) return look(this.open());
+    if (this.#rows !== undefined) return look(this.#rows);
     const alone = SqliteRows.open({ path: this.path, alone: true });
     try {
       return look(alone);

@@ -165,3 +165,18 @@ test("an owner whose directory was moved writes neither there nor in the new one
   expect(existsSync(path.join(top, "store", "journal", "000000000001.seg"))).toBe(true);
   await fresh.close();
 });
+
+test.each(["exclusive", "shared"] as const)(
+  "a store that is moved back works again (%s)",
+  async (gear) => {
+    const [here, away] = [path.join(top, "store"), path.join(top, "away")];
+    const store = await openStore(`disk://${here}`, { gear });
+    renameSync(here, away);
+    await expect(store.apply([put])).rejects.toMatchObject({ kind: "replaced" });
+    renameSync(away, here);
+    expect(await store.apply([{ ...put, when: { kind: "absent" } }])).toMatchObject({
+      kind: "applied",
+    });
+    await store.close();
+  },
+);

@@ -210,7 +210,7 @@ export class JournalWriter {
       for (const { resolve } of waiting) resolve();
     } catch (caught) {
       const error = storeFailureOf(caught, this.#segment.path);
-      if (!isTransient(error)) await this.#frameFailed([], error, false);
+      if (!mayPass(error)) await this.#frameFailed([], error, false);
       for (const { reject } of waiting) reject(error);
     }
   }
@@ -274,8 +274,7 @@ export class JournalWriter {
         () => false,
       );
     };
-    const certain = wrote ? error.kind === "full" && (await erased()) : isTransient(error);
-    if (error.kind === "replaced") this.#failed ??= error;
+    const certain = wrote ? error.kind === "full" && (await erased()) : mayPass(error);
     if (!certain) this.#failed ??= new StoreFailure("failed", error.message, { cause: error });
     const later = this.#queue;
     this.#queue = [];
@@ -324,6 +323,11 @@ export class JournalWriter {
     this.#segmentNames = new Set();
     await full.close();
   }
+}
+
+/** A directory that was moved away may be moved back. */
+function mayPass(error: StoreFailure): boolean {
+  return isTransient(error) || error.kind === "replaced";
 }
 
 /** Never 0, so that the zeros of a fresh segment are no frame. */
