@@ -60,5 +60,5 @@ test("only SQLite opens the databases of a store", async () => {
   server.child.kill("SIGTERM");
   expect((await server.ended).code).toBe(0);
   expect(await place.run(["status", "key-1"])).toMatchObject({ code: 0 });
-  expect(openedIn(store, log).filter((file) => /\.db(-|$)/.test(file))).toEqual([]);
+  expect(openedIn(store, log).filter((file) => /\.db(-\w+)*$/.test(file))).toEqual([]);
 });

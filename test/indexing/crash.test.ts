@@ -71,7 +71,7 @@ async function prepared(): Promise<void> {
 function indexFiles(): string[] {
   const place = path.join(directory, "index");
   return readdirSync(place)
-    .filter((name) => name.endsWith(".db"))
+    .filter((name) => name.endsWith(".db-v2"))
     .map((name) => path.join(place, name));
 }
 
