@@ -1,5 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { destructiveFlags, Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
+import { leaseToForce } from "../cli/lease/forced-release.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { releaseLines } from "../cli/lease/lease-output.ts";
 import {
@@ -21,7 +22,7 @@ export default class Release extends BaseCommand {
     "that is already gone is not an error. Exit code 6: what was staged under it is lost.";
   static override examples = [
     "lockd release",
-    "lockd release --rollback",
+    "lockd release orders --force",
     "lockd release --rollback --dry-run --output text",
     'eval "$(lockd release --output env)"',
   ];
@@ -29,24 +30,30 @@ export default class Release extends BaseCommand {
   static override flags = {
     ...leaseFlags,
     ...destructiveFlags,
+    yes: Flags.boolean({ char: "y", description: "with --force: do not ask" }),
     rollback: Flags.boolean({ description: "discard staged changes instead of committing them" }),
+    force: Flags.boolean({ description: "roll back and free a key that somebody else holds" }),
     output: outputIn("json", "text", "env"),
   };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Release);
-    const lease = leaseInput(flags, args.key, { env: process.env, txn: "required" });
-    if (!flags["dry-run"]) refuseToDecide(lease.txnId, process.env);
+    const { env } = process;
+    const own = flags.force ? undefined : leaseInput(flags, args.key, { env, txn: "required" });
     const { lockd } = await this.connect();
-    const request = { ...lease, rollback: flags.rollback };
+    const request = own
+      ? { ...own, rollback: flags.rollback }
+      : await leaseToForce(lockd, flags, args.key, this.call);
+    if (!request) return await writeResult(flags, { released: false }, "released: false\n");
     const output = formOf(flags);
     if (flags["dry-run"]) {
       const would = await wouldRelease(lockd, request, this.call);
       await writeOut(dryRunText(output, wouldReleaseJson(would), wouldReleaseText(would)));
       return;
     }
-    if (flags.rollback) await noteRollback(lease.txnId, process.env);
-    await noteReleased(lease, process.env);
+    refuseToDecide(request.txnId, env);
+    if (request.rollback) await noteRollback(request.txnId, env);
+    await noteReleased(request, env);
     const result = await releaseLease(lockd, request, this.call);
     if (output === "env") await writeOut(releaseLines());
     else await writeResult(flags, result, `released: ${result.released}\n`);

@@ -1,0 +1,63 @@
+/** Takes a lease from its holder: `lockd release --force`, and the same in the dashboard. */
+import { failure } from "../../api/errors.ts";
+import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
+import type { destructiveFlags, Given } from "../flags.ts";
+import { note } from "../output/output.ts";
+import { plainText } from "../output/plain-text.ts";
+import { nameOf, namesText } from "../txn/txn-output.ts";
+import { UsageError } from "../usage-error.ts";
+import { firstGiven, type LeaseFlags, typedKey } from "./lease-input.ts";
+import { wouldRelease } from "./release.ts";
+
+type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
+  Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;
+
+/** The lease that the user has seen. Only that one is ended, never a later holder's. */
+export type ShownLease = Held & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
+
+/** The lease of a held key, or why it cannot be taken away. */
+export function forcibleLease(held: Held): ShownLease | string {
+  const { owner = "somebody", leaseId, txnId } = held;
+  if (held.inDoubt) return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
+  if (leaseId && txnId) return { ...held, owner, leaseId, txnId };
+  return "this server does not report the transaction id that a release needs";
+}
+
+type ForceFlags = LeaseFlags & Given<typeof destructiveFlags> & { readonly output: string };
+
+/**
+ * The key's lease, once the user has agreed to end it; undefined if nobody holds the key.
+ * @throws UsageError without consent, txn_pending
+ */
+export async function leaseToForce(
+  lockd: Lockd,
+  flags: ForceFlags,
+  argument: string | undefined,
+  call: LockdCall,
+) {
+  // The shell's own key and lease play no part: its variables must not choose whose lease ends.
+  const given = typedKey(flags, argument);
+  if (given === undefined) throw new UsageError("--force needs the key: lockd release KEY --force");
+  if ((flags.lease ?? flags["fencing-token"] ?? flags["txn-id"]) !== undefined) {
+    throw new UsageError("--force ends whichever lease the key has; to end one, use --rollback");
+  }
+  if (flags.output === "env") throw new UsageError("--force has no variables to unset");
+  const status = await lockd.status({ key: given, namespace: firstGiven(flags.namespace) }, call);
+  const name = plainText(`${status.namespace}/${status.key}`);
+  if (!status.held) {
+    note(`nobody holds ${name}`);
+    return undefined;
+  }
+  const lease = forcibleLease(status);
+  if (typeof lease === "string") throw failure("txn_pending", lease);
+  const { namespace, key, leaseId, txnId, fencingToken, owner } = lease;
+  const request = { namespace, key, leaseId, txnId, fencingToken, rollback: true };
+  note(`${name} is held by ${plainText(owner)} (token ${fencingToken})`);
+  if (flags.yes || flags["dry-run"]) return request;
+  const { participants } = await wouldRelease(lockd, request, call);
+  const others = participants.filter((one) => nameOf(one) !== nameOf(lease));
+  if (others.length > 0) note(`its transaction would be rolled back too: ${namesText(others)}`);
+  const { confirm } = await import("../input/prompt.ts");
+  await confirm("Release it, and throw away what it staged? Its holder is not stopped.", false);
+  return request;
+}
