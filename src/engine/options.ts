@@ -19,6 +19,8 @@ export interface EngineOptions {
   /** Namespace of requests that name none; already normalised. */
   readonly defaultNamespace: string;
   readonly jsonBytesMax: number;
+  /** For uploads that name no limit of their own; 0 for none, default 1 TiB. */
+  readonly attachmentBytesMax?: number | undefined;
   readonly defaultTtlSeconds: number;
   readonly maxTtlSeconds: number;
   readonly acquireBlockSeconds: number;

@@ -7,7 +7,6 @@ const parseCount = (text: string, what: string) => parseWhole(text, what, Number
 
 const parsers: Readonly<Record<string, (text: string, what: string) => unknown>> = {
   "pprof-listen": (text) => text,
-  "attachment-max": parseSize,
   "state-cache-bytes": parseSize,
   "query-doc-prefetch": parseCount,
   "idle-sweep-op-delay": parseDuration,
@@ -28,7 +27,7 @@ const parsers: Readonly<Record<string, (text: string, what: string) => unknown>>
 };
 
 /** These do more than tune: whoever sets one counts on it. */
-const missed = ["pprof-listen", "attachment-max", "disk-retention"];
+const missed = ["pprof-listen", "disk-retention"];
 
 export const retiredFlags = Object.fromEntries(
   Object.entries(parsers).map(([name, parse]) => {

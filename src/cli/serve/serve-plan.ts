@@ -58,6 +58,7 @@ export function servePlan(
     sparesLoopback: protection(true).guard === undefined,
     defaultNamespace: text("default-namespace"),
     jsonBytesMax: parseSize(text("json-max"), "json-max"),
+    attachmentBytesMax: parseSize(text("attachment-max"), "attachment-max"),
     defaultTtlSeconds,
     maxTtlSeconds,
     acquireBlockSeconds: wholeSeconds("acquire-block"),

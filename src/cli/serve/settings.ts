@@ -107,6 +107,7 @@ const settings = {
   "storage-retry-multiplier": [2, "growth of that pause from one attempt to the next"],
   "default-namespace": ["default", "namespace of requests that name none"],
   "json-max": ["100MiB", "largest JSON state"],
+  "attachment-max": ["1TiB", "largest attachment when the caller names no limit; 0 for none"],
   "json-util": [
     "lockd",
     "accepted for existing configurations; all give the same bytes",

@@ -7,6 +7,7 @@ import type {
 import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import type { EngineOptions } from "../options.ts";
 import {
   type CheckedRead,
   checkWriteClaim,
@@ -35,12 +36,12 @@ const typeDefault = "application/octet-stream";
 /** Printable ASCII: the content type must fit into an HTTP header. */
 const typePattern = /^[\x20-\x7e]+$/;
 
-export function checkAttach(request: AttachRequest, defaultNamespace: string) {
+export function checkAttach(request: AttachRequest, options: EngineOptions) {
   requireKeyText(request);
   const name = present(request.name);
   if (name === "") throw failure("missing_attachment", "no attachment name given");
-  const claim = checkWriteClaim(request, defaultNamespace);
-  const bytesMax = checkBytesMax(request);
+  const claim = checkWriteClaim(request, options.defaultNamespace);
+  const bytesMax = checkBytesMax(request, options.attachmentBytesMax);
   checkName(name);
   const type = present(request.contentType);
   if (type !== "" && (type.length > attachmentTypeLengthMax || !typePattern.test(type))) {
@@ -60,9 +61,8 @@ export function checkAttach(request: AttachRequest, defaultNamespace: string) {
   };
 }
 
-function checkBytesMax(request: AttachRequest): number {
-  const bytesMax = parseDecimal(request.maxBytes, "invalid_max_bytes", "max_bytes");
-  if (bytesMax === undefined) return attachmentBytesMaxDefault;
+function checkBytesMax(request: AttachRequest, byDefault = attachmentBytesMaxDefault): number {
+  const bytesMax = parseDecimal(request.maxBytes, "invalid_max_bytes", "max_bytes") ?? byDefault;
   if (bytesMax < 0) {
     throw failure("invalid_max_bytes", `max_bytes must be at least 0, not ${bytesMax}`);
   }

@@ -55,7 +55,7 @@ export class EngineAttachments implements api.Attachments {
   ): Promise<api.AttachResult> {
     const { options, shell, transactions } = this.#parts;
     const { random, clock } = options;
-    const checked = checkAttach(request, options.defaultNamespace);
+    const checked = checkAttach(request, options);
     const { claim } = checked;
     const taken = await shell.look(nameOf(claim), (record, nowUnix) =>
       admitUpload(record, checked, nowUnix),
