@@ -25,9 +25,13 @@ export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv):
   };
 }
 
-/** For commands, which have no flags for these settings. @throws UsageError */
-export function commandBlobSettings(config: LoadedConfig, env: NodeJS.ProcessEnv): BlobSettings {
-  return blobSettingsOf(readSettings({ flags: {}, env, config }), env);
+/** For commands; most have no flags for these settings. @throws UsageError */
+export function commandBlobSettings(
+  config: LoadedConfig,
+  env: NodeJS.ProcessEnv,
+  flags: Partial<Record<SettingName, string>> = {},
+): BlobSettings {
+  return blobSettingsOf(readSettings({ flags, env, config }), env);
 }
 
 function encryptionByS3(text: string): BlobSettings["s3Sse"] {

@@ -3,7 +3,7 @@ import type { EncryptionOptions } from "../../storage/encryption/encryption-opti
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
-import { serverStore } from "../serve/settings.ts";
+import { serverStore, typedSettings } from "../serve/settings.ts";
 
 export interface StorePlace {
   /** Store URL. */
@@ -17,10 +17,12 @@ export async function logOptionsOf(
   store: string,
   config: LoadedConfig,
   env: NodeJS.ProcessEnv,
+  flags: Readonly<Record<string, unknown>> = {},
 ): Promise<LogOptions | undefined> {
   const { placeOf } = await import("../../storage/store-place.ts");
   if ((await placeOf(store)).kind !== "log") return undefined;
-  return { settings: (await import("./blob-settings.ts")).commandBlobSettings(config, env) };
+  const { commandBlobSettings } = await import("./blob-settings.ts");
+  return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
 }
 
 type PlaceFlags = Parameters<typeof serverStore>[0] & {
@@ -34,5 +36,5 @@ export async function serverPlace(flags: PlaceFlags, env: NodeJS.ProcessEnv): Pr
   const config = await loadConfig(flags.config, env);
   const { bundle, "disable-storage-encryption": disabled } = flags;
   const encryption = commandEncryption({ bundle, disabled, env, config });
-  return { store, encryption, log: await logOptionsOf(store, config, env) };
+  return { store, encryption, log: await logOptionsOf(store, config, env, flags) };
 }

@@ -1,3 +1,4 @@
+import { LockdTimeoutError } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, keyFlags, outputIn } from "../../cli/flags.ts";
 import { firstGiven } from "../../cli/lease/lease-input.ts";
@@ -32,8 +33,8 @@ export default class IndexFlush extends BaseCommand {
     if ((flags.mode ?? mode) !== mode) throw new UsageError("--mode contradicts --wait");
     const request = { namespace: firstGiven(flags.namespace), mode };
     const timeoutMs = waitMs > 0 && waitMs <= timeLimitMsMax ? waitMs : undefined;
-    const call = { ...this.interruptibleCall(), timeoutMs };
     const { lockd } = await this.connect();
+    const call = { ...this.call, timeoutMs, signal: limited(this.interruptible(), timeoutMs) };
     const result = await lockd.queries.flushIndex(request, call);
     const value = {
       namespace: result.namespace,
@@ -46,4 +47,14 @@ export default class IndexFlush extends BaseCommand {
     };
     await writeResult(flags, value, memberLines(value));
   }
+}
+
+/** An inline engine heeds a signal, but no `timeoutMs`. */
+function limited(signal: AbortSignal, timeoutMs: number | undefined): AbortSignal {
+  if (timeoutMs === undefined) return signal;
+  const late = new AbortController();
+  const message = "the flush has not ended within --wait; what is indexed so far stays so";
+  const error = new LockdTimeoutError("timeout", message, { operation: "index flush" });
+  setTimeout(() => late.abort(error), timeoutMs).unref();
+  return AbortSignal.any([signal, late.signal]);
 }

@@ -2,6 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { progressFlag, progressMode } from "../../cli/output/progress.ts";
 import { printRebuilds } from "../../cli/query/print-rebuilds.ts";
+import { storeFlags } from "../../cli/serve/settings.ts";
 import { serverPlace } from "../../cli/store/store-place.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 import { parseTimeLimit } from "../../cli/values.ts";
@@ -17,6 +18,9 @@ export default class IndexRebuild extends BaseCommand {
     "lockd index rebuild --all --dry-run --json",
   ];
   static override flags = {
+    ...storeFlags,
+    // Its `-n` is taken here.
+    "default-namespace": Flags.string({ description: "has no effect", hidden: true }),
     // No environment variable: the namespace to rebuild must be named explicitly.
     namespace: Flags.string({ char: "n", description: "the namespace" }),
     all: Flags.boolean({ description: "every namespace of the store" }),

@@ -4,7 +4,6 @@ import { outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { haPlan } from "../../cli/serve/ha-plan.ts";
 import { readSettings, storeFlags, typedSettings } from "../../cli/serve/settings.ts";
-import { blobSettingsOf } from "../../cli/store/blob-settings.ts";
 import { serverPlace } from "../../cli/store/store-place.ts";
 import { verifiedStore, verifyText } from "../../cli/store/verified-store.ts";
 
@@ -35,10 +34,7 @@ export default class VerifyStore extends BaseCommand {
     const place = await serverPlace(flags, env);
     const config = await loadConfig(flags.config, env);
     const settings = readSettings({ flags: typedSettings(flags), env, config });
-    const shared = place.log && {
-      log: { settings: blobSettingsOf(settings, env) },
-      leaseMs: haPlan(settings).leaseMs,
-    };
+    const shared = place.log && { leaseMs: haPlan(settings).leaseMs };
     const report = await verifiedStore({ ...place, ...shared, signal: this.interruptible() });
     await writeResult(flags, report, verifyText(report));
     if (!report.passed) process.exitCode = 11;
