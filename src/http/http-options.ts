@@ -32,7 +32,7 @@ export interface NamedOwner {
 interface Insistence {
   /** A person chose `failureRetries`: timeouts are retried too, and a waiting acquire counts. */
   readonly isAsked: boolean;
-  readonly onRetry?: ((error: unknown, retry: number) => void) | undefined;
+  readonly onRetry?: ((error: unknown, retry: number, pauseMs: number) => void) | undefined;
 }
 
 /** Everything but the endpoints has a default. */

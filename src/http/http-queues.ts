@@ -24,7 +24,7 @@ import type { Wait } from "./long-polls.ts";
 import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
-import { type CallProgress, mintRepeatKey, withRepeatKey } from "./retry.ts";
+import { type CallProgress, mintRepeatKey, repeatMsMax, withRepeatKey } from "./retry.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
 import { deliveryIn, serversReason, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
 
@@ -53,11 +53,12 @@ export class HttpQueues extends CarriedQueues implements Queues {
     call: CarrierCall = {},
   ): Promise<EnqueueResult> {
     const progress = this.#carrier.begin(call);
-    const { endpoints, insistence, isStoresOwn, failureRetries } = this.#carrier.options;
+    const { clock, endpoints, insistence, isStoresOwn, failureRetries } = this.#carrier.options;
     const mayFailOver = endpoints.length > 1 && isReplayable(payload);
     const insists = insistence !== undefined && !isStoresOwn && failureRetries !== 0;
     const { repeatKey = mayFailOver || insists ? mintRepeatKey() : undefined } = call;
     const request = withRepeatKey(given, this.#dedupes === false ? undefined : repeatKey);
+    if (insists && request !== given) progress.repeatsEndMs = clock.monotonicMs() + repeatMsMax;
     const { enqueue } = queueCalls;
     // A repetition that finds its own first attempt is no duplicate to the caller.
     const own = (result: EnqueueResult): EnqueueResult =>
@@ -96,6 +97,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
       // A short stream has been kept.
       const isAtHand = body.replayable || body.whole !== undefined;
       if (!lost || !mayRepeat || !isAtHand || !(await this.#findDedupes())) throw error;
+      if (clock.monotonicMs() >= (progress.repeatsEndMs ?? Infinity)) throw error;
     }
     return await send(true);
   }

@@ -46,8 +46,10 @@ export async function insist<T>(
       const isOver = (progress.takeoverEndsMs ?? Infinity) - clock.monotonicMs() < 1_000;
       if (retry > retries || isOver || progress.closing.aborted) throw error;
       const pauseMs = Math.max(insistPauseMs(retry), Math.min(hintOf(error) ?? 0, hintMsMax));
-      if (clock.monotonicMs() + pauseMs >= (progress.deadlineMs ?? Infinity)) throw error;
-      insistence?.onRetry?.(error, retry);
+      const nextMs = clock.monotonicMs() + pauseMs;
+      if (nextMs >= (progress.deadlineMs ?? Infinity)) throw error;
+      if (progress.outcomeUnknown && nextMs >= (progress.repeatsEndMs ?? Infinity)) throw error;
+      insistence?.onRetry?.(error, retry, pauseMs);
       await pause(clock, pauseMs, progress.signal);
     }
   }

@@ -63,6 +63,8 @@ export interface CallProgress {
   rotation: number;
   /** Monotonic end of the wait for a takeover, once that has begun. */
   takeoverEndsMs: number | undefined;
+  /** Monotonic time after which a server may no longer know a repeated request for what it is. */
+  repeatsEndMs?: number;
 }
 
 /**
@@ -234,6 +236,9 @@ export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
 
 /** Seconds a server remembers the key of an enqueue that may be repeated. */
 const repeatWindowSeconds = 120;
+
+/** How long such an enqueue is repeated; the rest of the window is for its way to the server. */
+export const repeatMsMax = (repeatWindowSeconds - 30) * 1_000;
 
 /** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
 export function withRepeatKey(

@@ -259,3 +259,18 @@ test.each(["undici", "node"] as const)("%s goes past HTTP_PROXY", async (httpLib
   await carrier(server.url, { httpLibrary }).acquire(taking);
   expect([server.requests.length, proxy.requests.length]).toEqual([1, 0]);
 });
+
+test("an enqueue is not repeated once the server may have forgotten its first attempt", async () => {
+  const { proxy, clock } = await behindProxy();
+  // The answer is lost, and the server is then away for a minute at a time.
+  const insistence = { isAsked: true, onRetry: () => clock.work(60_000) };
+  const lockd = carrier(proxy.url, { clock, failureRetries: 100, insistence });
+  const after = Promise.withResolvers<void>();
+  proxy.loses = { path: "/v1/queue/enqueue", after: after.promise };
+  const sending = failureOf(lockd.queues.enqueue(queue, Buffer.from("m")));
+  await until(() => proxy.requests.length === 1);
+  proxy.downFor = 3;
+  after.resolve();
+  expect(await sending).toMatchObject({ outcomeUnknown: true });
+  expect(proxy.requests.filter(({ path }) => path.endsWith("/enqueue"))).toHaveLength(1);
+});

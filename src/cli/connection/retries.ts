@@ -9,6 +9,9 @@ import { clientLog } from "./client-log.ts";
 import { clientSetting, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput } from "./connect.ts";
 
+/** Milliseconds of pauses that need no explanation. */
+const silentMs = 1_000;
+
 /** Undefined unless somebody has chosen a number. @throws UsageError */
 export function retriesOf({ flags }: ConnectInput, config: LoadedConfig): number | undefined {
   const text = firstGiven(flags.retries, clientSetting(config, "retries"));
@@ -20,12 +23,18 @@ export function retryOptions(input: ConnectInput, config: LoadedConfig): HttpLoc
   const failureRetries = retriesOf(input, config);
   const isAsked = failureRetries !== undefined;
   const insists = input.insists === "always" || (input.insists === "if-asked" && isAsked);
-  const onRetry = (error: unknown, retry: number): void => {
-    const log = clientLog(input, config);
-    const text = `retry ${retry}: ${plainText(withoutSecrets(reasonOf(error)))}`;
-    if (log !== undefined) log("warn", `client.retry ${text}`);
-    // On a terminal the pauses would look like a hang.
-    else if (retry === 1 && process.stderr.isTTY) note(text);
+  let pausedMs = 0;
+  const onRetry = (error: unknown, retry: number, pauseMs: number): void => {
+    const reason = plainText(withoutSecrets(reasonOf(error)));
+    const isNews = pausedMs < silentMs && pausedMs + pauseMs >= silentMs;
+    pausedMs += pauseMs;
+    clientLog(input, config)?.("warn", `client.retry retry ${retry}: ${reason}`);
+    if (isNews && !isQuiet(input)) note(`trying again (see --retries): ${reason}`);
   };
   return { failureRetries, insistence: insists ? { isAsked, onRetry } : undefined };
+}
+
+/** With `--json`, stderr is one error object. */
+function isQuiet({ typed }: ConnectInput): boolean {
+  return typed.has("json") || typed.has("quiet");
 }

@@ -110,14 +110,8 @@ export async function mayBeShared(lockd: Lockd, txn: Joining, call: LockdCall): 
 /** A shell keeps exporting the id of a transaction that has ended, which must not be joined. */
 async function isOver(lockd: Lockd, txnId: string, env: NodeJS.ProcessEnv): Promise<boolean> {
   try {
-    return (
-      (await txnState(
-        lockd.transactions,
-        txnId,
-        withoutRetries({}),
-        txnLocalOf(undefined, env),
-      )) !== "pending"
-    );
+    const txnLocal = txnLocalOf(undefined, env);
+    return (await txnState(lockd.transactions, txnId, withoutRetries({}), txnLocal)) !== "pending";
   } catch (error) {
     // Not recorded yet, or unknown to this server; the acquire will report any real problem.
     if (error instanceof LockdError) return false;

@@ -1,15 +1,16 @@
 /** Says for whom `lockd acquire` or `lockd run` is waiting. */
-import { ForbiddenError, LockdError } from "../../api/errors.ts";
+import { withoutRetries } from "../../api/carrier-call.ts";
+import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
-import { plainText } from "../output/plain-text.ts";
+import { plainText, withoutSecrets } from "../output/plain-text.ts";
 
 /** Milliseconds of waiting that need no explanation. */
 const silentMs = 1_000;
 
 type Awaited = AcquireRequest & { readonly slots?: number | undefined };
 
-/** Settles like `acquiring`; if that takes a while because the key is held, says so once. */
+/** Settles like `acquiring`; if that takes a while, says once what it waits for. */
 export async function explainingWait<T>(
   acquiring: Promise<T>,
   lockd: Pick<Lockd, "status">,
@@ -21,10 +22,15 @@ export async function explainingWait<T>(
   const isBrief = blockSeconds !== 0 && blockSeconds * 1_000 <= silentMs;
   if (key === undefined || isBrief) return await acquiring;
   const done = new AbortController();
+  let isUnreached = false;
   const explain = async (): Promise<void> => {
     const text = await waitText(lockd, { ...request, key }, done.signal).catch((error: unknown) => {
       // A certificate that may only write cannot see the holder.
       if (error instanceof ForbiddenError) return key;
+      if (error instanceof LockdTransportError && !isUnreached && !done.signal.aborted) {
+        isUnreached = true;
+        say(plainText(`waiting for the server: ${withoutSecrets(error.message)}`));
+      }
       if (error instanceof LockdError || done.signal.aborted) return undefined;
       throw error;
     });
@@ -48,14 +54,15 @@ async function waitText(
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const key = acquiredKeyText(asked.key, normalizeNamespace(namespace, "default"));
+  const call = withoutRetries({ signal });
   if (slots === undefined) {
-    const status = await lockd.status({ namespace, key }, { signal });
+    const status = await lockd.status({ namespace, key }, call);
     return status.held ? `${status.namespace}/${key}, held by ${status.owner}` : undefined;
   }
   const { holdersText, namedHoldersMax, slotKey } = await import("../../sdk/slots.ts");
   const found = await Promise.all(
     Array.from({ length: Math.min(slots, namedHoldersMax) }, (_, at) =>
-      lockd.status({ namespace, key: slotKey(key, at + 1) }, { signal }),
+      lockd.status({ namespace, key: slotKey(key, at + 1) }, call),
     ),
   );
   if (!found.every(({ held }) => held)) return undefined;

@@ -88,7 +88,10 @@ export function failureReport(error: unknown): FailureReport {
 }
 
 /** What the registry advises for the code, unless the cause shows that it cannot help. */
-function nextStep({ code, cause }: LockdError): string | undefined {
+function nextStep({ code, cause, outcomeUnknown }: LockdError): string | undefined {
+  if (code === "transport" && outcomeUnknown) {
+    return "this may have been carried out; check before you repeat it";
+  }
   const isMissing = (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";
   return code === "invalid_bundle" && isMissing ? "check the path" : errorEntry(code)?.next;
 }

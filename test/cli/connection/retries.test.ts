@@ -4,6 +4,8 @@ import path from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodes } from "../../../src/api/error-registry.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
+import { retryOptions } from "../../../src/cli/connection/retries.ts";
+import { note } from "../../../src/cli/output/output.ts";
 import { MockProxy } from "../../http/mock-proxy.ts";
 import { commandClass } from "../../support/command-class.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -11,7 +13,7 @@ import { cut, failed, ScriptedServer, type Step } from "../../support/scripted-s
 
 vi.mock("../../../src/cli/output/output.ts", async (original) => ({
   ...(await original<object>()),
-  note: () => {},
+  note: vi.fn(),
   writeOut: async () => {},
   writeResult: async () => {},
 }));
@@ -151,3 +153,24 @@ function flagsOf({ messageId, leaseId, fencingToken, metaEtag }: Delivery): stri
   const ids = ["--message", messageId, "--lease", leaseId, "--fencing-token", `${fencingToken}`];
   return [...ids, "--meta-etag", metaEtag];
 }
+
+test("a second of pauses is explained once, but not beside JSON", () => {
+  const saidAfter = (pausesMs: readonly number[], json = false) => {
+    vi.mocked(note).mockClear();
+    const typed = new Set(json ? ["json"] : []);
+    const input = { flags: {}, typed, env: {}, insists: "always" } as const;
+    const { insistence } = retryOptions(input, { path: undefined, values: {} });
+    for (const pauseMs of pausesMs) insistence?.onRetry?.(new Error("away"), 1, pauseMs);
+    return vi.mocked(note).mock.calls.flat();
+  };
+  expect(saidAfter([200, 400])).toEqual([]);
+  expect(saidAfter([200, 400, 800, 1_600])).toEqual(["trying again (see --retries): away"]);
+  expect(saidAfter([5_000], true)).toEqual([]);
+});
+
+test("a probe is repeated only for the flag, not for the variable", async () => {
+  vi.stubEnv("LOCKD_CLIENT_RETRIES", "1");
+  onTestFinished(() => void vi.stubEnv("LOCKD_CLIENT_RETRIES", undefined));
+  const lines = ["check:key a", "check:key a --retries 1", "status a"];
+  expect(await Promise.all(lines.map((line) => requestsOf(line, draining)))).toEqual([1, 2, 2]);
+});

@@ -1,6 +1,6 @@
 /** What `acquire` and `run` say while they wait for a key, and when they give up. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { failure } from "../../../src/api/errors.ts";
+import { failure, LockdTransportError } from "../../../src/api/errors.ts";
 import { explainingWait } from "../../../src/cli/lease/waiting.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -24,6 +24,28 @@ test.each([
   await vi.advanceTimersByTimeAsync(10_000);
   await waiting;
   expect(say.mock.calls.flat()).toEqual(said);
+});
+
+test("a server that cannot be reached is named once", async () => {
+  const away = new LockdTransportError("transport", "no connection", {});
+  const say = vi.fn();
+  const granted = new Promise((resolve) => setTimeout(resolve, 5_000));
+  const waiting = explainingWait(
+    granted,
+    { status: () => Promise.reject(away) },
+    { key: "k" },
+    say,
+  );
+  await vi.advanceTimersByTimeAsync(10_000);
+  await waiting;
+  expect(say.mock.calls.flat()).toEqual(["waiting for the server: no connection"]);
+});
+
+test("a change whose answer was lost is said to have perhaps happened", () => {
+  const textOf = (outcomeUnknown: boolean) =>
+    failureReport(new LockdTransportError("transport", "it broke", { outcomeUnknown })).text;
+  expect(textOf(true)).toContain("may have been carried out");
+  expect(textOf(false)).not.toContain("may have been carried out");
 });
 
 test("a held key is called busy, but an empty queue is not, and JSON keeps its code", () => {
