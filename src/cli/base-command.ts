@@ -52,6 +52,18 @@ function switchesIn(env: NodeJS.ProcessEnv, defined: Interfaces.FlagInput, typed
   return Object.fromEntries(entries) as Record<string, boolean>;
 }
 
+/** Left empty, these count as not given, and a safeguard is off. */
+const safeguards = /^--(namespace|lease|fencing-token|txn-id|if-version|dedupe-key)=\s*$/;
+
+function warnOfEmpty(words: readonly string[], defined: Interfaces.FlagInput): void {
+  for (const word of words) {
+    const [, name] = safeguards.exec(word) ?? [];
+    // A message outside a transaction exports no id.
+    if (name === undefined || (name === "txn-id" && "meta-etag" in defined)) continue;
+    note(`warning: --${name} is empty, and counts as not given; is a variable not set?`);
+  }
+}
+
 /** Commands that make many calls or follow a stream. */
 const staying: ReadonlySet<string> = new Set([
   "bench",
@@ -64,9 +76,11 @@ const staying: ReadonlySet<string> = new Set([
 ]);
 
 /** Consumers reconnect by themselves; probes and views of the cluster report a failure at once. */
-function insistsOf(id: string): ConnectInput["insists"] {
+function insistsOf(id: string, typed: ReadonlySet<string>): ConnectInput["insists"] {
   if (id === "work" || id === "subscribe") return undefined;
-  return staying.has(id) || /^(check:|tc:|doctor$)/.test(id) ? "if-asked" : "always";
+  // A number in the environment or the config file is meant for scripts, and must not slow a probe.
+  if (/^(check:|doctor$)/.test(id)) return typed.has("retries") ? "always" : undefined;
+  return staying.has(id) || id.startsWith("tc:") ? "if-asked" : "always";
 }
 
 export interface CommandContext {
@@ -167,11 +181,10 @@ export abstract class BaseCommand {
       ...plainValues(parsed.flags, defined),
       ...switchesIn(process.env, defined, typed),
     };
-    if (own.includes("--namespace=") && !own.includes("--json")) {
-      note("warning: --namespace is empty, which names none; is a variable not set?");
-    }
-    const stays = staying.has(this.context.id);
-    this.input = { flags, typed, env: process.env, stays, insists: insistsOf(this.context.id) };
+    if (!own.includes("--json")) warnOfEmpty(own, defined);
+    const { id } = this.context;
+    const insists = insistsOf(id, typed);
+    this.input = { flags, typed, env: process.env, stays: staying.has(id), insists };
     return { ...parsed, flags } as unknown as Interfaces.ParserOutput<F, B, A> & { argv: string[] };
   }
 

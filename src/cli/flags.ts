@@ -2,7 +2,7 @@
 import type { Interfaces } from "@oclif/core";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { parseLogLevel, parseTimeLimit } from "./values.ts";
+import { parseLogLevel, parseTimeout } from "./values.ts";
 
 /** The only parts of oclif that commands need; all of it loads slower than most commands run. */
 export { Args, Flags };
@@ -19,7 +19,7 @@ const timeLimit = (name: string, options: { readonly env: string; readonly descr
   Flags.string({
     ...options,
     parse: async (text) => {
-      parseTimeLimit(text, `--${name}`);
+      parseTimeout(text, `--${name}`);
       return text;
     },
   });
@@ -29,7 +29,7 @@ export const globalFlags = inGlobalGroup({
   config: Flags.string({
     char: "c",
     env: "LOCKD_CONFIG",
-    description: "config file; default <config-dir>/config.yaml when it exists",
+    description: "config file; default <config-dir>/config.yaml",
   }),
   server: Flags.string({
     char: "s",
@@ -37,7 +37,7 @@ export const globalFlags = inGlobalGroup({
     description: "use a server: host[:port], http://host:port or unix:///path, several with commas",
   }),
   inline: Flags.boolean({
-    description: "use the store on this machine even when a server is configured",
+    description: "use the store itself, though a server is configured",
   }),
   store: Flags.string({
     description:
@@ -64,7 +64,7 @@ export const globalFlags = inGlobalGroup({
   }),
   "disable-mtls": Flags.boolean({
     env: "LOCKD_CLIENT_DISABLE_MTLS",
-    description: "use no bundle, and plain HTTP for endpoints without a scheme",
+    description: "no bundle, and plain HTTP unless a URL says https",
     allowNo: true,
   }),
   timeout: timeLimit("timeout", {
@@ -73,7 +73,7 @@ export const globalFlags = inGlobalGroup({
   }),
   "close-timeout": timeLimit("close-timeout", {
     env: "LOCKD_CLIENT_CLOSE_TIMEOUT",
-    description: "timeout of the release when the command ends; default 5s",
+    description: "timeout of the release at the end; default 5s",
   }),
   "keepalive-timeout": timeLimit("keepalive-timeout", {
     env: "LOCKD_CLIENT_KEEPALIVE_TIMEOUT",
@@ -81,11 +81,11 @@ export const globalFlags = inGlobalGroup({
   }),
   retries: Flags.string({
     env: "LOCKD_CLIENT_RETRIES",
-    description: "how often to retry an unreachable or failing server; default 5",
+    description: "retries when a server is away or fails; default 5",
   }),
   "endpoint-shuffle": Flags.boolean({
     env: "LOCKD_CLIENT_ENDPOINT_SHUFFLE",
-    description: "random order of several endpoints; on unless --no-endpoint-shuffle",
+    description: "try several endpoints in random order",
     allowNo: true,
     default: true,
   }),
@@ -94,7 +94,7 @@ export const globalFlags = inGlobalGroup({
   }),
   verbose: Flags.boolean({
     char: "v",
-    description: "print on stderr which store or server is used, and why",
+    description: "say which store or server is used, and why",
   }),
   "log-level": Flags.string({
     env: "LOCKD_CLIENT_LOG_LEVEL",
@@ -120,7 +120,7 @@ function inGlobalGroup<Defined extends Record<string, { helpGroup?: string }>>(f
 }
 
 export const allIslandsFlag = Flags.boolean({
-  description: "ask every island of the config file, one after the other",
+  description: "ask each island of the config file in turn",
 });
 
 /** Most commands take the key as their first argument. */

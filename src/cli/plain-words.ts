@@ -22,12 +22,11 @@ interface Token {
   readonly follows?: string | undefined;
 }
 
-/** Where empty is a value, or is what a script gets from lockd itself. Elsewhere it is a slip. */
-const mayBeEmpty: ReadonlySet<string> = new Set([
-  ...["data", "payload", "mutation", "reason", "content-type", "owner", "prefix", "filter"],
-  ...["namespace", "wait", "block", "cursor", "after", "start-after", "log-level", "log-output"],
-  ...["if-etag", "if-match", "state-lease", "state-etag", "state-fencing-token"],
-]);
+/** Left empty, these would pick another key, place or file. Other flags are their command's. */
+const neverEmpty = /^(key|queue|server|store|context|island|config|file)$/;
+
+/** Arguments that are data. */
+const mayBeEmpty = /^(payload|mutation)$/;
 
 /** Of other flags the last one counts, so that a command line can override an alias. */
 const onlyOnce: ReadonlySet<string> = new Set(["key", "queue", "data", "file"]);
@@ -47,7 +46,7 @@ export function plainWords(words: readonly string[], grammar: Grammar): string[]
   const isFlagged = (name: string) => name === "queue" && tokens.some((one) => one.name === name);
   const all = [...given, ...words.slice(own.length + 1)];
   for (const [at, name] of Object.keys(grammar.args).entries()) {
-    if (all[at]?.trim() !== "" || mayBeEmpty.has(name) || isFlagged(name)) continue;
+    if (all[at]?.trim() !== "" || mayBeEmpty.test(name) || isFlagged(name)) continue;
     throw isEmpty(`the ${name}`);
   }
   const flags = tokens.flatMap(({ name, value }, at) => {
@@ -60,17 +59,12 @@ export function plainWords(words: readonly string[], grammar: Grammar): string[]
       return flag?.type === "boolean" && flag.allowNo ? `--no-${name}` : [];
     }
     if (!isLast && !onlyOnce.has(name) && !isRepeatable(flag)) return [];
-    if (value.trim() === "") refuseEmpty(name, grammar);
+    if (value.trim() === "" && neverEmpty.test(name) && grammar.hasSettings !== true) {
+      throw isEmpty(name === "key" || name === "queue" ? `the ${name}` : `--${name}`);
+    }
     return `--${name}=${value}`;
   });
   return [...given, ...flags, ...words.slice(own.length)];
-}
-
-function refuseEmpty(name: string, { flags, hasSettings }: Grammar): void {
-  // A message outside a transaction exports no id.
-  const isOptional = name === "txn-id" && "meta-etag" in flags;
-  if (mayBeEmpty.has(name) || isOptional || hasSettings === true) return;
-  throw isEmpty(name === "key" || name === "queue" ? `the ${name}` : `--${name}`);
 }
 
 function isEmpty(what: string): UsageError {

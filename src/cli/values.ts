@@ -52,6 +52,14 @@ export function parseTimeLimit(text: string, what: string): number {
   throw new UsageError(`${what} "${text.trim()}" is too long; at most 596h, about 24 days`);
 }
 
+/** A client's timeout; undefined, the default, for 0 and below. @throws UsageError */
+export function parseTimeout(text: string, what: string): number | undefined {
+  const [, minus, amount = text] = /^\s*(-)(\d.*)/.exec(text) ?? [];
+  if (minus !== undefined && /^\d+$/.test(amount)) return undefined;
+  const ms = parseTimeLimit(amount, what);
+  return minus === undefined && ms > 0 ? ms : undefined;
+}
+
 function badDuration(text: string, what: string): UsageError {
   return new UsageError(
     `${what} "${text}" is not a duration; write for example 250ms, 30s, 1h30m or 7d`,

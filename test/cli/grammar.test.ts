@@ -77,8 +77,8 @@ describe("every command", () => {
     }
   });
 
-  test("refuses an empty key, queue, place or lease", () => {
-    const names = ["key", "queue", "server", "store", "context", "lease", "if-version", "file"];
+  test("refuses an empty key, queue, place or file", () => {
+    const names = ["key", "queue", "server", "store", "context", "island", "file"];
     for (const grammar of all) {
       for (const name of names.filter((one) => one in grammar.flags)) {
         expect(() => plainWords([`--${name}`, " "], grammar)).toThrow(/ is empty/);
@@ -106,7 +106,9 @@ test.each([
   ["enqueue --attr a=1 b=2 jobs hello", "enqueue jobs hello --attr=a=1 --attr=b=2"],
   ["ack --txn-id '' --state-lease ''", "ack --txn-id= --state-lease="],
   ["enqueue -q jobs ''", "enqueue  --queue=jobs"],
-  ["update --if-etag ''", "update --if-etag="],
+  ["update --if-etag '' --if-version ''", "update --if-etag= --if-version="],
+  ["enqueue a --group '' --txn-id '' -b ''", "enqueue a --group= --txn-id= --bundle="],
+  ["index rebuild -n a --aws-region b", "index:rebuild --namespace=a --aws-region=b"],
 ])("lockd %s", async (line, expected) => expect(await spelled(line)).toBe(expected));
 
 test.each([
@@ -114,7 +116,6 @@ test.each([
   ["acquire -k a -k b", "can only be specified once"],
   ["acquire --disable-mtls=maybe", "must be true or false"],
   ["acquire --log-level loud", "must be trace, debug"],
-  ["enqueue jobs --txn-id ''", "--txn-id is empty"],
 ])("lockd %s is refused", async (line, text) => await expect(spelled(line)).rejects.toThrow(text));
 
 test.each([

@@ -10,6 +10,7 @@ import {
   parseDuration,
   parseSize,
   parseSwitch,
+  parseTimeout,
   parseTtlSeconds,
   parseWhole,
 } from "../../src/cli/values.ts";
@@ -46,6 +47,12 @@ describe("values as users type them", () => {
     expect([parseSwitch("on", "x"), parseSwitch("F", "x")]).toEqual([true, false]);
     expect(() => parseSwitch("maybe", "x")).toThrow(UsageError);
     expect(() => parseWhole("0", "--fencing-token", 1)).toThrow(/at least 1/);
+  });
+
+  test("a timeout of 0 or less is the default", () => {
+    const parsed = ["0", "0s", "-1", "-5s", "2s"].map((text) => parseTimeout(text, "--x"));
+    expect(parsed).toEqual([undefined, undefined, undefined, undefined, 2_000]);
+    expect(() => parseTimeout("-5x", "--x")).toThrow(UsageError);
   });
 
   test("commit rules", () => {

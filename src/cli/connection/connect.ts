@@ -11,7 +11,7 @@ import { note } from "../output/output.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";
 import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseSwitch, parseTimeLimit } from "../values.ts";
+import { parseSwitch, parseTimeout } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import {
   clientSetting,
@@ -138,11 +138,11 @@ function noteClientBundle(input: ConnectInput, config: LoadedConfig, file: strin
   note(`note: ${what}, and is ignored without --server; only a server bundle encrypts a store`);
 }
 
-/** In milliseconds; unset or 0 gives undefined, meaning the default. @throws UsageError */
+/** In milliseconds; undefined for the default. @throws UsageError */
 function timeLimits(flags: ConnectFlags, config: LoadedConfig) {
   const limit = (name: "timeout" | "close-timeout" | "keepalive-timeout"): number | undefined => {
     const text = firstGiven(flags[name], clientSetting(config, name)) ?? "0";
-    return parseTimeLimit(text, `--${name}`) || undefined;
+    return parseTimeout(text, `--${name}`);
   };
   return {
     httpTimeoutMs: limit("timeout"),
