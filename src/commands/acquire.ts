@@ -1,6 +1,7 @@
 import { writeMembers } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
+import { atTxnPlace } from "../cli/connection/kept-place.ts";
 import { Flags, keyArgs, keyFlags, leaseFlags, outputIn } from "../cli/flags.ts";
 import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
@@ -52,9 +53,12 @@ export default class Acquire extends BaseCommand {
     };
     const call = this.interruptibleCall();
     const { env } = process;
-    const connection = await this.connect();
-    const { lockd, mode } = connection;
+    const input = atTxnPlace(this.input, firstGiven(flags["txn-id"], env.LOCKD_CLIENT_TXN_ID));
+    const connection = await this.connect(input);
     const txn = await acquireTxn(flags, env, connection, call);
+    // The place of a transaction counts no longer than the transaction.
+    const isOver = input !== this.input && atTxnPlace(this.input, txn.txnId) === this.input;
+    const { lockd, mode } = isOver ? await this.connect() : connection;
     const { txnId, txnLocal, island } = txn;
     const terms = { ...call, say: noteUnless(flags.quiet || flags.json, "lockd acquire") };
     const lease = await acquireLease(lockd, { ...request, txnId, txnLocal, island }, env, terms);

@@ -1,11 +1,11 @@
 import type { Delivery } from "../api/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
+import { atTxnPlace, keptPlaceLines } from "../cli/connection/kept-place.ts";
 import { Flags } from "../cli/flags.ts";
 import { firstGiven } from "../cli/lease/lease-input.ts";
 import { jsonText, note, noteIfForm, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
-import { queuePlaceLines } from "../cli/queue/queue-place.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
@@ -53,7 +53,8 @@ export default class Dequeue extends BaseCommand {
     const payloadPath = file ?? newPayloadPath();
     const call = this.interruptibleCall();
     const asJson = flags.json || flags.output === "json";
-    const connection = await this.connect();
+    const input = atTxnPlace(this.input, txnId);
+    const connection = await this.connect(input);
     const mayExport = !asJson && payloadPath !== "-";
     const joining = await joinTxn(connection, txnId, process.env, { ...call, mayExport });
     const { txnLocal, clusterId } = joining;
@@ -68,7 +69,7 @@ export default class Dequeue extends BaseCommand {
     }
     await noteIsland(txnId, joining, process.env);
     const named = payloadPath === "-" ? "" : payloadPath;
-    const place = queuePlaceLines(this.input, connection.mode);
+    const place = keptPlaceLines("QUEUE", delivery.messageId, input, connection.mode);
     const lines = deliveryLines(delivery, named) + place + clusterLine(clusterId);
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);

@@ -1,4 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
+import { atTxnPlace } from "../cli/connection/kept-place.ts";
 import { Args, Flags, outputIn } from "../cli/flags.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
@@ -54,7 +55,8 @@ export default class Enqueue extends BaseCommand {
     const txnId = given.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();
-    const connection = await this.connect({ ...this.input, stays: flags.jsonl !== undefined });
+    const stays = flags.jsonl !== undefined;
+    const connection = await this.connect({ ...atTxnPlace(this.input, txnId), stays });
     const { queues } = connection.lockd;
     const joining = await joinTxn(connection, txnId, process.env, call);
     await noteIsland(txnId, joining, process.env);

@@ -1,10 +1,10 @@
 import { writeMembers } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
+import { atQueuePlace } from "../cli/connection/kept-place.ts";
 import { allIslandsFlag, outputIn } from "../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../cli/output/output.ts";
 import { queueArgs, queueFlags, queueInput } from "../cli/queue/queue-input.ts";
-import { atQueuePlace } from "../cli/queue/queue-place.ts";
 
 export default class Stats extends BaseCommand {
   static override summary = "Show a queue's first message and its waiting consumers";
@@ -21,8 +21,11 @@ export default class Stats extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Stats);
     const address = queueInput(flags, args.queue, process.env);
+    // A queue that is named may be one of the same name at the shell's usual place.
+    const isNamed = (args.queue ?? flags.queue) !== undefined;
+    const messageId = isNamed ? undefined : process.env.LOCKD_QUEUE_MESSAGE_ID;
     await this.onIslands(formOf(flags), async () => {
-      const { lockd } = await this.connect(atQueuePlace(this.input, address.queue));
+      const { lockd } = await this.connect(atQueuePlace(this.input, messageId));
       const stats = await lockd.queues.stats(address, this.call);
       const json = writeMembers(queueCalls.stats.answer, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };

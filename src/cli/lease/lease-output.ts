@@ -2,6 +2,7 @@
 import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
 import type { Mode } from "../connection/connect.ts";
 import { addedNames, addedVariable } from "../connection/hand-off.ts";
+import { placeOfVariable } from "../connection/kept-place.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";
 import { columns, isoTime, plainText, spanText, withoutToken } from "../output/plain-text.ts";
@@ -22,20 +23,17 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     exportLine("LOCKD_CLIENT_EXPIRES_UNIX", lease.expiresAtUnix),
     exportLine("LOCKD_CLIENT_NAMESPACE", lease.namespace),
     exportLine("LOCKD_CLIENT_CORRELATION_ID", lease.correlationId),
-    ...variableLines(mode),
+    ...Object.entries(mode.variables ?? {}).map(([name, value]) => exportLine(name, value)),
+    // From here on the whole shell is where its lease is.
+    ...[placeOfVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
   ];
   return `${lines.join("\n")}\n`;
 }
 
 /** Leads the shell's next command to the same server or store. */
-export function placeLines(mode: Mode, isStoreTyped: boolean): string[] {
+function placeLines(mode: Mode, isStoreTyped: boolean): string[] {
   if (mode.kind === "server") return [exportLine("LOCKD_CLIENT_SERVER", mode.endpoints)];
   return [...storeLines(mode.storeUrl, isStoreTyped), unsetLine("LOCKD_CLIENT_SERVER")];
-}
-
-/** What it needs there, such as a bundle. */
-export function variableLines({ variables = {} }: Mode): string[] {
-  return Object.entries(variables).map(([name, value]) => exportLine(name, value));
 }
 
 interface TxnKind {

@@ -1,8 +1,8 @@
 /** Formats a delivery as assignments for `eval`, as environment variables, and as JSON. */
 import type { Delivery } from "../../api/queues.ts";
+import { queuePlaceNames } from "../connection/kept-place.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { txnClusterVariable } from "../txn/txn-locality.ts";
-import { queuePlaceNames } from "./queue-place.ts";
 
 type Exported = (delivery: Delivery, payloadPath: string) => string | number | undefined;
 

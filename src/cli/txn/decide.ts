@@ -51,7 +51,7 @@ export abstract class DecideCommand extends BaseCommand {
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const input = txnConnectInput(this.input, txnLocal);
+    const input = txnConnectInput(this.input, txnId, txnLocal);
     const asked = { input, connection: await this.connect(input) };
     const request = await withIslands(asked, typed);
     if (!isDry) return await decide(asked, request, call, flags);

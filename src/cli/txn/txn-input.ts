@@ -2,6 +2,7 @@
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import type { ConnectInput } from "../connection/connect.ts";
+import { atTxnPlace } from "../connection/kept-place.ts";
 import { Args, Flags, type Given, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
@@ -28,7 +29,7 @@ export const participantFlags = {
   namespace: Flags.string({
     char: "n",
     env: "LOCKD_CLIENT_NAMESPACE",
-    description: "namespace of participants that name none; default: default",
+    description: 'of participants that name none; else "default"',
   }),
 } as const;
 
@@ -47,8 +48,13 @@ export function txnIdInput(
 }
 
 /** `input` for a command about that id: one over islands takes a coordinator's certificate. */
-export function txnConnectInput(input: ConnectInput, txnLocal: boolean | undefined): ConnectInput {
-  return { ...input, needsTcBundle: txnLocal === undefined ? undefined : !txnLocal };
+export function txnConnectInput(
+  input: ConnectInput,
+  txnId: string,
+  txnLocal: boolean | undefined,
+): ConnectInput {
+  const needsTcBundle = txnLocal === undefined ? undefined : !txnLocal;
+  return { ...atTxnPlace(input, txnId), needsTcBundle };
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

@@ -1,8 +1,8 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, selectMode } from "../../cli/connection/connect.ts";
 import { namesPlace } from "../../cli/connection/hand-off.ts";
+import { keptPlaceLines } from "../../cli/connection/kept-place.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
-import { placeLines, variableLines } from "../../cli/lease/lease-output.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
@@ -41,16 +41,14 @@ export default class TxnBegin extends BaseCommand {
       return name in process.env ? unsetLine(name) : [];
     });
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
-    await writeResult(flags, json, `${[...lines, ...(await this.#place(islands))].join("\n")}\n`);
+    // Over islands a named server only stands for its cluster.
+    const place = !islands && namesPlace(this.input) ? await this.#placeLines(txnId) : "";
+    await writeResult(flags, json, `${lines.join("\n")}\n${place}`);
   }
 
-  /** Over islands a named server only stands for its cluster, and the shell keeps its own. */
-  async #place(islands: boolean): Promise<string[]> {
-    if (!namesPlace(this.input)) return [];
-    const usual = { env: process.env, flags: {}, typed: new Set<string>() };
-    if (islands && selectMode(usual, await clientConfig(usual)).kind === "server") return [];
+  async #placeLines(txnId: string): Promise<string> {
     const { mode } = await this.connect({ ...this.input, takesTcBundle: false });
-    return [...placeLines(mode, true), ...variableLines(mode)];
+    return keptPlaceLines("BEGUN", txnId, this.input, mode);
   }
 
   /** Undefined without a server: the first acquire then settles it. @throws not_one_cluster */

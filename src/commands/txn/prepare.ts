@@ -27,7 +27,7 @@ export default class TxnPrepare extends BaseCommand {
     ...txnFlags,
     ...participantFlags,
     "expires-unix": Flags.string({
-      description: "deadline: Unix seconds, a date, or a duration from now",
+      description: "deadline: Unix seconds, a date, or a duration",
     }),
   };
 
@@ -41,7 +41,7 @@ export default class TxnPrepare extends BaseCommand {
       expiresAtUnix: deadlineOf(flags["expires-unix"]),
     };
     const call = this.interruptibleCall();
-    const input = txnConnectInput(this.input, request.txnLocal);
+    const input = txnConnectInput(this.input, request.txnId, request.txnLocal);
     const asked = { input, connection: await this.connect(input) };
     await decide(asked, await withIslands(asked, request), call, flags);
   }

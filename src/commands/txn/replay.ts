@@ -18,7 +18,7 @@ export default class TxnReplay extends BaseCommand {
     const txnId = txnIdInput(flags, args.txn, process.env);
     const call = this.interruptibleCall();
     const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
-    const { lockd } = await this.connect(txnConnectInput(this.input, txnLocal));
+    const { lockd } = await this.connect(txnConnectInput(this.input, txnId, txnLocal));
     const result = await withRetries(
       () => lockd.transactions.replay({ txnId }, call),
       call.signal,
