@@ -11,6 +11,7 @@ test("the next command reaches the same server, and reads with or without a leas
     `disk://${place.directory}/far`,
     "--disk-retention=7d",
     "--logstore-compaction=false",
+    "--attachment-max=2",
   ]);
   try {
     expect(server.stderr()).toMatch(/"config.no_effect".*"key":"disk-retention"/);
@@ -21,14 +22,22 @@ test("the next command reaches the same server, and reads with or without a leas
       cat payload; echo " \${LOCKD_CLIENT_SERVER:-stays}"
       lockd ack jobs
       eval "$(lockd txn begin ${far})"
+      lockd enqueue near x >/dev/null
+      lockd enqueue far x --txn-id "$LOCKD_CLIENT_TXN_ID" >/dev/null
       eval "$(lockd acquire a)"
+      lockd attachments put --name n -d abc 2>&1 | grep -o "larger than 2"
       lockd update -d '"staged"' >/dev/null
       lockd get b -q
-      lockd release >/dev/null
+      lockd release >/dev/null 2>&1
       lockd get a -q
-      lockd get -q 2>/dev/null || echo "lost $?"`);
-    const lines = ["-bash: hello stays", "acknowledged", "null", '"staged"', "lost 6", ""];
-    expect({ code, stderr, stdout }).toEqual({ code: 0, stderr: "", stdout: lines.join("\n") });
+      lockd get -q 2>/dev/null || echo "lost $?"
+      lockd queue ls --json | grep -o '"queue": .*'`);
+    const read = ["larger than 2", "null", '"staged"', "lost 6", '"queue": "far",', ""];
+    expect({ code, stderr, stdout }).toEqual({
+      code: 0,
+      stderr: "the lease was released; this is what is committed\n",
+      stdout: ["-bash: hello stays", "acknowledged", ...read].join("\n"),
+    });
     const watch = ["watch", "a", "--from-version=0", "--no-wait", ...far.split(" ")];
     expect((await place.run(watch)).stdout).toContain("committed");
   } finally {
@@ -46,4 +55,18 @@ test("a lease taken --inline stays there although a server is configured", async
     grep -c "client.mode mode=inline" log`);
   expect(stdout).toBe("released: true\n1\n");
   expect(stderr).toMatch(/^lockd acquire: no key was given, so one was made: [\da-f-]{36}\n$/);
+});
+
+test("release --force needs consent, and rolls the holder's transaction back", async () => {
+  const { stdout, stderr } = await place.runScript(`
+    eval "$(lockd acquire stuck --owner ann --ttl 10m)"
+    lockd update -d 1 >/dev/null
+    eval "$(lockd acquire second --ttl 10m)"
+    lockd get stuck 2>/dev/null || echo "staged $?"
+    lockd release stuck --force || echo "refused $?"
+    lockd release stuck --force --yes -o text
+    lockd release stuck --force --yes -o text
+    lockd get stuck --public -q`);
+  expect(stdout).toBe("staged 6\nrefused 2\nreleased: true\nreleased: false\nnull\n");
+  expect(stderr).toMatch(/stuck is held by ann.*say --yes.*nobody holds default\/stuck/s);
 });

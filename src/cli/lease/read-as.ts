@@ -1,6 +1,6 @@
 /** Whose view a read gets: the holder's where a lease of the key is at hand, else everybody's. */
 import { LeaseLostError } from "../../api/errors.ts";
-import type { LeaseAddress, Lockd } from "../../api/lockd.ts";
+import type { LeaseAddress, Lockd, StatusResult } from "../../api/lockd.ts";
 import { note } from "../output/output.ts";
 import { firstGiven, heldKey, type LeaseFlags, leaseInput, sameKey } from "./lease-input.ts";
 import { leaseOf } from "./listed-leases.ts";
@@ -35,11 +35,16 @@ export function readerOf(
       return await read(held);
     } catch (error) {
       if (!(error instanceof LeaseLostError) || isNamed) throw error;
-      if (!isSameKey) return await read(committed);
       const namesKey = (argument ?? flags.key) !== undefined;
-      if (!namesKey || error.code !== "lease_required") throw error;
-      if (!(await wasReleased(lockd, held, env))) throw error;
-      if (flags.quiet !== true) note("the lease was released; this is what is committed");
+      if (isSameKey && (!namesKey || error.code !== "lease_required")) throw error;
+      const status = await lockd.status(held).catch(() => undefined);
+      if (isSameKey && !wasReleased(status, held, env)) throw error;
+      // The shell holds the key, and a later acquire has replaced the variables of its lease.
+      if (status?.held && held.txnId !== undefined && status.txnId === held.txnId) throw error;
+      // Also with --quiet: somebody else may have released it, while the script goes on.
+      if (isSameKey) note("the lease was released; this is what is committed");
+      else if (flags.quiet !== true)
+        note(`no lease of ${address.key} is at hand; this is what is committed`);
       return await read(committed);
     }
   };
@@ -49,9 +54,11 @@ export function readerOf(
  * A shell goes on exporting a lease that it has released. One that expired or was taken over is
  * another matter: its holder has to learn of that.
  */
-async function wasReleased(lockd: Lockd, lease: LeaseAddress, env: NodeJS.ProcessEnv) {
-  const status = await lockd.status(lease).catch(() => undefined);
-  if (status === undefined || status.held || status.fencingToken !== lease.fencingToken)
-    return false;
+function wasReleased(
+  status: StatusResult | undefined,
+  lease: LeaseAddress,
+  env: NodeJS.ProcessEnv,
+) {
+  if (status?.held !== false || status.fencingToken !== lease.fencingToken) return false;
   return (status.updatedAtUnix ?? Infinity) < Number(env.LOCKD_CLIENT_EXPIRES_UNIX);
 }
