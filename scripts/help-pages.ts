@@ -29,12 +29,17 @@ type Row = readonly [term: string, text: string];
 const byTerm = ([one]: Row, [other]: Row): number => (one < other ? -1 : 1);
 
 function wrapped(text: string, first = "", indent = first.length): string[] {
+  return filled(text.replaceAll("`", "").split(" "), first, indent);
+}
+
+/** @param end what a line that goes on ends with */
+function filled(words: readonly string[], first: string, indent: number, end = ""): string[] {
   const lines: string[] = [];
   let line = first;
   let gap = "";
-  for (const word of text.replaceAll("`", "").split(" ")) {
-    if (gap !== "" && line.length + 1 + word.length > helpWidth) {
-      lines.push(line);
+  for (const word of words) {
+    if (gap !== "" && line.length + 1 + word.length + end.length > helpWidth) {
+      lines.push(line + end);
       [line, gap] = [" ".repeat(indent), ""];
     }
     line += gap + word;
@@ -46,7 +51,7 @@ function wrapped(text: string, first = "", indent = first.length): string[] {
 /** Two columns. A term longer than `widthMax` gets its own line, to leave room for all texts. */
 function table(rows: readonly Row[], widthMax = 24): string[] {
   const widths = rows.map(([term]) => term.length).filter((width) => width <= widthMax);
-  const width = Math.max(0, ...widths);
+  const width = widths.length === 0 ? widthMax : Math.max(...widths);
   return rows.flatMap(([term, text]) =>
     term.length > width
       ? [`  ${term}`, ...wrapped(text, " ".repeat(width + 4))]
@@ -59,8 +64,8 @@ function section(title: string, lines: readonly string[]): string[] {
 }
 
 function page(...parts: readonly (readonly string[])[]): string {
-  const filled = parts.filter((lines) => lines.length > 0);
-  return `${filled.map((lines) => lines.join("\n")).join("\n\n")}\n`;
+  const shown = parts.filter((lines) => lines.length > 0);
+  return `${shown.map((lines) => lines.join("\n")).join("\n\n")}\n`;
 }
 
 function flagTable(id: string, flags: readonly ManifestFlag[]): string[] {
@@ -80,10 +85,13 @@ const everydaySettings = new Set([
 ]);
 
 /** Whether the short page only names a flag: few need it, or it is a second way to say a thing. */
-function isRare({ id, args, flags }: ManifestCommand, { name, options }: ManifestFlag): boolean {
+function isRare({ id, args, flags }: ManifestCommand, flag: ManifestFlag): boolean {
+  const { name, options, description = "" } = flag;
   if (id === "serve") return !everydaySettings.has(name);
+  if (id === "index:rebuild" && /^(ha|s3|aws|azure)-/.test(name)) return true;
   if (name === "block") return flags.wait !== undefined && !flags.wait.hidden;
   if (name === "output") return options?.join() === "text,json";
+  if (name === "yes") return /never prompts/.test(description);
   return name in args || ["implicit", "idempotency-key"].includes(name);
 }
 
@@ -91,12 +99,17 @@ function isRare({ id, args, flags }: ManifestCommand, { name, options }: Manifes
 function opening(command: ManifestCommand): string[][] {
   const { summary = "", description = "" } = command;
   const usage = usageLines(command).map((line) => `  ${line}`);
-  return [wrapped(`${summary}. ${description}`.trim()), section("usage", usage)];
+  const paragraphs = `${summary}. ${description}`.trim().split("\n");
+  return [...paragraphs.map((text) => wrapped(text)), section("usage", usage)];
 }
 
-/** They are not wrapped, so that they can be copied. */
+/** A long one goes on behind a backslash, so that it can be copied; a flag keeps its value. */
 function examples({ examples: lines = [] }: ManifestCommand): string[] {
-  const shown = lines.map((line) => `  $ ${line}`);
+  const shown = lines.flatMap((line) => {
+    if (line.length + 4 <= helpWidth) return `  $ ${line}`;
+    const words = line.match(/(--?\w\S* (?!-))?('[^']*'|"[^"]*"|\S)+/g) ?? [];
+    return filled(words, "  $ ", 6, " \\");
+  });
   return section("examples", shown);
 }
 

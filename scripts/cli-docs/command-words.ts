@@ -6,9 +6,11 @@ const globalGroup = "GLOBAL";
 
 /** What a flag's value is, by the flag's name; the first match counts, else its last word. */
 const valueNames: readonly (readonly [RegExp, string])[] = [
-  [/^(qrf-.*-limit|json-max$|s3-max-part-size|s3-encrypt)/, "LIMIT"],
+  [/^(json-max|attachment-max|max-bytes|s3-encrypt.*|qrf-(memory|swap)-.*-limit)$/, "SIZE"],
+  [/^qrf-.*-limit/, "N"],
+  [/sas-token$/, "TOKEN"],
   [/(ttl|timeout|grace|delay|interval|window|duration|retention|runtime|wait|block|per)$/, "TIME"],
-  [/^(visibility|extend|every|refresh|for|valid-for|idle-exit)$/, "TIME"],
+  [/^(visibility|extend|every|refresh|for|valid-for|idle-exit|expires-unix)$/, "TIME"],
   [/^(limit|max|count|seconds|clients|parallel|priority|concurrency|prefetch|retries|slots)$/, "N"],
   [/(attempts|deliveries|token|version|bytes|consumers|streams|size|samples|ops|apply)$/, "N"],
   [/(threshold|multiplier|code)$/, "N"],
@@ -16,12 +18,16 @@ const valueNames: readonly (readonly [RegExp, string])[] = [
   [/(^|-)dir(ectory)?$/, "DIR"],
   [/(^|-)(endpoint|server|store|self|join)$/, "URL"],
   [/listen$/, "ADDRESS"],
-  [/^(namespace|default-namespace|context|island|owner|queue|group|cn|messages)$/, "NAME"],
+  [/^(namespace|default-namespace|context|island|owner|queue|group|cn)$/, "NAME"],
   [/^(lease|state-lease|message|txn|after|commit|rollback)$/, "ID"],
   [/^(warning|critical)$/, "RANGE"],
   [/^if-match$/, "ETAG"],
-  [/^(also|participant|prefix)$/, "KEY"],
+  [/^(also|participant)$/, "KEY"],
   [/^(data|reason|filter)$/, "TEXT"],
+  [/^attr$/, "NAME=TEXT"],
+  [/^attr-json$/, "NAME=JSON"],
+  [/^fingerprint$/, "HEX"],
+  [/^s3-sse$/, "MODE"],
 ];
 
 /** Names that mean something else in one command than the table says. */
@@ -30,8 +36,10 @@ const ownValueNames: Readonly<Record<string, string>> = {
   "run --commit-on": "CODES",
   "serve --bootstrap": "DIR",
   "serve --ha": "MODE",
-  "serve --azure-sas-token": "TOKEN",
-  "verify:store --azure-sas-token": "TOKEN",
+  "bench --only": "MEASURE",
+  "query --refresh": "MODE",
+  "watch --messages": "QUEUE",
+  "auth:new:client --namespace": "RIGHTS",
   "subscribe --exec": "COMMAND",
   "txn:resolve --force": "ID",
 };

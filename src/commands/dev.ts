@@ -6,7 +6,7 @@ import { note } from "../cli/output/output.ts";
 import { readSettings } from "../cli/serve/settings.ts";
 
 export default class Dev extends BaseCommand {
-  static override summary = "Try things out: a server in memory with the dashboard in front of it";
+  static override summary = "Try things out: a server in memory, with the dashboard";
   static override description =
     'It begins with sample data in the namespace "sample", and shows lines to type in another ' +
     "shell. Nothing is kept: when the dashboard is quit, the server and all it knew are gone.";
@@ -15,7 +15,7 @@ export default class Dev extends BaseCommand {
     ...dashboardFlags,
     listen: Flags.string({ default: "127.0.0.1:9341", description: "address of the server" }),
     tui: Flags.boolean({
-      description: "show the dashboard; on unless --no-tui",
+      description: "show the dashboard",
       allowNo: true,
       default: true,
     }),

@@ -9,7 +9,7 @@ import { parseTimeLimit, parseWhole } from "../cli/values.ts";
 const refreshMsMin = 250;
 
 export default class Top extends BaseCommand {
-  static override summary = "Show held keys, queues and transactions as a table, again and again";
+  static override summary = "Show held keys, queues and transactions as a live table";
   static override description =
     "Sorted by expiry by default. Plain text: on a terminal it is redrawn in place, elsewhere " +
     "one table follows the other. --json prints one object a line.";
@@ -23,7 +23,7 @@ export default class Top extends BaseCommand {
     namespace: Flags.string({
       char: "n",
       multiple: true,
-      description: "only this namespace; may be repeated. Default: all that you may read",
+      description: "only this namespace; repeatable; default all",
     }),
     filter: Flags.string({ description: "only keys or owners that contain this" }),
     order: Flags.string({

@@ -77,10 +77,19 @@ test.each(commands)("both help pages of %s name all its flags, and no global one
   expect(helpPage(root, id, "full")).toMatch(/^EXIT CODES\n {2}0 /m);
 });
 
-test("no page is wider than a terminal, but for what is to be copied", () => {
+test("no page is wider than a terminal", () => {
   const lines = [...helpPages(readCommands()).values()].flatMap((text) => text.split("\n"));
-  expect(lines.filter((line) => line.length > 80 && !line.startsWith("  $ "))).toEqual([]);
+  expect(lines.filter((line) => line.length > 80)).toEqual([]);
   expect(lines.filter((line) => /undefined|\[env:/.test(line))).toEqual([]);
+});
+
+test("acquire --help fits a screen of 24 lines", () => {
+  expect(helpPage(root, "acquire").trimEnd().split("\n").length).toBeLessThanOrEqual(24);
+});
+
+test.each(commands)("the examples of %s can be copied from its help", async (id) => {
+  const joined = helpPage(root, id).replaceAll(/ \\\n +/g, " ");
+  for (const example of (await commandClass(id)).examples) expect(joined).toContain(example);
 });
 
 test("the first page lists every command and topic once, by task", () => {

@@ -29,7 +29,7 @@ export function newFlags(kind: BundleKind) {
     }),
     cn: Flags.string({ description: "common name of the certificate", default: `lockd-${kind}` }),
     "valid-for": Flags.string({
-      description: "how long the certificate is valid, such as 365d, or until which date",
+      description: "such as 365d, or until which date",
       default: kind === "ca" ? "87600h" : "8760h",
     }),
     force: Flags.boolean({ description: "replace the file if it exists" }),

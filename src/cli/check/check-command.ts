@@ -32,11 +32,11 @@ export const thresholdFlags = {
   warning: Flags.string({
     char: "w",
     multiple: true,
-    description: "range that is fine, else WARNING: RANGE or METRIC=RANGE; repeatable",
+    description: "WARNING outside of [METRIC=]RANGE; repeatable",
   }),
   critical: Flags.string({
     multiple: true,
-    description: "range that is fine, else CRITICAL: RANGE or METRIC=RANGE; repeatable",
+    description: "CRITICAL outside of [METRIC=]RANGE; repeatable",
   }),
 } as const;
 

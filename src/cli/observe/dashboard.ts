@@ -8,18 +8,18 @@ export const dashboardFlags = {
     char: "n",
     multiple: true,
     env: "LOCKD_CLIENT_NAMESPACE",
-    description: "only this namespace; may be given several times",
+    description: "only this namespace; repeatable",
   }),
   queue: Flags.string({
     multiple: true,
-    description: "only this queue; may be given several times [config: client.tui.queues]",
+    description: "only this queue; repeatable; or client.tui.queues",
   }),
   refresh: Flags.string({
     default: "2s",
     description: "refresh interval, at least 250ms",
   }),
   write: Flags.boolean({
-    description: "allow release, redrive and purge, each after confirmation",
+    description: "allow release, redrive and purge; each asks first",
     exclusive: ["readonly"],
   }),
   readonly: Flags.boolean({ description: "change nothing; this is the default" }),

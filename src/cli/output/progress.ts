@@ -11,7 +11,7 @@ export const progressFlag = {
   progress: Flags.string({
     options: ["auto", "json", "off"],
     default: "auto",
-    description: "on stderr: a bar on a terminal, JSON lines, or nothing",
+    description: "on stderr; auto is a bar on a terminal",
   }),
 } as const;
 

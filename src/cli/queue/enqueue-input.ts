@@ -16,14 +16,14 @@ import { secondsInput, wholeInput } from "./queue-input.ts";
 
 export const enqueueFlags = {
   "content-type": Flags.string({
-    description: "type of the payload; default application/octet-stream",
+    description: "media type; default application/octet-stream",
   }),
   delay: Flags.string({ description: "deliver it later: a duration such as 30d, or a date" }),
   visibility: Flags.string({ description: "visibility timeout, unless the consumer sets one" }),
   ttl: Flags.string({ description: "how long it is kept, or a date; default for ever" }),
   "max-attempts": Flags.string({ description: "failures until it is a dead letter; default 5" }),
   "max-deliveries": Flags.string({
-    description: "deliveries until it is a dead letter; 0: no limit; default 100",
+    description: "the same for deliveries; 0: no limit; default 100",
   }),
   priority: Flags.string({ description: "-100 to 100; higher first; default 0" }),
   group: Flags.string({ description: "one message of a group at a time, in order" }),
@@ -31,18 +31,18 @@ export const enqueueFlags = {
   "dedupe-window": Flags.string({ description: "how long the key is remembered; default 5m" }),
   "txn-id": Flags.string({
     description:
-      "transaction, an xid: it appears when that commits, never when rolled back " +
+      "send it only if this transaction commits " +
       "[env: LOCKD_WORK_TXN_ID, set by lockd work --transaction]",
   }),
-  attr: Flags.string({ multiple: true, description: "attribute NAME=TEXT, several with commas" }),
-  "attr-json": Flags.string({ multiple: true, description: "attribute NAME=JSON" }),
+  attr: Flags.string({ multiple: true, description: "an attribute; several with commas" }),
+  "attr-json": Flags.string({ multiple: true, description: "an attribute of any type" }),
 } as const;
 
 /** Flags for enqueueing many messages from a file. */
 export const bulkFlags = {
-  jsonl: Flags.string({ description: "many messages: file of JSON objects, one a line, - stdin" }),
+  jsonl: Flags.string({ description: "many messages, one JSON object a line; - for stdin" }),
   parallel: Flags.string({
-    description: "concurrent enqueues; above 1 the order is only roughly that of the file",
+    description: "concurrent enqueues; above 1 the order may change",
   }),
   "continue-on-error": Flags.boolean({ description: "continue after a line that fails" }),
 } as const;

@@ -18,7 +18,7 @@ export const clusterFlags = {
   endpoint: Flags.string({
     multiple: true,
     multipleNonGreedy: true,
-    description: "URL of a server; repeat it for several, tried in order; default: as --server",
+    description: "server to ask; repeatable; default as --server",
   }),
   ...trustFlags,
 };

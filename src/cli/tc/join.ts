@@ -20,7 +20,7 @@ import { IslandNames } from "./island-names.ts";
 import { endpointInput, inputAt, serverInput } from "./reach.ts";
 
 export const announceFlags = {
-  self: Flags.string({ description: "URL of the server that joins; default: its self setting" }),
+  self: Flags.string({ description: "the server that joins; default its self setting" }),
   "server-bundle": serverBundleFlag,
   ...clusterFlags,
 };

@@ -15,7 +15,7 @@ export const workFlags = {
   concurrency: Flags.string({ description: "commands at once", default: "1" }),
   max: Flags.string({ description: "end after so many messages" }),
   "max-deliveries": Flags.string({
-    description: "fail a message that was delivered more often, without running the command",
+    description: "fail a message at once if it was delivered more often",
   }),
   "nack-delay": Flags.string({
     description:
@@ -23,14 +23,14 @@ export const workFlags = {
       "longer each time, up to 15m",
   }),
   "term-grace": Flags.string({
-    description: "time between SIGTERM and SIGKILL; default 5s, and never longer than the lease",
+    description: "SIGTERM to SIGKILL, within the lease; default 5s",
   }),
   "payload-dir": Flags.string({ description: "where payloads are kept meanwhile" }),
   transaction: Flags.boolean({
-    description: "each message in a transaction, with all that its command sends and changes in it",
+    description: "commit what the command does with its message",
   }),
   islands: Flags.boolean({
-    description: "with --transaction: the command may also send and change things on other islands",
+    description: "with --transaction: also on other islands",
   }),
 } as const;
 

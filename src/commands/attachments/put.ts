@@ -14,7 +14,7 @@ export default class AttachmentsPut extends BaseCommand {
     "the same name is replaced then.";
   static override examples = [
     "lockd attachments put --name report.pdf --file report.pdf",
-    "pg_dump db | lockd attachments put --name dump.sql --file - --max-bytes 20GiB",
+    "pg_dump db | lockd attachments put --name dump.sql -f - --max-bytes 20GiB",
   ];
   static override args = keyArgs;
   static override flags = {

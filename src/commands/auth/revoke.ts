@@ -32,7 +32,7 @@ export default class AuthRevoke extends BaseCommand {
     out: Flags.string({ description: "file to write; default: that of --server-in" }),
     force: Flags.boolean({ description: "replace the file of --out if it exists" }),
     propagate: Flags.boolean({
-      description: "change every server*.pem beside --server-in; on unless --no-propagate",
+      description: "change every server*.pem beside --server-in",
       allowNo: true,
       default: true,
     }),

@@ -14,7 +14,7 @@ export default class ContextAdd extends BaseCommand {
     "Exit code 4: there is one of that name; see --force.";
   static override usage = "context add NAME [FLAGS]";
   static override examples = [
-    "lockd context add production --server a:9341,b:9341 --bundle client.pem -n shop",
+    "lockd context add production -s a:9341,b:9341 --bundle client.pem -n shop",
     "lockd context add local --store disk:///var/lib/lockd --use",
     "lockd context add eu --island eu --timeout 5s",
     "lockd context add local --store disk:///srv/lockd --force --dry-run",

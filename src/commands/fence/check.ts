@@ -13,8 +13,7 @@ export default class FenceCheck extends BaseCommand {
     "one; without it, the check holds only for the moment it was made. Recipes for SQL, S3 and " +
     "HTTP: docs/fencing.md.";
   static override examples = [
-    "lockd run report -- sh -c " +
-      "'./make >new && lockd fence check --file report.json --replace new'",
+    "lockd run k -- sh -c " + "'./make >new && lockd fence check -f out.json --replace new'",
     "lockd fence check --file /srv/report.json --token 7",
     "./make | lockd fence check --file report.json --token 7 --replace - --json",
   ];

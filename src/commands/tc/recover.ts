@@ -29,8 +29,8 @@ export default class TcRecover extends ClusterCommand {
     "lockd tc recover --yes --commit d3kq0ls2v1g0005fn5g0 --rest rollback",
   ];
   static override flags = {
-    commit: ids("commit this transaction if it is in doubt; repeat it for several"),
-    rollback: ids("roll this one back if it is in doubt; repeat it for several"),
+    commit: ids("commit this transaction if in doubt; repeatable"),
+    rollback: ids("roll this one back if in doubt; repeatable"),
     rest: Flags.string({ description: "for all others in doubt", options: ["commit", "rollback"] }),
     yes: yesFlag,
     ...leaderFlags,

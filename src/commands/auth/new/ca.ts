@@ -17,7 +17,7 @@ export default class AuthNewCa extends BaseCommand {
   static override flags = {
     ...newFlags("ca"),
     "rotate-storage-key": Flags.boolean({
-      description: "keep the CA, and retire its storage key for a new one",
+      description: "keep the CA, and make a new storage key",
     }),
   };
 
