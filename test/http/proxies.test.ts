@@ -260,7 +260,7 @@ test.each(["undici", "node"] as const)("%s goes past HTTP_PROXY", async (httpLib
   expect([server.requests.length, proxy.requests.length]).toEqual([1, 0]);
 });
 
-test("an enqueue is not repeated once the server may have forgotten its first attempt", async () => {
+test("an enqueue is not repeated once the server may have forgotten it", async () => {
   const { proxy, clock } = await behindProxy();
   // The answer is lost, and the server is then away for a minute at a time.
   const insistence = { isAsked: true, onRetry: () => clock.work(60_000) };
