@@ -5,17 +5,21 @@
 import { randomUUID } from "node:crypto";
 import * as fs from "node:fs/promises";
 import path from "node:path";
+import { orUndefined } from "../api/or-undefined.ts";
 import type { Clock } from "../engine/ports/clock.ts";
 import { type PostedWaiter, repostMs, type WaitBoard } from "../engine/ports/wait-board.ts";
 
 /** An older post is not shown. */
 const freshMs = 5 * repostMs;
 
-/** An older post is deleted by whoever reads it. */
+/** An older file is deleted by whoever reads the board, or takes a post down. */
 const leftoverMs = 60_000;
 
-/** Nothing else in the directory is read or deleted. */
-const postName = /^[0-9a-f-]{36}\.json$/;
+/** Files that a process looks at when it leaves, so that a crowd does not read each other's. */
+const sweptMax = 16;
+
+/** A post or its draft. Nothing else in the directory is read or deleted. */
+const postName = /^[0-9a-f-]{36}\.json(\.new)?$/;
 
 interface Post {
   readonly atMs: number;
@@ -43,16 +47,16 @@ export class WaitFiles implements WaitBoard {
 
   async post(waiters: readonly PostedWaiter[]): Promise<void> {
     // After a failure the next post tries again.
-    await (waiters.length === 0 ? this.#remove(this.#file) : this.#write(waiters)).catch(() => {});
+    await (waiters.length === 0 ? this.#takeDown() : this.#write(waiters)).catch(() => {});
   }
 
   async others(): Promise<readonly PostedWaiter[] | undefined> {
     try {
       const names = (await fs.readdir(this.#directory)).filter((name) => postName.test(name));
       const files = names.map((name) => path.join(this.#directory, name));
-      const waiters: PostedWaiter[] = [];
-      for (const file of files) if (file !== this.#file) waiters.push(...(await this.#read(file)));
-      return waiters;
+      const posts: (readonly PostedWaiter[])[] = [];
+      for (const file of files) if (file !== this.#file) posts.push(await this.#read(file));
+      return posts.flat();
     } catch (error) {
       return (error as NodeJS.ErrnoException).code === "ENOENT" ? [] : undefined;
     }
@@ -81,15 +85,28 @@ export class WaitFiles implements WaitBoard {
   }
 
   async #read(file: string): Promise<readonly PostedWaiter[]> {
+    const ageOf = (atMs: number): number => Math.abs(this.#options.clock.wallMs() - atMs);
     try {
-      const { atMs, waiters } = JSON.parse(await fs.readFile(file, "utf8")) as Post;
-      const ageMs = Math.abs(this.#options.clock.wallMs() - atMs);
+      const text = await fs.readFile(file, "utf8");
+      // A crash may have left it empty.
+      const post = orUndefined(() => JSON.parse(text) as Post);
+      const ageMs = ageOf(post?.atMs ?? (await fs.stat(file)).mtimeMs);
       if (ageMs > leftoverMs) await this.#remove(file);
-      return ageMs <= freshMs ? waiters.filter(isWaiter) : [];
+      const isShown = post !== undefined && ageMs <= freshMs && file.endsWith(".json");
+      return isShown ? post.waiters.filter(isWaiter) : [];
     } catch {
-      // It was taken down meanwhile, or a crash has left it empty.
+      // It was taken down meanwhile.
       return [];
     }
+  }
+
+  /** Also clears up after killed processes: on many stores nobody ever reads the board. */
+  async #takeDown(): Promise<void> {
+    await this.#remove(this.#file).catch(async () => {
+      const names = (await fs.readdir(this.#directory)).filter((name) => postName.test(name));
+      for (const name of names.slice(0, sweptMax))
+        await this.#read(path.join(this.#directory, name));
+    });
   }
 
   /** The last one to leave removes the directory. */

@@ -52,6 +52,18 @@ test("the post of a killed process is first ignored, then removed", async () => 
   expect(readdirSync(root)).toEqual([]);
 });
 
+test("who leaves the board clears up what crashes have left on it", async () => {
+  const root = await storeDirectory();
+  await board(root).post([anna]);
+  for (const ending of ["json", "json.new"]) {
+    writeFileSync(path.join(root, "waiting", `${crypto.randomUUID()}.${ending}`), "");
+  }
+  const later = board(root, Date.now() + 600_000);
+  await later.post([anna]);
+  await later.post([]);
+  expect(readdirSync(root)).toEqual([]);
+});
+
 test("a post has the store's permissions, and no owner if the store is encrypted", async () => {
   const root = await storeDirectory();
   chmodSync(root, 0o2770);
