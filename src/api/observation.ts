@@ -198,6 +198,11 @@ export interface ChangesRequest {
    * fallback when `after` is no longer known.
    */
   readonly fromVersion?: Decimal | undefined;
+  /**
+   * With `prefix`: an owner who waits for one of these slots, and is reported as a waiter of the
+   * first while the stream is open.
+   */
+  readonly slotWaiter?: string | undefined;
 }
 
 /** A live stream of changes; ends with the call's signal, a server drain, or `close`. */

@@ -173,7 +173,7 @@ class SlotSearch {
         misses += 1;
       } else if (this.#next <= this.#terms.slots) await this.#look(caller);
       else if (caller.over === undefined) break;
-      else await this.#rest(caller.over);
+      else await this.#rest(caller.over, caller.request.owner);
     }
     return undefined;
   }
@@ -239,9 +239,9 @@ class SlotSearch {
   }
 
   /** Waits for news of a slot, or for the time of the next look. */
-  async #rest(over: AbortSignal): Promise<void> {
+  async #rest(over: AbortSignal, owner: string | undefined): Promise<void> {
     const { clock } = this.#terms;
-    if (clock.monotonicMs() >= this.#watchAt) void this.#watch();
+    if (clock.monotonicMs() >= this.#watchAt) void this.#watch(owner);
     this.#wake = new AbortController();
     const wake = (): void => this.#wake.abort();
     over.addEventListener("abort", wake);
@@ -251,7 +251,8 @@ class SlotSearch {
     if (clock.monotonicMs() >= this.#lookAt) this.#next = 1;
   }
 
-  async #watch(): Promise<void> {
+  /** For as long as it watches, `slotWaiter` is shown as waiting. */
+  async #watch(slotWaiter: string | undefined): Promise<void> {
     const { clock, slots } = this.#terms;
     const { signal } = this.#stopped;
     const lookNow = (isWatched: boolean): void => {
@@ -261,7 +262,7 @@ class SlotSearch {
     };
     this.#watchAt = Infinity;
     try {
-      const subject = { namespace: this.#namespace, prefix: this.#prefix };
+      const subject = { namespace: this.#namespace, prefix: this.#prefix, slotWaiter };
       const changes = await this.#lockd.observation.changes(subject, { signal });
       for await (const { kind, key = "" } of changes) {
         // A slot may have ended before the stream began.

@@ -240,3 +240,24 @@ describe("a waiter with an idempotency key", () => {
     expect(await waiting).toMatchObject({ fencingToken: 2 });
   });
 });
+
+test("a repeated request is reported as waiting since its first attempt", async () => {
+  const { engine, clock } = testEngine();
+  await engine.acquire({ ...noWait, ttlSeconds: 600 });
+  const request = { ...forever, owner: "anna", idempotencyKey: "a".repeat(16), blockSeconds: 5 };
+  /** Who is reported while it waits. */
+  const attempt = async () => {
+    const waiting = engine.acquire(request).catch(() => {});
+    await settled();
+    const status = await engine.status({ key: "k" });
+    await clock.advance(5_000);
+    await waiting;
+    return status.waiting;
+  };
+  const first = [{ owner: "anna", sinceUnixMs: clock.wallMs() }];
+  expect([await attempt(), await attempt(), await attempt()]).toEqual([first, first, first]);
+  await clock.advance(60_000);
+  const later = [{ owner: "anna", sinceUnixMs: clock.wallMs() }];
+  expect(await attempt()).toEqual(later);
+  await engine.close();
+});

@@ -47,6 +47,16 @@ test.each([1, 3])("a waiter gets slot %i as it ends, with no time passing", asyn
   expect(await waiting).toMatchObject({ key: `Jobs/${slot}`, fencingToken: 2 });
 });
 
+test("who waits for a slot is reported as a waiter of the first", async () => {
+  const { client, lockd, holders } = await full();
+  const waiters = async () => (await lockd.status({ key: "jobs/1" })).waiting;
+  const waiting = client.acquire(request);
+  await until(async () => expect(await waiters()).toMatchObject([{ owner: "me" }]));
+  await holders[2]?.release();
+  await waiting;
+  await until(async () => expect(await waiters()).toBeUndefined());
+});
+
 test("slots that end together give a waiter one, and leave the others untouched", async () => {
   const { client, lockd, holders } = await full();
   const waiting = client.acquire(request);

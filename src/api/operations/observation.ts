@@ -199,6 +199,7 @@ const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
     // A browser's EventSource sends this header when it reconnects; it overrides the parameter.
     after: { ...is.optionalText, orHeader: "Last-Event-ID" },
     fromVersion: is.decimal,
+    slotWaiter: is.optionalText,
   },
   answer: {
     kind: is.oneOf(changeKinds),

@@ -38,8 +38,8 @@ const waitRecheckMs = 5_000;
 /** A shorter wait is not posted for other processes: it would only slow a busy key down. */
 const postAfterMs = 250;
 
-/** A line keeps so many places, for so long, for waiters that a proxy's timeout has sent away. */
-const keptPlaces = { countMax: 1_000, msMax: 10_000 };
+/** So many places are kept, for so long, for waiters that a proxy's timeout has sent away. */
+const keptPlaces = { countMax: 10_000, msMax: 10_000 };
 
 /** `join` sets a waiter's place. A repeated request gets that of the one before it. */
 interface Place {
@@ -64,8 +64,6 @@ export interface Waiter extends Place {
 interface Line {
   readonly name: string;
   readonly waiters: Waiter[];
-  /** Places of those who have left lately, oldest first. */
-  readonly kept: (Place & { readonly untilMs: number })[];
   trying: boolean;
   wokenAgain: boolean;
   timer: ScheduledCall | undefined;
@@ -84,6 +82,10 @@ export class WaitingRoom {
   readonly #ports: RoomPorts;
   readonly #lines = new Map<string, Line>();
   #tickets = 0;
+  /** By record name and `keyHash`, the oldest first. They outlast a line that has become empty. */
+  readonly #kept = new Map<string, Place & { readonly untilMs: number }>();
+  /** They wait by watching for changes: they are reported, but have no place in a line. */
+  readonly #watchers = new Set<PostedWaiter>();
   #board: Promise<WaitBoard> | undefined;
   #nextPost: ScheduledCall | undefined;
   /** The last post; undefined while there has been none. */
@@ -105,10 +107,21 @@ export class WaitingRoom {
     const all = new Map<string, KeyWaiter[]>();
     const own = only === undefined ? this.#lines.values() : [this.#lines.get(only)];
     for (const line of own) if (line !== undefined) all.set(line.name, [...line.waiters]);
-    for (const other of others) all.set(other.name, [...(all.get(other.name) ?? []), other]);
-    if (others.length === 0) return all;
+    for (const other of [...others, ...this.#watchers]) {
+      if (all.get(other.name)?.push(other) === undefined) all.set(other.name, [other]);
+    }
     for (const line of all.values()) line.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
     return all;
+  }
+
+  /** Reports somebody as waiting until the result is called. */
+  addWatcher(name: string, owner: string): () => void {
+    const watcher = { name, owner, sinceUnixMs: this.#ports.clock.wallMs() };
+    this.#watchers.add(watcher);
+    this.#count(1);
+    return () => {
+      if (this.#watchers.delete(watcher)) this.#count(-1);
+    };
   }
 
   /** Takes this process's post down; call `failAll` first. */
@@ -131,9 +144,8 @@ export class WaitingRoom {
     if ((line?.waiters.length ?? 0) >= waitersPerKeyMax || this.total >= waitersMax) {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
     }
-    this.total += 1;
-    if (this.#ports.waitBoard !== undefined) this.#nextPost ??= this.#postAfter(postAfterMs);
-    waiter.ticket = this.#tickets++;
+    this.#count(1);
+    this.#givePlace(name, waiter);
     if (line !== undefined) {
       this.#insert(line, waiter);
       return;
@@ -141,7 +153,6 @@ export class WaitingRoom {
     const fresh: Line = {
       name,
       waiters: [waiter],
-      kept: [],
       trying: false,
       wokenAgain: false,
       timer: undefined,
@@ -183,6 +194,17 @@ export class WaitingRoom {
     }
   }
 
+  /** There is a post for as long as somebody waits. */
+  #count(change: 1 | -1): void {
+    this.total += change;
+    if (this.#ports.waitBoard === undefined) return;
+    if (change === 1) this.#nextPost ??= this.#postAfter(postAfterMs);
+    if (this.total > 0) return;
+    this.#nextPost?.cancel();
+    this.#nextPost = undefined;
+    if (this.#posted !== undefined) void this.#post(() => []);
+  }
+
   #openBoard(): Promise<WaitBoard> | undefined {
     this.#board ??= this.#ports.waitBoard?.();
     return this.#board;
@@ -191,11 +213,12 @@ export class WaitingRoom {
   #postAfter(delayMs: number): ScheduledCall {
     return this.#ports.clock.schedule(delayMs, () => {
       this.#nextPost = this.#postAfter(repostMs);
-      void this.#post(() =>
-        [...this.#lines.values()].flatMap(({ name, waiters }) =>
+      void this.#post(() => [
+        ...this.#watchers,
+        ...[...this.#lines.values()].flatMap(({ name, waiters }) =>
           waiters.map(({ owner, sinceUnixMs }) => ({ name, owner, sinceUnixMs })),
         ),
-      );
+      ]);
     });
   }
 
@@ -214,34 +237,37 @@ export class WaitingRoom {
     void this.#advance(line);
   }
 
-  #insert({ waiters, kept, trying }: Line, waiter: Waiter): void {
-    const nowMs = this.#ports.clock.monotonicMs();
-    while ((kept[0]?.untilMs ?? Infinity) <= nowMs) kept.shift();
-    const isOwn = ({ keyHash }: Place): boolean => keyHash === waiter.keyHash;
+  #givePlace(name: string, waiter: Waiter): void {
+    const { keyHash } = waiter;
+    const kept = this.#kept.get(`${name} ${keyHash}`);
+    const isKept = kept !== undefined && kept.untilMs > this.#ports.clock.monotonicMs();
     // The server may not have noticed yet that the earlier request has ended.
-    const before = waiter.keyHash && (kept.find(isOwn) ?? waiters.find(isOwn));
-    if (before) {
-      waiter.ticket = before.ticket;
-      waiter.sinceUnixMs = before.sinceUnixMs;
+    const standing = () => this.#lines.get(name)?.waiters.find((one) => one.keyHash === keyHash);
+    const before = keyHash === undefined ? undefined : isKept ? kept : standing();
+    waiter.ticket = before?.ticket ?? this.#tickets++;
+    waiter.sinceUnixMs = before?.sinceUnixMs ?? waiter.sinceUnixMs;
+  }
+
+  #keepPlace(name: string, { keyHash, ticket, sinceUnixMs }: Place): void {
+    const nowMs = this.#ports.clock.monotonicMs();
+    const id = `${name} ${keyHash}`;
+    this.#kept.delete(id);
+    for (const [other, { untilMs }] of this.#kept) {
+      if (untilMs > nowMs && this.#kept.size < keptPlaces.countMax) break;
+      this.#kept.delete(other);
     }
+    this.#kept.set(id, { keyHash, ticket, sinceUnixMs, untilMs: nowMs + keptPlaces.msMax });
+  }
+
+  #insert({ waiters, trying }: Line, waiter: Waiter): void {
     const ahead = waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket) + 1;
     waiters.splice(Math.max(ahead, trying ? 1 : 0), 0, waiter);
   }
 
   #removeAt(line: Line, at: number): void {
     const [left] = line.waiters.splice(at, 1);
-    if (left?.gone && left.keyHash !== undefined) {
-      const { keyHash, ticket, sinceUnixMs } = left;
-      const untilMs = this.#ports.clock.monotonicMs() + keptPlaces.msMax;
-      line.kept.push({ keyHash, ticket, sinceUnixMs, untilMs });
-      if (line.kept.length > keptPlaces.countMax) line.kept.shift();
-    }
-    this.total -= 1;
-    if (this.total === 0 && this.#nextPost !== undefined) {
-      this.#nextPost.cancel();
-      this.#nextPost = undefined;
-      if (this.#posted !== undefined) void this.#post(() => []);
-    }
+    if (left?.gone && left.keyHash !== undefined) this.#keepPlace(line.name, left);
+    this.#count(-1);
     if (line.waiters.length > 0 || line.trying) return;
     line.timer?.cancel();
     this.#lines.delete(line.name);

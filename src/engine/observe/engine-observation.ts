@@ -5,6 +5,7 @@ import type * as api from "../../api/observation.ts";
 import type { EngineParts } from "../engine-parts.ts";
 import type { Monotonic, ScheduledCall } from "../ports/clock.ts";
 import type { KeyRecord } from "../record/key-record.ts";
+import { checkOwner } from "../requests/checked.ts";
 import { checkChanges } from "./change-filter.ts";
 import type { KnownLeases } from "./known-leases.ts";
 import { makeOverview } from "./overview.ts";
@@ -68,6 +69,10 @@ export class EngineObservation implements api.Observation {
     const { store, clock, random, defaultNamespace } = this.#parts.options;
     const { exclusive } = store.capabilities;
     const filter = checkChanges(request, defaultNamespace);
+    const waiter =
+      request.slotWaiter && filter.prefix !== undefined
+        ? { name: `${filter.records.name}1`, owner: checkOwner(request.slotWaiter, call?.caller) }
+        : undefined;
     if (this.#streams >= changeStreamsMax) {
       const detail = `${changeStreamsMax} change streams are open already`;
       throw failure("overloaded", detail, { retryAfterMs: 10_000 });
@@ -90,7 +95,7 @@ export class EngineObservation implements api.Observation {
     // the next stream or overview tries again.
     if (exclusive) void this.#engine.known.load().catch(() => {});
     const source = exclusive ? new RingStream(parts) : new PollStream(parts);
-    const events = this.#counted(source.events(), call?.signal, end);
+    const events = this.#counted(source.events(), call?.signal, end, waiter);
     return { close: async () => end(), [Symbol.asyncIterator]: () => events };
   }
 
@@ -136,8 +141,10 @@ export class EngineObservation implements api.Observation {
     events: AsyncGenerator<api.ChangeEvent>,
     signal: AbortSignal | undefined,
     end: () => void,
+    waiter?: { readonly name: string; readonly owner: string },
   ): AsyncGenerator<api.ChangeEvent> {
     this.#streams += 1;
+    const leave = waiter && this.#parts.room().addWatcher(waiter.name, waiter.owner);
     signal?.addEventListener("abort", end, { once: true });
     if (signal?.aborted === true) end();
     this.#tick ??= this.#nextTick();
@@ -145,6 +152,7 @@ export class EngineObservation implements api.Observation {
       yield* events;
     } finally {
       this.#streams -= 1;
+      leave?.();
       signal?.removeEventListener("abort", end);
       if (this.#streams === 0) {
         this.#tick?.cancel();

@@ -34,7 +34,10 @@ export interface ObservationApi {
    * @example for await (const { kind, key } of client.observation.events({ prefix: "jobs/" })) ...
    * @throws LockdApiError when the first stream is refused, LockdTransportError likewise
    */
-  events(r?: ChangesRequest, o?: Call<EventOptions>): AsyncIterable<ChangeEvent>;
+  events(
+    r?: Omit<ChangesRequest, "slotWaiter">,
+    o?: Call<EventOptions>,
+  ): AsyncIterable<ChangeEvent>;
 }
 
 export interface ObservationMethods {
