@@ -49,7 +49,13 @@ export function quorumOf({ config, islands, witnesses }: IslandsStatus): Quorum 
 
 /** `2 of 3 voters answer`. */
 export function quorumText({ answering, voters }: Quorum): string {
-  return `${answering} of ${voters} ${voters === 1 ? "voter answers" : "voters answer"}`;
+  if (voters === 1) return `the only voter ${answering === 1 ? "answers" : "does not answer"}`;
+  return `${answering} of ${voters} voters answer`;
+}
+
+/** Follows `quorumText`; with one voter it goes without saying. */
+export function neededText({ needed }: Quorum): string {
+  return needed > 1 ? `, and it takes ${needed}` : "";
 }
 
 export interface IslandTrouble {
@@ -130,12 +136,11 @@ function notFounded({ awaited = [] }: IslandsStatus): IslandTrouble {
 }
 
 export function noMajority(quorum: Quorum): IslandTrouble {
-  const { needed, missing } = quorum;
   return {
     kind: "no majority",
     blocks: true,
-    text: `no majority: ${quorumText(quorum)}, and it takes ${needed}`,
-    fix: `bring back ${missing.join(" or ")}; if that can never be, lockd tc recover`,
+    text: `no majority: ${quorumText(quorum)}${neededText(quorum)}`,
+    fix: `bring back ${quorum.missing.join(" or ")}; if that can never be, lockd tc recover`,
   };
 }
 

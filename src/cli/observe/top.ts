@@ -127,12 +127,12 @@ interface Column<Row> {
 function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
   const longest = ({ waiting: [first] = [] }: StatusResult): string =>
     first === undefined ? "-" : spanText(nowMs - first.sinceUnixMs);
-  const who = ({ waiters, waiting = [] }: StatusResult): string =>
-    `${waiters}: ${waiting.map(({ owner }) => owner).join(", ")}`;
+  const who = ({ waiters = 0, waiting: [first] = [] }: StatusResult): string =>
+    `${first?.owner ?? "-"}${waiters > 1 ? ` and ${waiters - 1} more` : ""}`;
   return [
     { title: "WAITED FOR", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
     { title: "OWNER", widthMax: 28, cell: ({ held, owner = "" }) => (held ? owner : "-") },
-    { title: "WAITING", right: true, widthMax: 8, cell: longest },
+    { title: "SINCE", right: true, widthMax: 8, cell: longest },
     { title: "WAITERS", widthMax: 44, widthMin: 24, cell: who, spare: 1 },
   ];
 }

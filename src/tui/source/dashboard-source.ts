@@ -90,7 +90,12 @@ export type ShownLease = Pick<
 
 /** What the dashboard may change, each behind `--write` and a confirmation. */
 export type Action =
-  | { readonly kind: "release"; readonly lease: ShownLease }
+  | {
+      readonly kind: "release";
+      readonly lease: ShownLease;
+      /** The number in the question: leases that staged in its transaction end, too. Default 1. */
+      readonly count?: number | undefined;
+    }
   | ({
       readonly kind: "redrive" | "purge";
       /** Absent: all dead letters of the queue. */
@@ -98,6 +103,8 @@ export type Action =
       /** The number in the question. No more are changed, unless it was a lower bound. */
       readonly count: number;
       readonly isAtLeast: boolean;
+      /** A letter that died later was not among those counted, and stays. */
+      readonly diedByUnix?: number | undefined;
     } & QueueName);
 
 export interface DashboardSource {

@@ -1,7 +1,8 @@
 /** Adapts a `Lockd` to a `DashboardSource`. */
-import { ForbiddenError } from "../../api/errors.ts";
+import { ForbiddenError, failure } from "../../api/errors.ts";
 import type { DescribeResult, Lockd } from "../../api/lockd.ts";
 import type { OverviewLease, OverviewOrder, OverviewTrouble } from "../../api/observation.ts";
+import type { DeadLetterSelection } from "../../api/queues.ts";
 import type { OwnerProbes } from "../../cli/observe/ha-report.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
 import { numbered } from "../../cli/output/plain-text.ts";
@@ -12,9 +13,8 @@ import { detailOf, isUnknownRoute } from "./details.ts";
 /** Concurrent describe calls, for servers without the overview route. */
 const describedAtOnce = 8;
 
-/** Calls per redrive or purge; beyond that the user repeats it. */
-const deadLetterCallsMax = 1_000;
-const deadLettersPerCall = 1_000;
+/** Dead letters that a redrive or purge reads, and then changes at once. */
+const deadLettersPerPage = 50;
 
 /** Each poll reads this many dead letters of this many queues; a queue's page has more. */
 const lettersPerQueue = 3;
@@ -100,29 +100,59 @@ async function withDoubtful(lockd: Lockd, look: Look, signal: AbortSignal) {
   ];
 }
 
-async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<string> {
-  if (action.kind === "release") {
-    const { namespace, key, leaseId, txnId, fencingToken } = action.lease;
-    const address = { namespace, key, leaseId, txnId, fencingToken };
-    const { released } = await lockd.release({ ...address, rollback: true }, { signal });
-    return released ? `released ${namespace}/${key}` : `${namespace}/${key} was free already`;
+type Release = Action & { readonly kind: "release" };
+
+async function release(lockd: Lockd, { lease, count = 1 }: Release, signal: AbortSignal) {
+  const { namespace, key, leaseId, txnId, fencingToken } = lease;
+  // The release rolls back the whole transaction, which may have more than the question said.
+  const txn = await lockd.transactions.explain({ txnId }, { signal }).catch(() => undefined);
+  const all = txn?.state === "pending" ? txn.participants : [];
+  const members = 1 + all.filter((one) => one.namespace !== namespace || one.key !== key).length;
+  if (members > count) {
+    const detail = `nothing was changed: its transaction has ${members} keys or messages`;
+    throw failure("txn_conflict", `${detail}; lockd txn rollback ${txnId} ends them all`);
   }
-  const { namespace, queue, kind, messageId, count, isAtLeast } = action;
+  const address = { namespace, key, leaseId, txnId, fencingToken };
+  const { released } = await lockd.release({ ...address, rollback: true }, { signal });
+  const name = `${namespace}/${key}`;
+  if (!released) return `nothing was changed: that lease of ${name} had ended`;
+  return `released ${name}${count > 1 ? " and the rest of its transaction" : ""}`;
+}
+
+/** Goes through the dead letters page by page, and changes those that the question counted. */
+async function changeLetters(lockd: Lockd, action: Exclude<Action, Release>, signal: AbortSignal) {
+  const { namespace, queue, kind, messageId, count, isAtLeast, diedByUnix = Infinity } = action;
+  const change = async (which: DeadLetterSelection): Promise<number> =>
+    (await lockd.queues[kind]({ namespace, queue, ...which }, { signal })).changed;
+  if (messageId !== undefined) return await change({ messageId });
   let changed = 0;
+  let left = isAtLeast ? Infinity : count;
   let cursor: string | undefined;
-  for (let call = 0; call < deadLetterCallsMax; call += 1) {
-    const limit = Math.min(deadLettersPerCall, isAtLeast ? Infinity : count - changed);
-    if (limit <= 0) break;
-    const which = messageId === undefined ? { all: true, cursor, limit } : { messageId };
-    const selection = { namespace, queue, ...which };
-    const step = await lockd.queues[kind](selection, { signal });
-    changed += step.changed;
-    cursor = step.cursor;
-    // Older servers return no cursor and restart from the beginning on each call.
-    if (!step.more || (cursor === undefined && step.changed === 0)) break;
-  }
-  const done = kind === "redrive" ? "put back" : "deleted";
-  return `${done} ${numbered(changed, "dead letter")} of ${namespace}/${queue}`;
+  do {
+    const asked = { namespace, queue, cursor, limit: deadLettersPerPage };
+    const page = await lockd.queues.deadLetters(asked, { signal });
+    const counted = page.letters
+      .filter(({ diedAtUnix }) => diedAtUnix <= diedByUnix)
+      .slice(0, left);
+    // Each by its id: a call for all would take whatever is there by then.
+    const changes = counted.map(({ messageId }) => change({ messageId }).catch(unlessGone));
+    for (const one of await Promise.all(changes)) changed += one;
+    left -= counted.length;
+    cursor = page.cursor;
+  } while (cursor !== undefined && left > 0);
+  return changed;
+}
+
+function unlessGone(error: unknown): number {
+  if (describeFailure(error).code === "message_not_found") return 0;
+  throw error;
+}
+
+async function act(lockd: Lockd, action: Action, signal: AbortSignal): Promise<string> {
+  if (action.kind === "release") return await release(lockd, action, signal);
+  const changed = numbered(await changeLetters(lockd, action, signal), "dead letter");
+  const done = action.kind === "redrive" ? "put back" : "deleted";
+  return `${done} ${changed} of ${action.namespace}/${action.queue}`;
 }
 
 /** Builds a snapshot from other routes when there is no overview; failed parts go in `trouble`. */

@@ -14,6 +14,7 @@ import {
   noticed,
   type Overlay,
   type Step,
+  serverNowMs,
   still,
   warned,
 } from "./state.ts";
@@ -81,8 +82,24 @@ export function asked(state: DashboardState, kind: Action["kind"], isOne = false
   }
   const action = actionOn(targetOf(state), kind, isOne);
   if (typeof action === "string") return warned(state, action);
-  const overlay = { kind: "confirm", action, typed: "", back: state.overlay } as const;
-  return still({ ...state, overlay, notice: undefined });
+  const overlay = { kind: "confirm", action: bounded(state, action), typed: "" } as const;
+  return still({ ...state, overlay: { ...overlay, back: state.overlay }, notice: undefined });
+}
+
+/** Pins the action to what the dashboard has seen. */
+function bounded(state: DashboardState, action: Action): Action {
+  const { leases = [], nowUnixMs = 0 } = focused(state).look ?? {};
+  if (action.kind === "release") {
+    const { txnId, leaseId } = action.lease;
+    const others = leases.filter(
+      (one) => one.staged && one.txnId === txnId && one.leaseId !== leaseId,
+    );
+    return others.length === 0 ? action : { ...action, count: others.length + 1 };
+  }
+  if (action.messageId !== undefined) return action;
+  // A page is loaded after the poll, and our clock moves in steps of a second.
+  const seenMs = state.overlay === undefined ? nowUnixMs : serverNowMs(state) + 1_000;
+  return { ...action, diedByUnix: Math.floor(seenMs / 1000) };
 }
 
 /** Confirming takes the whole word and Enter, so a stray key cannot trigger an action. */
@@ -111,9 +128,12 @@ export function consequences(action: Action): readonly [question: string, result
   if (action.kind === "release") {
     const { owner, fencingToken, waiters = 0 } = action.lease;
     const next = waiters > 0 ? ` Of ${grouped(waiters)} waiting, one gets the key.` : "";
+    const { count = 1 } = action;
+    const which = count === 1 ? "1 lease:" : `${grouped(count)} leases: the whole transaction of`;
     return [
-      `Release 1 lease: ${keyId(action.lease)}, held by ${owner} (token ${fencingToken})?`,
-      `What it staged is thrown away. The holder learns of it at its next call.${next}`,
+      `Release ${which} ${keyId(action.lease)}, held by ${owner} (token ${fencingToken})?`,
+      "Its transaction is rolled back, with all it staged. " +
+        `The holder learns of it at its next call.${next}`,
     ];
   }
   const { kind, count, messageId } = action;

@@ -1,7 +1,7 @@
 /** Handles key presses: a question gets them first, then the input line, a page, the screen. */
 
 import { inputCharactersMax } from "../limits.ts";
-import type { Subject } from "../source/dashboard-source.ts";
+import type { Action, Subject } from "../source/dashboard-source.ts";
 import { clusterBeyondMax } from "../view/cluster.ts";
 import { overviewBeyondMax } from "../view/overview.ts";
 import { asked, keyOnQuestion } from "./actions.ts";
@@ -29,16 +29,23 @@ export function changedAfterKey(state: DashboardState, press: KeyPress): Step {
   if (press.name !== "character") return afterOneKey(state, press);
   // Fast typing comes as several characters at once; each is a key of its own.
   return [...press.text].map(keyOf).reduce((step, one): Step => {
+    // Nobody has read a question that this very burst opened: it may be a paste without brackets.
+    const { overlay } = step.state;
+    if (overlay?.kind === "confirm" && !isAsked(state, overlay.action)) return step;
     const next = afterOneKey(step.state, one);
     return { state: next.state, effects: [...step.effects, ...next.effects] };
   }, still(state));
 }
 
-/** Pasted text never acts as key presses: it is flattened to one line and goes into the input. */
+function isAsked({ overlay }: DashboardState, action: Action): boolean {
+  return overlay?.kind === "confirm" && overlay.action === action;
+}
+
+/** Pasted text is never keys or an answer: it goes into the input, flattened to one line. */
 export function changedAfterPaste(state: DashboardState, pasted: string): Step {
   const text = pasted.replace(/\s+/g, " ").trim();
-  const isTyping = state.input !== undefined || state.overlay?.kind === "confirm";
-  if (isTyping) return afterOneKey(state, { name: "character", text });
+  if (state.overlay?.kind === "confirm") return still(state);
+  if (state.input !== undefined) return afterOneKey(state, { name: "character", text });
   return warned(state, "press / or : first; what is pasted here does nothing");
 }
 

@@ -1,5 +1,11 @@
 /** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
-import { islandTroubles, quorumOf, quorumText, shortHash } from "../../api/island-health.ts";
+import {
+  islandTroubles,
+  neededText,
+  quorumOf,
+  quorumText,
+  shortHash,
+} from "../../api/island-health.ts";
 import type { IslandSighting, IslandsStatus, VoterSighting } from "../../api/islands.ts";
 import type { StoreServer } from "../../cli/observe/ha-report.ts";
 import { cut, wrapped } from "../../cli/output/cells.ts";
@@ -101,7 +107,7 @@ export function ownerLines({ state }: Drawing): readonly Line[] {
     right("FRAME", 9, ({ status }) => String(status?.frame ?? "-"), 72),
     column("OWNER", 12, ({ status }) => status?.owner ?? "-", { ...grows, from: 60 }),
   ];
-  const { head, row } = table(columns, state.size.columns);
+  const { head, row } = table(columns, state.size.columns, servers);
   const owner = ownerText(focused(state));
   return [
     ...(look?.store ? fact(state, "store", look.store) : []),
@@ -124,7 +130,7 @@ export function islandLines(drawing: Drawing): readonly Line[] {
   const nowMs = nowUnixMs + lookAgeMs(state, server);
   const { config, members } = status;
   const quorum = quorumOf(status);
-  const votes = `${quorumText(quorum)}, it takes ${quorum.needed}; epoch ${config?.epoch}`;
+  const votes = `${quorumText(quorum)}${neededText(quorum)}; epoch ${config?.epoch}`;
   const holders = holderLines(drawing, status, nowMs);
   return [
     ...fact(state, "leader", ...leaderFact(status, nowMs)),

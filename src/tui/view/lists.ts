@@ -44,7 +44,7 @@ export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 /** A screen that shows one list, and its text for an empty list. */
 interface List {
   /** The row type differs by screen, hence `never`. */
-  readonly table: (drawing: Drawing) => Table<never>;
+  readonly table: (drawing: Drawing, shown: readonly never[]) => Table<never>;
   readonly nothing: string;
 }
 
@@ -59,12 +59,11 @@ export function listBody(drawing: Drawing, screen: ListScreen): readonly Line[] 
   const { state } = drawing;
   const rows = rowsOf(state);
   const { index, top } = state.places[screen];
-  const { head, row } = lists[screen].table(drawing);
+  const shown = rows.slice(top, top + bodyRows(state) - 1).map(({ item }) => item as never);
+  const { head, row } = lists[screen].table(drawing, shown);
   if (rows.length === 0)
     return [head, ...noticeLines(state, troubleOf(state) ?? nothing(state, screen))];
-  const height = bodyRows(state) - 1;
-  const lines = rows.slice(top, top + height).map(({ item }) => row(item as never));
-  return [head, ...withSelected(lines, index - top, state)];
+  return [head, ...withSelected(shown.map(row), index - top, state)];
 }
 
 function withSelected(
@@ -116,7 +115,10 @@ const soonMs = 5_000;
 
 const timeWidth = 7;
 
-export function leaseTable(drawing: Drawing): Table<OverviewLease> {
+export function leaseTable(
+  drawing: Drawing,
+  shown: readonly OverviewLease[],
+): Table<OverviewLease> {
   const { state } = drawing;
   const barWidth = state.size.columns < 64 ? 0 : state.size.columns < 100 ? 5 : 10;
   const serverNow = serverNowMs(state);
@@ -153,7 +155,7 @@ export function leaseTable(drawing: Drawing): Table<OverviewLease> {
     column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { from: 124 }),
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { from: 146 }),
   ];
-  return table(columns, state.size.columns);
+  return table(columns, state.size.columns, shown);
 }
 
 function timeLeft(
@@ -176,7 +178,10 @@ function timeLeft(
   ];
 }
 
-export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
+export function queueTable(
+  { state, glyphs }: Drawing,
+  shown: readonly QueueSummary[],
+): Table<QueueSummary> {
   const { rates, following, look } = focused(state);
   const name = nameCell(state, look?.queues.map(queueId) ?? []);
   // Without the events of a server the rates are unknown, which is not the same as zero.
@@ -213,10 +218,10 @@ export function queueTable({ state, glyphs }: Drawing): Table<QueueSummary> {
     right("OUT/S", 5, (queue) => rateText(rateOf(queue)?.outRate), 76),
     column("RATE", 8, history, { grow: 1, widthMax: 32, from: 90 }),
   ];
-  return table(columns, state.size.columns);
+  return table(columns, state.size.columns, shown);
 }
 
-function transactionTable({ state }: Drawing): Table<TxnSummary> {
+function transactionTable({ state }: Drawing, shown: readonly TxnSummary[]): Table<TxnSummary> {
   const nowSeconds = serverNowMs(state) / 1000;
   const isNarrow = state.size.columns < 52;
   const columns: readonly Column<TxnSummary>[] = [
@@ -249,7 +254,7 @@ function transactionTable({ state }: Drawing): Table<TxnSummary> {
     right("TERM", 4, ({ tcTerm }) => String(tcTerm), 110),
     column("PARTICIPANTS", 12, participantsOf, { grow: 1, from: 86 }),
   ];
-  return table(columns, state.size.columns);
+  return table(columns, state.size.columns, shown);
 }
 
 function islandsOf({ participants }: TxnSummary): string {
@@ -276,8 +281,8 @@ function placeOf({ namespace, key, queue, txnId }: Happening): Span {
   return span(where, "strong");
 }
 
-function eventTable({ state }: Drawing): Table<Happening> {
-  return table(eventColumns, state.size.columns);
+function eventTable({ state }: Drawing, shown: readonly Happening[]): Table<Happening> {
+  return table(eventColumns, state.size.columns, shown);
 }
 
 /** Highlights failures and losses. */
@@ -323,7 +328,7 @@ export function serverTable(drawing: Drawing): readonly Line[] {
     column("PACING", 10, ({ look }) => look?.qrfState ?? "-", { from: 90 }),
     column("STORE", 10, ({ look }) => look?.store ?? "-", { grow: 2, from: 100 }),
   ];
-  const { head, row } = table(columns, state.size.columns);
+  const { head, row } = table(columns, state.size.columns, state.servers);
   return [head, ...withSelected(state.servers.map(row), state.places.cluster.index, state)];
 }
 

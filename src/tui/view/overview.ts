@@ -98,6 +98,7 @@ function blockOf(drawing: Drawing, { name, rows }: Section): Block {
     head: [...above, head],
     lines: ({ item }) => [row(item as Item)],
   });
+  const items = rows.map(({ item }) => item as never);
   const notes = (margin: string) => (row: Row) => {
     const { text, tone } = row.item as Note;
     const pieces = wrapped(text, state.size.columns - 2 - margin.length);
@@ -117,9 +118,9 @@ function blockOf(drawing: Drawing, { name, rows }: Section): Block {
     case "tips":
       return { head: [heading("try in another shell (y copies a line)")], lines: notes("  ") };
     case "leases":
-      return listed(leaseTable(drawing), heading(leasesTitle(state)));
+      return listed(leaseTable(drawing, items), heading(leasesTitle(state)));
     case "queues":
-      return listed(queueTable(drawing), heading("fullest queues"));
+      return listed(queueTable(drawing, items), heading("fullest queues"));
   }
 }
 
@@ -219,5 +220,5 @@ function serversTable(drawing: Drawing): Table<ServerState> {
       count((look) => stuckOf(look).doubtful.length, "bad"),
     ),
   ];
-  return table(columns, size.columns);
+  return table(columns, size.columns, servers);
 }

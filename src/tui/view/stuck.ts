@@ -12,7 +12,7 @@ import {
   remainingMs,
   serverNowMs,
 } from "../view-model/state.ts";
-import { type Line, line, type Span, span, type Tone } from "./line.ts";
+import { type Line, line, lineText, type Span, span, type Tone } from "./line.ts";
 import { nameCell } from "./lists.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import { type Column, column, right, table } from "./table.ts";
@@ -132,7 +132,7 @@ export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block
       key || sinceUnixMs ? ageOf(state, sinceUnixMs) : "",
     ),
   ];
-  const { head, row } = table(columns, state.size.columns);
+  const { head, row } = table(columns, state.size.columns, all);
   return { head: titled(head, "caution"), lines: (one) => linesOf(one).map(row) };
 }
 
@@ -159,19 +159,22 @@ export function deadBlock(state: DashboardState, rows: readonly Row[]): Block {
     [{ ...first, width: nameWidth, cell: (one) => named(name(one)) }, right("DIED", 11, died)],
     0,
   );
-  const indent = isBeside ? nameWidth + 16 : 3;
-  const lines = (one: Row): readonly Line[] => {
-    const { text, tone } = deadText(one);
-    const width = columns - indent - 1;
-    const all = wrapped(beginningOf(text, 4 * causeLinesMax * width), width);
-    const last = cut(all.slice(causeLinesMax - 1).join(""), width);
-    const pieces = [...all.slice(0, causeLinesMax - 1), last].filter((piece) => piece !== "");
-    const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));
-    if (!isBeside) return [row(one), ...below];
-    return [line(...row(one).spans, "  ", span(pieces[0] ?? "", tone)), ...below.slice(1)];
-  };
+  const indent = isBeside ? nameWidth + 16 : undefined;
+  const lines = (one: Row) => withReason(row(one), deadText(one), columns, indent);
   const cause = isBeside ? [span("  CAUSE", "faint")] : [];
   return { head: titled(line(...head.spans, ...cause), "bad"), lines };
+}
+
+/** A row and its reason in a few lines: beside it from the cell `beside` on, or else below it. */
+function withReason(row: Line, { text, tone }: Span, columns: number, beside?: number) {
+  const indent = beside ?? 3;
+  const width = columns - indent - 1;
+  const all = wrapped(beginningOf(text, 4 * causeLinesMax * width), width);
+  const last = cut(all.slice(causeLinesMax - 1).join(""), width);
+  const pieces = [...all.slice(0, causeLinesMax - 1), last].filter((piece) => piece !== "");
+  const below = pieces.map((piece) => line(" ", " ".repeat(indent - 1), span(piece, tone)));
+  if (beside === undefined) return [row, ...below];
+  return [line(...row.spans, "  ", span(pieces[0] ?? "", tone)), ...below.slice(1)];
 }
 
 export function deadText(row: Row): Span {
@@ -191,10 +194,14 @@ export function doubtBlock(state: DashboardState): Block {
   const columns: readonly Column<TxnSummary>[] = [
     column("IN DOUBT", 20, ({ txnId }) => span(txnId, "strong")),
     right("FOR", 7, since),
-    column("WHY", 7, doubtText, { grow: 1, from: 50 }),
   ];
-  const { head, row } = table(columns, state.size.columns);
-  return { head: titled(head, "bad"), lines: (one) => [row(one.item as TxnSummary)] };
+  const { head, row } = table(columns, 0);
+  const width = state.size.columns;
+  const indent = width >= causeBesideFrom ? cellWidth(lineText(head)) + 2 : undefined;
+  const lines = ({ item }: Row) =>
+    withReason(row(item as TxnSummary), span(doubtText(item as TxnSummary)), width, indent);
+  const why = indent === undefined ? [] : [span("  WHY", "faint")];
+  return { head: titled(line(...head.spans, ...why), "bad"), lines };
 }
 
 export function doubtText({ state, waitsFor, participants }: TxnSummary): string {

@@ -1,5 +1,5 @@
 /** Tables whose columns share the window's width; narrow windows drop the least important ones. */
-import { sized } from "../../cli/output/cells.ts";
+import { cellWidth, clean, sized } from "../../cli/output/cells.ts";
 import { type Line, line, type Span, span } from "./line.ts";
 
 export interface Column<Row> {
@@ -39,9 +39,14 @@ export function right<Item>(title: string, width: number, cell: Column<Item>["ce
 
 const gap = "  ";
 
-export function table<Row>(columns: readonly Column<Row>[], width: number): Table<Row> {
+/** With its `rows`, a table shortens no name while another column has room to spare. */
+export function table<Row>(
+  columns: readonly Column<Row>[],
+  width: number,
+  rows: readonly Row[] = [],
+): Table<Row> {
   const shown = columns.filter(({ from = 0 }) => width >= from);
-  const widths = shares(shown, width);
+  const widths = evenedOut(shown, shares(shown, width), rows);
   const lay = (cells: readonly (readonly Span[])[]): Line =>
     line(" ", ...cells.flatMap((cell, at) => (at === 0 ? cell : [span(gap), ...cell])));
   return {
@@ -51,14 +56,42 @@ export function table<Row>(columns: readonly Column<Row>[], width: number): Tabl
     row: (row) =>
       lay(
         shown.map((column, at) => {
-          const cellWidth = widths[at] ?? 0;
-          const cell = column.cell(row, cellWidth);
+          const room = widths[at] ?? 0;
+          const cell = column.cell(row, room);
           if (Array.isArray(cell)) return cell as readonly Span[];
           const one = typeof cell === "string" ? span(cell) : (cell as Span);
-          return [span(sized(one.text, cellWidth, column), one.tone)];
+          return [span(sized(one.text, room, column), one.tone)];
         }),
       ),
   };
+}
+
+/** Moves unused cells to the growing columns that lack some, from left to right. */
+function evenedOut<Row>(columns: readonly Column<Row>[], widths: number[], rows: readonly Row[]) {
+  const spareOf = ({ title, cell }: Column<Row>, width: number): number => {
+    const used = rows.map((row) => {
+      const drawn = cell(row, width);
+      if (Array.isArray(drawn)) return width;
+      return cellWidth(clean(typeof drawn === "string" ? drawn : (drawn as Span).text));
+    });
+    return width - Math.max(title.length, ...used);
+  };
+  const lacks = columns.map((column, at) =>
+    column.grow === undefined ? 0 : Math.max(0, -spareOf(column, widths[at] ?? 0)),
+  );
+  const lacking = lacks.reduce((sum, one) => sum + one, 0);
+  let freed = 0;
+  const narrowed = columns.map((column, at) => {
+    const width = widths[at] ?? 0;
+    const given = freed < lacking ? Math.min(lacking - freed, spareOf(column, width)) : 0;
+    freed += Math.max(0, given);
+    return width - Math.max(0, given);
+  });
+  return narrowed.map((width, at) => {
+    const more = Math.min(freed, lacks[at] ?? 0);
+    freed -= more;
+    return width + more;
+  });
 }
 
 function shares<Row>(columns: readonly Column<Row>[], width: number): number[] {

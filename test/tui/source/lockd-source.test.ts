@@ -130,15 +130,28 @@ test("an older server shows its dead letters, though not its other messages", as
   expect(letter).toMatchObject({ payload: { lines: ["a"] } });
 });
 
-test("against a server without cursors, letters are put back until none is left", async () => {
-  const left = [1_000, 1_000, 3, 0, 7];
-  const redrive = async () => ({ changed: left.shift() ?? 0, more: true });
-  const lockd = { queues: { redrive } } as unknown as Lockd;
-  const about = { mode: "server", store: "", version: undefined } as const;
-  const source = lockdSource(lockd, about);
-  const action = { kind: "redrive", ...jobs, count: 2_000, isAtLeast: true } as const;
-  expect(await source.act(action, signal)).toBe("put back 2003 dead letters of default/jobs");
-  expect(left).toEqual([7]);
+test("a letter that died after the question stays, though its message is the oldest", async () => {
+  const { engine, clock, source } = made();
+  await engine.queues.enqueue({ ...jobs, maxAttempts: 1 }, Buffer.from("slow"));
+  const [slow] = await engine.queues.dequeue({ ...jobs, owner: "w", waitSeconds: -1 });
+  for (let at = 0; at < 51; at += 1) await buried(engine, "counted");
+  const diedByUnix = Math.floor(clock.wallMs() / 1000);
+  await clock.advance(1_000);
+  await engine.queues.nack({ ...slow });
+  const action = { kind: "purge", ...jobs, count: 51, isAtLeast: false, diedByUnix } as const;
+  expect(await source.act(action, signal)).toBe("deleted 51 dead letters of default/jobs");
+  expect((await engine.queues.deadLetters(jobs)).letters).toMatchObject([{ payloadBytes: 4 }]);
+});
+
+test("a release ends no more leases of a transaction than its question said", async () => {
+  const { engine, source } = made();
+  const txnId = "dcnp49fcl8j50crv62g0";
+  const lease = madeUpLease(0, await engine.acquire({ key: "a", owner: "w", txnId }));
+  await engine.update(await engine.acquire({ key: "b", owner: "w", txnId }), Buffer.from("1"));
+  await expect(source.act({ kind: "release", lease }, signal)).rejects.toThrow("has 2 keys");
+  expect(await engine.status({ key: "b" })).toMatchObject({ held: true });
+  await source.act({ kind: "release", lease, count: 2 }, signal);
+  expect(await engine.status({ key: "b" })).toMatchObject({ held: false });
 });
 
 /** Wraps the engine with a fake overview, or with the error that old servers return for it. */

@@ -126,6 +126,7 @@ describe("changes", () => {
       queue: "emails",
       count: 2,
       isAtLeast: false,
+      diedByUnix: expect.any(Number),
     };
     expect(told.asked()).toContainEqual({ kind: "act", server: 0, action });
     expect(told.type("2X").state.notice?.text).toContain("select a dead letter");

@@ -30,7 +30,11 @@ describe("screens", () => {
     expect(told.state.notice?.text).toContain("press / or : first");
     const asking = new Told({ writable: true }).look().type("2R");
     asking.tell({ kind: "pasted", text: "yes\n" });
-    expect(asking.state.overlay).toMatchObject({ kind: "confirm", typed: "yes" });
+    expect(asking.state.overlay).toMatchObject({ kind: "confirm", typed: "" });
+    // Some terminals paste without brackets.
+    asking.press("escape").type("Ryes\r");
+    expect(asking.state.overlay).toMatchObject({ kind: "confirm", typed: "" });
+    asking.type("\u001bRyes\r");
     expect(asking.asked()).not.toContainEqual(expect.objectContaining({ kind: "act" }));
   });
 

@@ -31,6 +31,29 @@ describe("the first screen", () => {
     expect(screen).toMatch(/gq000002 +15s +not decided in time: default\/orders/);
   });
 
+  test("shortens no name while another column has room, and no reason at all", () => {
+    const key = "customers/of/the/shop/00001";
+    const leases = [madeUpLease(1, { key, owner: "w" })];
+    expect(new Told().look({ ...calm, leases }).screen).toContain(`default/${key}`);
+    const narrow = new Told().tell({ kind: "resized", columns: 44, rows: 30 });
+    expect(narrow.look({ leases: [], queues: [] }).screen).toMatch(
+      /not decided in time:\s+default/,
+    );
+  });
+
+  test("a question counts the leases of a transaction, and pins the dead letters it saw", () => {
+    const answered = (told: Told) => told.type("yes").press("enter").asked();
+    const leases = [1, 2].map((at) => madeUpLease(at, { txnId: "t", staged: true }));
+    const told = new Told({ writable: true }).look({ ...calm, leases }).type("R");
+    expect(told.screen).toContain("Release 2 leases: the whole transaction of default/order-");
+    expect(answered(told)).toMatchObject([{ action: { count: 2 } }]);
+    told
+      .look(dead)
+      .type("X")
+      .look({ ...dead, nowUnixMs: madeUpNowMs + 9_000 });
+    expect(answered(told)).toMatchObject([{ action: { diedByUnix: madeUpNowMs / 1000 } }]);
+  });
+
   test("an older server's waiters are counted, though not named", () => {
     const look = { ...calm, leases: [madeUpLease(1, { waiters: 3 })], counts: undefined };
     expect(new Told().look(look).screen).toMatch(/3 waiting for 1 key.*order-000001.* 3 waiting/s);
@@ -95,7 +118,7 @@ describe("a page", () => {
 
   test("releases the lease that it shows, wherever the list has moved", () => {
     const told = new Told({ writable: true }).look().type("2").press("enter");
-    told.answer(madeUpKeyDetail("x")).look(calm).type("Ryes").press("enter");
+    told.answer(madeUpKeyDetail("x")).look(calm).type("R").type("yes").press("enter");
     const action = { kind: "release", lease: { leaseId: madeUpLease(1).leaseId } };
     expect(told.asked().at(-1)).toMatchObject({ kind: "act", action });
     expect(told.state.overlay?.kind).toBe("detail");
