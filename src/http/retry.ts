@@ -29,7 +29,12 @@
  * `src/local/local-carrier.ts` repeats calls when a server takes or gives up the store.
  */
 import type { AcquireBackoff, CarrierCall } from "../api/carrier-call.ts";
-import { AlreadyExistsError, LockdApiError, LockdTransportError } from "../api/errors.ts";
+import {
+  AlreadyExistsError,
+  LockdApiError,
+  LockdTimeoutError,
+  LockdTransportError,
+} from "../api/errors.ts";
 import type { AcquireRequest, MutateRequest } from "../api/lockd.ts";
 import type { EnqueueRequest } from "../api/queues.ts";
 import { AcquirePauses, updatePauseMs } from "../host/backoff.ts";
@@ -86,7 +91,8 @@ export async function acquireWaiting<T>(
   );
   const pauses = new AcquirePauses(backoff, random);
   let failures = 0;
-  for (;;) {
+  for (let lostInARow = 0; ; ) {
+    const { lostAnswers } = progress;
     let failure: unknown;
     try {
       const leftMs = endMs - clock.monotonicMs();
@@ -102,15 +108,19 @@ export async function acquireWaiting<T>(
     else throw failure;
     if (backoff.failureRetries >= 0 && failures > backoff.failureRetries) throw failure;
     if (failure instanceof LockdApiError && failure.status >= 500) progress.rotation += 1;
-    const leftMs = endMs - clock.monotonicMs();
-    if (leftMs <= 0) throw failure;
     progress.takeoverEndsMs = undefined;
     const hasSuccessor = (endpoints.length > 1 || owner !== undefined) && isLeaving(failure);
     // The lease may be ours already, with only its answer lost.
-    const mayHaveIt = isGatewayFailure(failure) && progress.lostAnswers === 1;
-    const pauseMs = hasSuccessor || mayHaveIt ? successorPollMs : pauses.next(hintOf(failure));
-    await pause(clock, Math.min(pauseMs, leftMs), progress.signal);
-    if (clock.monotonicMs() >= endMs) throw failure;
+    lostInARow = isUnreached(failure) && progress.lostAnswers > lostAnswers ? lostInARow + 1 : 0;
+    const isSoon = hasSuccessor || (lostInARow === 1 && isGatewayFailure(failure));
+    const pauseMs = isSoon ? successorPollMs : pauses.next(hintOf(failure));
+    const leftMs = endMs - clock.monotonicMs();
+    if (leftMs > 0) await pause(clock, Math.min(pauseMs, leftMs), progress.signal);
+    if (clock.monotonicMs() < endMs) continue;
+    const hasTime = clock.monotonicMs() < (progress.deadlineMs ?? Infinity);
+    if (lostInARow === 0 || !hasTime || failure instanceof LockdTimeoutError) throw failure;
+    // Giving up now could leave the key to a lease that nobody knows of.
+    return await attempt(-1);
   }
 }
 

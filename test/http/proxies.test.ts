@@ -172,6 +172,17 @@ describe("a 502 for a change that was carried out", () => {
     expect(proxy.requests.at(-1)?.path).toBe("/v1/keepalive");
   });
 
+  test("an acquire whose wait ends meanwhile does not leave that lease behind", async () => {
+    const { lockd, proxy, clock, engine } = await behindProxy();
+    const late = Promise.withResolvers<void>();
+    proxy.loses = { path: "/v1/acquire", after: late.promise };
+    const acquiring = lockd.acquire({ ...taking, blockSeconds: 0.2, exact: true });
+    await until(async () => (await engine.status(key)).held);
+    await clock.advance(300);
+    late.resolve();
+    expect(await acquiring).toMatchObject({ fencingToken: 1, replayed: true });
+  });
+
   test("a release is repeated; an increment is not, and its error says so", async () => {
     const { lockd, proxy, engine } = await behindProxy();
     const held = await engine.acquire(taking);
