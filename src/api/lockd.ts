@@ -5,7 +5,7 @@
  *
  * Requests carry raw input: names as typed, numbers as values or decimal text. The engine validates
  * it, always in the same order, so that both implementations (the "carriers") give the same code
- * for the same mistake. All times are whole seconds as on the wire. Every method rejects with a
+ * for the same mistake. Times are whole seconds unless `exact` is set. Every method rejects with a
  * `LockdError`; an aborted call rejects with the signal's reason.
  */
 
@@ -98,7 +98,7 @@ export interface AcquireResult {
   readonly leaseId: string;
   readonly txnId: string;
   readonly expiresAtUnix: number;
-  /** Only for exact seconds: when the lease ends. `expiresAtUnix` is this, rounded up. */
+  /** Only for exact seconds: when the lease ends. `expiresAtUnix` is this, rounded down. */
   readonly expiresAtMs?: number | undefined;
   /** Committed version; 0 for a new key. */
   readonly version: number;

@@ -1,6 +1,6 @@
 import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../api/lockd.ts";
 import type { EngineParts } from "./engine-parts.ts";
-import { isUndecided, leaseEndMs, runningLease } from "./lease/lease-rules.ts";
+import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./lease/lease-rules.ts";
 import type { WaitingLines } from "./lease/waiting-room.ts";
 import { absentRecord, recordName } from "./record/key-record.ts";
 import { requireKey } from "./requests/checked.ts";
@@ -62,7 +62,7 @@ async function look({ options, shell }: EngineParts, request: KeyAddress) {
     key: request.key ?? key,
     owner: lease?.owner,
     leaseId: lease?.id,
-    expiresAtUnix: lease?.expiresAtUnix,
+    expiresAtUnix: lease && heldUntilUnix(lease),
     version: record.version,
     stateEtag: record.state?.etag,
     updatedAtUnix: record.updatedAtUnix === 0 ? undefined : record.updatedAtUnix,

@@ -18,7 +18,7 @@ import type { EngineParts } from "./engine-parts.ts";
 import { GarbageCollector } from "./garbage.ts";
 import { noCluster } from "./island/no-island.ts";
 import { acquireLease, ttlSecondsOf } from "./lease/acquire.ts";
-import { leaseEnd } from "./lease/lease-rules.ts";
+import { heldUntilUnix, leaseEnd } from "./lease/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./lease/release.ts";
 import { WaitingRoom } from "./lease/waiting-room.ts";
 import { Meter } from "./metering/meter.ts";
@@ -220,7 +220,7 @@ export class Engine implements api.ServedLockd {
       { renewal: true },
     );
     return {
-      expiresAtUnix: kept.lease.expiresAtUnix,
+      expiresAtUnix: heldUntilUnix(kept.lease),
       ...(request.exact === true ? { expiresAtMs: kept.lease.expiresAtMs } : {}),
       fencingToken: kept.lease.fencingToken,
       version: kept.view.version,

@@ -10,7 +10,7 @@ import { failure, LockdError } from "../api/errors.ts";
 import { updatePauseMs } from "../host/backoff.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 
-/** Leases expire on whole seconds: up to one later than asked for, or on old servers earlier. */
+/** A lease that is not exact ends up to a second later than asked for; on old servers, earlier. */
 export const roundedMs = 1_000;
 
 /** Fraction of the lease time by which the clocks of two machines may drift apart. */

@@ -10,7 +10,7 @@ import { releaseLease } from "./release.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
-/** Milliseconds by which a lease may look shorter than it is, as expiries are whole seconds. */
+/** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
 const shortMs = 2_000;
 
 /**
@@ -150,7 +150,7 @@ export class Session extends StateCalls implements LeaseSession {
     const { lease, namespace, key } = this;
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
     const looksLong = (): boolean => {
-      const leftMs = lease.expiresAtUnix * 1_000 - clock.wallMs();
+      const leftMs = this.expiresAt.getTime() - clock.wallMs();
       return lease.hold === undefined || leftMs > lease.hold.ttlMs - shortMs;
     };
     if (looksLong()) return;

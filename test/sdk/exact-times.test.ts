@@ -122,3 +122,42 @@ it("the exact end is stored: another engine on the store keeps to it", async () 
   await clock.advance(1);
   expect(await next.tryAcquire(theirs)).toMatchObject({ acquired: true });
 });
+
+it("whoever reads the end in seconds does not rely on a lease for too long", async () => {
+  const { client, clock, engine } = await start("inline");
+  const lastSecond = Math.floor((clock.wallMs() + 1_500) / 1_000);
+  const lease = await client.acquire({ ...mine, ttlMs: 1_500 });
+  const ends = [lease.raw.expiresAtUnix];
+  await lease.keepAlive();
+  ends.push(lease.raw.expiresAtUnix, (await engine.describe(mine)).expiresAtUnix ?? 0);
+  await client.enqueue("q", "x");
+  const terms = { queue: "q", owner: "me", visibilityTimeoutSeconds: 1.5, exact: true };
+  const [taken] = await engine.queues.dequeue({ ...terms, withState: true });
+  ends.push(taken?.leaseExpiresAtUnix ?? 0, taken?.state?.leaseExpiresAtUnix ?? 0);
+  expect(ends).toEqual(Array(5).fill(lastSecond));
+});
+
+it("the lease of a message's state ends with the message's, also after an extension", async () => {
+  const { client, clock } = await start("inline");
+  await client.enqueue("q", "x");
+  let last = await client.dequeueWithState("q", { ...now, visibilityMs: 300 });
+  for (const byMs of [undefined, 300]) {
+    if (byMs !== undefined) await last?.extend({ byMs });
+    await clock.advance(300);
+    await expect(last?.state.save("late")).rejects.toMatchObject({ name: "LeaseLostError" });
+    last = await client.dequeueWithState("q", { ...now, visibilityMs: 300 });
+    expect(last).not.toBeNull();
+  }
+});
+
+it("a process whose clock is far behind leaves a short lease its time", async () => {
+  const [ahead, behind] = [testEngine(), testEngine()];
+  await ahead.clock.advance(60_100);
+  await behind.clock.advance(950);
+  await ahead.engine.acquire({ ...mine, ttlSeconds: 0.5, exact: true });
+  const { engine } = testEngine({ store: ahead.store, clock: behind.clock });
+  const client = createClient({ transport: engine });
+  await expect(client.acquire(theirs)).rejects.toMatchObject({ code: "waiting" });
+  await behind.clock.advance(499);
+  await expect(client.acquire(theirs)).rejects.toMatchObject({ code: "waiting" });
+});

@@ -16,6 +16,8 @@ export interface Answer {
   readonly token?: number;
   readonly version?: number;
   readonly etag?: string;
+  /** When the lease ends, as exactly as the answer says. */
+  readonly expiresAtMs?: number;
   readonly expiresAtUnix?: number;
   readonly removed?: boolean;
   readonly exists?: boolean;

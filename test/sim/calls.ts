@@ -1,6 +1,8 @@
 /** Calls of the simulated clients, and their outcomes reduced to what the checkers need. */
+
 import { LockdError } from "../../src/api/errors.ts";
 import type { CasConditions, Lockd, StateResult } from "../../src/api/lockd.ts";
+import type { LeaseEnd } from "../../src/engine/lease/lease-rules.ts";
 import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { type FileCall, fileAnswer } from "./file-calls.ts";
 import { CallerGone } from "./links.ts";
@@ -93,9 +95,9 @@ async function answerOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<
     case "acquire":
       return acquireAnswer(lockd, call, signal);
     case "keepAlive": {
-      const kept = await lockd.keepAlive({ ...call.lease, ttlSeconds: call.ttlSeconds });
-      const { expiresAtUnix, version, stateEtag } = kept;
-      return { token: kept.fencingToken, expiresAtUnix, version, etag: stateEtag ?? "" };
+      const kept = await lockd.keepAlive({ ...call.lease, ...lasting(call.ttlSeconds) });
+      const { fencingToken: token, version, stateEtag } = kept;
+      return { token, ...endOf(kept), version, etag: stateEtag ?? "" };
     }
     case "update": {
       const request = { ...call.lease, ...(call.cas satisfies CasConditions) };
@@ -134,6 +136,15 @@ async function answerOf(lockd: Lockd, call: Call, signal: AbortSignal): Promise<
   }
 }
 
+/** A time with a fraction is asked for to the millisecond, as the library does. */
+export function lasting(ttlSeconds: number) {
+  return { ttlSeconds, exact: !Number.isInteger(ttlSeconds) };
+}
+
+function endOf({ expiresAtUnix, expiresAtMs = expiresAtUnix * 1000 }: LeaseEnd) {
+  return { expiresAtUnix, expiresAtMs };
+}
+
 async function acquireAnswer(
   lockd: Lockd,
   call: AcquireCall,
@@ -141,10 +152,10 @@ async function acquireAnswer(
 ): Promise<Answer> {
   const { key, owner, ttlSeconds, blockSeconds, ifNotExists, returnState } = call;
   const lease = await lockd.acquire(
-    { key, owner, ttlSeconds, blockSeconds, ifNotExists, returnState },
+    { key, owner, ...lasting(ttlSeconds), blockSeconds, ifNotExists, returnState },
     { signal },
   );
-  const { leaseId, txnId, fencingToken, version, expiresAtUnix } = lease;
+  const { leaseId, txnId, fencingToken, version } = lease;
   const etag = lease.stateEtag ?? "";
   if (lease.state !== undefined) {
     const state = await stateAnswer(lease.state);
@@ -155,7 +166,7 @@ async function acquireAnswer(
     token: fencingToken,
     version,
     etag,
-    expiresAtUnix,
+    ...endOf(lease),
     lease: { key, leaseId, txnId, fencingToken },
   };
 }

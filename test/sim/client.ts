@@ -71,7 +71,7 @@ export class Client {
 
   async #session(key: string): Promise<void> {
     const { rng, scheduler, beliefs } = this.#parts;
-    const ttlSeconds = rng.pick([2, 3, 5, 5, 10, 20]);
+    const ttlSeconds = rng.pick([2, 2.3, 5, 4.6, 10, 20]);
     const call: AcquireCall = {
       verb: "acquire",
       key,
@@ -204,9 +204,10 @@ export class Client {
 
   /** The server's expiry if clocks are right; otherwise counted from when the call was sent. */
   #believedUntil(answer: Answer, sentMs: number, ttlSeconds: number): number {
-    const { expiresAtUnix } = answer;
-    const trusted = !this.#parts.clockFaults && expiresAtUnix !== undefined;
-    return trusted ? expiresAtUnix * 1000 - epochMs : sentMs + (ttlSeconds - 1) * 1000;
+    const { expiresAtUnix = 0, expiresAtMs = 0 } = answer;
+    if (this.#parts.clockFaults) return sentMs + (ttlSeconds - 1) * 1000;
+    // A holder may go by either.
+    return Math.max(expiresAtUnix * 1000, expiresAtMs) - epochMs;
   }
 
   async #release(session: Session, rollback: boolean): Promise<void> {

@@ -228,7 +228,7 @@ export class KeyModel {
   }
 
   #endingAt(state: KeyState, answer: Answer): KeyState {
-    const endMs = (answer.expiresAtUnix ?? 0) * 1000 - this.#rules.epochMs;
+    const endMs = (answer.expiresAtMs ?? 0) - this.#rules.epochMs;
     return { ...state, endFromMs: endMs, endToMs: endMs };
   }
 

@@ -13,7 +13,7 @@ import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
-import { committedOf, isExpired, leaseEnd, leaseEndMs } from "./lease-rules.ts";
+import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
 import type { Waiter } from "./waiting-room.ts";
 
 /** Attempts at a grant that keeps expiring while it is written (a stalled store). */
@@ -39,7 +39,7 @@ export async function acquireLease(
     owner: lease.owner,
     leaseId: lease.id,
     txnId: lease.txnId,
-    expiresAtUnix: lease.expiresAtUnix,
+    expiresAtUnix: heldUntilUnix(lease),
     ...(request.exact ? { expiresAtMs: leaseEndMs(lease) } : {}),
     version: record.version,
     stateEtag: record.state?.etag,
@@ -149,13 +149,18 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
       })
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);
-    else if (result.kind === "held" || !isExpired(result.lease, shell.nowUnix())) return result;
+    else if (result.kind === "held" || !isStale(parts, result.lease, ttlSeconds)) return result;
   }
   throw failure(
     "store_unavailable",
     `${request.namespace}/${request.key}: writing the lease took longer than its ttl`,
     { outcomeUnknown: true },
   );
+}
+
+/** True if a lease ended while it was written. One below a second may: the store is not stalled. */
+function isStale({ options }: EngineParts, lease: LeaseEnd, ttlSeconds: number): boolean {
+  return leaseEndMs(lease) + Math.max(0, 1 - ttlSeconds) * 1000 <= options.clock.wallMs();
 }
 
 async function wait(

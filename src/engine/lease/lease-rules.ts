@@ -30,7 +30,11 @@ export type LeaseEnd = Pick<Lease, "expiresAtUnix" | "expiresAtMs">;
 /** When a lease of `seconds` from now expires: on the next whole second, unless `exact`. */
 export function leaseEnd(nowMs: number, seconds: number, exact = false): LeaseEnd {
   if (!exact) return { expiresAtUnix: Math.ceil(nowMs / 1000) + seconds };
-  const expiresAtMs = Math.ceil(nowMs) + msOfSeconds(seconds);
+  return exactEnd(Math.ceil(nowMs) + msOfSeconds(seconds));
+}
+
+/** The seconds are rounded up, so that a process that reads only them ends no lease early. */
+export function exactEnd(expiresAtMs: number): LeaseEnd {
   return { expiresAtUnix: Math.ceil(expiresAtMs / 1000), expiresAtMs };
 }
 
@@ -39,17 +43,22 @@ export function leaseEndMs({ expiresAtUnix, expiresAtMs = 0 }: LeaseEnd): number
   return Math.ceil(expiresAtMs / 1000) === expiresAtUnix ? expiresAtMs : expiresAtUnix * 1000;
 }
 
+/** The end as answers give it: rounded down, so that nobody relies on a lease for too long. */
+export function heldUntilUnix(end: LeaseEnd): number {
+  return Math.floor(leaseEndMs(end) / 1000);
+}
+
 /** The lease with a new end, and nothing of the old one. */
-export function endingAt({ expiresAtMs: _old, ...lease }: Lease, end: LeaseEnd): Lease {
-  return { ...lease, ...end };
+export function endingAt(lease: Lease, { expiresAtUnix, expiresAtMs }: LeaseEnd): Lease {
+  const isWhole = expiresAtMs === undefined && lease.expiresAtMs === undefined;
+  return isWhole ? { ...lease, expiresAtUnix } : { ...lease, expiresAtUnix, expiresAtMs };
 }
 
 /** All other rules count whole seconds: for them, a lease past its exact end ends in this one. */
 export function endedExactly(record: KeyRecord, nowMs: number): KeyRecord {
   const { lease } = record;
   if (lease?.expiresAtMs === undefined || nowMs < leaseEndMs(lease)) return record;
-  const expiresAtUnix = Math.floor(leaseEndMs(lease) / 1000);
-  return { ...record, lease: endingAt(lease, { expiresAtUnix }) };
+  return { ...record, lease: endingAt(lease, { expiresAtUnix: heldUntilUnix(lease) }) };
 }
 
 /** Equality counts as expired. */
@@ -67,7 +76,7 @@ export function keepLeaseTime(record: KeyRecord, kept: Kept): KeyRecord {
   return {
     ...record,
     updatedAtUnix: writtenUnix,
-    lease: { ...lease, acquiredAtUnix, expiresAtUnix: endsUnix },
+    lease: endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix: endsUnix }),
     binding: binding && {
       ...binding,
       untilUnix: keptUnix(updatedAtUnix, binding.untilUnix, kept).endsUnix,
@@ -89,8 +98,10 @@ export function datedByUs(record: KeyRecord, nowUnix: number, maxTtlSeconds: num
   if (writtenUnix <= nowUnix + clocksApartSeconds) return record;
   const leftSeconds = Math.max(0, Math.min(maxTtlSeconds, lease.expiresAtUnix - writtenUnix));
   const acquiredAtUnix = Math.min(lease.acquiredAtUnix, nowUnix);
-  const expiresAtUnix = nowUnix + leftSeconds;
-  return { ...record, updatedAtUnix: nowUnix, lease: { ...lease, acquiredAtUnix, expiresAtUnix } };
+  // Part of this second is over. A lease of whole seconds has one to spare, an exact one has not.
+  const expiresAtUnix = nowUnix + leftSeconds + (lease.expiresAtMs === undefined ? 0 : 1);
+  const dated = endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix });
+  return { ...record, updatedAtUnix: nowUnix, lease: dated };
 }
 
 export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefined {

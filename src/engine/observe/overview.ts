@@ -1,4 +1,5 @@
 /** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
+
 import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
@@ -12,6 +13,7 @@ import {
 } from "../../api/observation.ts";
 import { keyStatus } from "../describe-key.ts";
 import type { EngineParts } from "../engine-parts.ts";
+import { heldUntilUnix, leaseEndMs } from "../lease/lease-rules.ts";
 import type { WaitingLines } from "../lease/waiting-room.ts";
 import { recordName } from "../record/key-record.ts";
 import type { ObservedEngine } from "./engine-observation.ts";
@@ -111,9 +113,9 @@ function leaseRow({ options }: EngineParts, held: HeldKey, lines?: WaitingLines)
     txnId: lease.txnId,
     fencingToken: lease.fencingToken,
     acquiredAtUnix: lease.acquiredAtUnix,
-    expiresAtUnix: lease.expiresAtUnix,
+    expiresAtUnix: heldUntilUnix(lease),
     ttlMs: ttlSeconds === undefined ? undefined : ttlSeconds * 1000,
-    remainingMs: Math.max(0, lease.expiresAtUnix * 1000 - clock.wallMs()),
+    remainingMs: Math.max(0, leaseEndMs(lease) - clock.wallMs()),
     waiters: lines && (lines.get(name)?.length ?? 0),
     version,
     staged,

@@ -4,7 +4,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
-import { isExpired } from "../lease/lease-rules.ts";
+import { leaseEndMs } from "../lease/lease-rules.ts";
 import { pause } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
@@ -105,7 +105,7 @@ export class PollStream {
     const before = this.#seen.get(name) ?? unseenKey;
     const place = placeOf(name, nowMs);
     const { lease } = found;
-    const isOver = lease !== undefined && isExpired(lease, Math.floor(nowMs / 1000));
+    const isOver = lease !== undefined && leaseEndMs(lease) <= nowMs;
     const now = isOver ? { ...found, lease: undefined } : found;
     this.#remember(name, now);
     if (!this.#begun) {

@@ -1,6 +1,6 @@
 /** Derives change events from two versions of a key's or a message's record. Pure. */
 import type { ChangeEvent, ChangeKind } from "../../api/observation.ts";
-import { isExpired } from "../lease/lease-rules.ts";
+import { heldUntilUnix, leaseEndMs } from "../lease/lease-rules.ts";
 import type { Message, MessageAt, MessageLease } from "../queue/message.ts";
 import type { KeyRecord, Lease } from "../record/key-record.ts";
 
@@ -55,7 +55,7 @@ export function recordChanges(
   const { lease } = after;
   const isSame = before.lease?.id === lease?.id;
   if (before.lease !== undefined && !isSame) {
-    const ranOut = isExpired(before.lease, Math.floor(place.atUnixMs / 1000));
+    const ranOut = leaseEndMs(before.lease) <= place.atUnixMs;
     changes.push(leaseChange(place, ranOut ? "lease_expired" : "lease_released", before.lease));
   }
   if (lease === undefined) return changes;
@@ -78,7 +78,7 @@ export function stateChange(place: ChangePlace, before: SeenKey, after: SeenKey)
 }
 
 export function leaseChange(place: ChangePlace, kind: ChangeKind, lease: Lease): ChangeDraft {
-  return { kind, ...place, ...heldBy(lease), expiresAtUnix: lease.expiresAtUnix };
+  return { kind, ...place, ...heldBy(lease), expiresAtUnix: heldUntilUnix(lease) };
 }
 
 /** The event for a transaction whose decision became durable. */
@@ -107,15 +107,15 @@ export function messageChange(
   nowMs: number,
 ): ChangeDraft | undefined {
   const { staged, lease: held } = before;
-  const { lease } = after ?? {};
   if (staged !== undefined) {
     if (after === undefined || after.staged !== undefined) return undefined;
     return { ...messageEvent(at, "queue_enqueued", nowMs), txnId: staged.txnId };
   }
   if (kind === "bury") return messageEvent(at, "queue_dead", nowMs, held);
-  if (lease !== undefined) {
+  if (after?.lease !== undefined) {
+    const { lease } = after;
     if (lease.id === held?.id) return undefined;
-    const { expiresAtUnix } = lease;
+    const expiresAtUnix = Math.floor(after.notVisibleUntilMs / 1000);
     return { ...messageEvent(at, "queue_delivered", nowMs, lease), expiresAtUnix };
   }
   let outcome = held === undefined ? "expired" : "ack";

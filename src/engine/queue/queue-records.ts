@@ -166,8 +166,8 @@ export class QueueRecords {
     }
     // While the lease runs, only its holder can have deleted the message. A delete without a lease
     // is cleanup, and it does not matter who did it.
-    const lease = before !== undefined && isLeased(before, view.nowMs) ? before.lease : undefined;
-    const oursUntilMs = (lease?.expiresAtUnix ?? Number.POSITIVE_INFINITY) * 1000;
+    const isHeld = before !== undefined && isLeased(before, view.nowMs);
+    const oursUntilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
     const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
     if (decision.kind === "bury") {
       writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));

@@ -15,8 +15,10 @@ import {
   describeMessage,
   isExhausted,
   isOutlived,
+  type Message,
   type MessageAt,
   type MessageLease,
+  stateLeaseEnd,
 } from "./message.ts";
 import type { QueueParts } from "./queue-records.ts";
 import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
@@ -76,10 +78,10 @@ export async function extendDelivery(
   const { message, lease, etag } = await records.transact(
     claim,
     (current, view) => extend(current, checked, view),
-    (view, { lease: { expiresAtUnix } }) =>
+    (view, extended) =>
       state === undefined
         ? nothing
-        : records.stateChanged(view, claim, extendState(claim, state, expiresAtUnix)),
+        : records.stateChanged(view, claim, extendState(claim, state, extended.message)),
   );
   const { txnId, expiresAtUnix } = lease;
   if (lease.explicit) {
@@ -90,12 +92,13 @@ export async function extendDelivery(
       transactions().joining.enlist(txnId, { places, expiresAtUnix, renewal: true }),
     );
   }
+  const endUnix = Math.floor(message.notVisibleUntilMs / 1000);
   return {
-    leaseExpiresAtUnix: expiresAtUnix,
+    leaseExpiresAtUnix: endUnix,
     visibilityTimeoutSeconds: message.visibilitySeconds,
     ...exactVisibility(message, checked.extendBySeconds, checked.exact),
     metaEtag: etag,
-    stateLeaseExpiresAtUnix: state === undefined ? undefined : expiresAtUnix,
+    stateLeaseExpiresAtUnix: state === undefined ? undefined : endUnix,
     correlationId: message.correlationId,
   };
 }
@@ -114,11 +117,7 @@ function decideJointly(
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
-function extendState(
-  at: MessageAt,
-  claim: LeaseClaim,
-  expiresAtUnix: number,
-): Transition<undefined> {
+function extendState(at: MessageAt, claim: LeaseClaim, message: Message): Transition<undefined> {
   return (current, nowUnix) => {
     if (!exists(current)) {
       const detail = `${describeMessage(at)} has no workflow state`;
@@ -127,7 +126,7 @@ function extendState(
     const error = claimError(current, claim, nowUnix);
     if (error !== undefined) return refuse(error);
     if (current.lease === undefined) return keep(undefined);
-    const lease = endingAt(current.lease, { expiresAtUnix });
+    const lease = endingAt(current.lease, stateLeaseEnd(message));
     return write({ ...current, lease, updatedAtUnix: nowUnix }, undefined);
   };
 }

@@ -133,27 +133,17 @@ class Subscription implements DeliveryStream {
   }
 
   /** False if the delivery's lease expired while the consumer was busy with earlier ones. */
-  #isHeld({
-    messageId,
-    leaseId,
-    leaseExpiresAtUnix,
-    leaseExpiresAtMs,
-    payload,
-  }: Delivery): boolean {
-    if ((leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000) > this.#nowMs()) return true;
+  #isHeld(delivery: Delivery): boolean {
+    const { messageId, leaseId, payload } = delivery;
+    if (endMsOf(delivery) > this.#nowMs()) return true;
     if (this.#unresolved.get(messageId)?.leaseId === leaseId) this.#unresolved.delete(messageId);
     if (!(payload instanceof Uint8Array)) void payload.close().catch(() => undefined);
     return false;
   }
 
-  #track({
-    messageId,
-    leaseId,
-    fencingToken,
-    leaseExpiresAtUnix,
-    leaseExpiresAtMs,
-  }: Delivery): void {
-    const expiresAtMs = leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000;
+  #track(delivery: Delivery): void {
+    const { messageId, leaseId, fencingToken } = delivery;
+    const expiresAtMs = endMsOf(delivery);
     this.#unresolved.set(messageId, { leaseId, fencingToken, expiresAtMs });
   }
 
@@ -205,4 +195,8 @@ class Subscription implements DeliveryStream {
   #nowMs(): number {
     return this.#consumer.parts.options.clock.wallMs();
   }
+}
+
+function endMsOf({ leaseExpiresAtMs, leaseExpiresAtUnix }: Delivery): number {
+  return leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000;
 }

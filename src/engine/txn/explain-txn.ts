@@ -1,5 +1,7 @@
 /** Human-readable explanations of a transaction. Pure. */
+
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../api/transactions.ts";
+import { heldUntilUnix } from "../lease/lease-rules.ts";
 import type { KeyRecord } from "../record/key-record.ts";
 import type { ParticipantStanding } from "./txn-parts.ts";
 import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "./txn-record.ts";
@@ -23,7 +25,7 @@ export function keyStanding(txnId: string, record: KeyRecord | undefined): Parti
   return {
     now: owner === txnId ? own : "other transaction",
     owner: lease?.owner,
-    leaseExpiresAtUnix: lease?.expiresAtUnix,
+    leaseExpiresAtUnix: lease && heldUntilUnix(lease),
     fencingToken: own === "clean" ? undefined : fencingToken,
   };
 }
