@@ -75,7 +75,8 @@ export function createClient(options: ClientOptions): Lockd {
     if (!isObject(options) || ("store" in options && !(options.endpoints ?? options.transport))) {
       throw mistake('createClient takes { endpoints: "host:9341" }; for a store, use openLockd');
     }
-    checkOptions("createClient", clientOptions, options);
+    const isStrict = (options.endpoints ?? options.transport) === undefined;
+    checkOptions("createClient", clientOptions, options, { isStrict });
     return remoteClient(options);
   } catch (error) {
     throw atCaller(error, createClient);
@@ -153,7 +154,8 @@ const openOptions = {
 export async function openLockd(options: OpenOptions): Promise<Lockd> {
   try {
     needClientNode();
-    if (isObject(options)) checkOptions("openLockd", openOptions, options);
+    const isStrict = typeof options?.store !== "string";
+    if (isObject(options)) checkOptions("openLockd", openOptions, options, { isStrict });
     if (typeof options?.store !== "string") {
       throw mistake('openLockd takes { store: "disk:///path" }; for servers, use createClient');
     }

@@ -11,6 +11,7 @@ import { guard } from "./guard/guard.ts";
 import {
   atOnce,
   clientSignatures,
+  leaseSignatures,
   observationSignatures,
   queueAdminSignatures,
   txnSignatures,
@@ -59,7 +60,7 @@ class Client extends QueryCalls implements LockdClient {
 
   constructor(shared: ClientShared, correlationId: string | undefined) {
     super(shared, correlationId);
-    guard<Client>(this, clientSignatures, atOnce);
+    guard<Client>(this, { ...leaseSignatures, ...clientSignatures }, atOnce);
     guard(this.queues, queueAdminSignatures, [...atOnce, "list"]);
     guard(this.observation, observationSignatures, atOnce);
     guard(this.txn, txnSignatures);
@@ -167,7 +168,7 @@ class Client extends QueryCalls implements LockdClient {
     const sessions = [...shared.sessions];
     if (releaseSessions) {
       const releasing = sessions.map((session) =>
-        session.close().catch((error: unknown) => {
+        session.giveUp().catch((error: unknown) => {
           this.options.logger.warn("client.close.release_failed", { error: String(error) });
         }),
       );

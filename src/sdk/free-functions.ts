@@ -16,6 +16,7 @@ import type {
   UpdateOptions,
   UpdateResult,
 } from "./types.ts";
+import { leaseCall, withAcquired } from "./with-lease.ts";
 
 /** A fresh correlation id: a UUIDv7. */
 export function generateCorrelationId(): string {
@@ -106,7 +107,9 @@ export async function keepAliveLease(
 /** As `client.withLease`. */
 export function withLease<T>(client: LockdClient, ...call: LeaseWork<T>): Promise<T> {
   try {
-    return insideOf(client, "withLease").withLease(...call);
+    if (typeof client?.acquire !== "function") insideOf(client, "withLease");
+    if (typeof client.withLease === "function") return client.withLease(...call);
+    return withAcquired(client, leaseCall(client, "withLease", call));
   } catch (error) {
     return Promise.reject(atCaller(error, withLease));
   }

@@ -209,6 +209,11 @@ export class Session extends StateCalls implements LeaseSession {
     if (this.#endedBy === "session") await this.#close(false);
   }
 
+  /** The client is closing and releases its leases. A handler's unfinished work is discarded. */
+  async giveUp(): Promise<void> {
+    await this.#close(this.#endedBy === "handler");
+  }
+
   /** The client is closing: no more renewals, the lease stays as it is. */
   async abandon(reason: unknown): Promise<void> {
     this.lease.abort.abort(reason);

@@ -339,7 +339,7 @@ export interface LockdClient
   /** As `withLease`, but does not wait unless `waitMs` says so, and a held key is no error. */
   tryWithLease<T>(...call: LeaseWork<T>): Promise<{ acquired: true; value: T } | Busy>;
   /** Waits for the key. The lease is yours to release, and is not renewed unless you say so. */
-  acquire(key: string, o?: LeaseOptions): Promise<LeaseSession>;
+  acquire(key: string | AcquireRequest, o?: LeaseOptions): Promise<LeaseSession>;
   acquire(r: AcquireRequest, o?: Call): Promise<LeaseSession>;
   /** As `acquire`, but does not wait unless `waitMs` says so, and a held key is no error. */
   tryAcquire(

@@ -1,6 +1,8 @@
 /** The short ways to a lease: by its key alone, around a function, and without waiting. */
+import { closedError } from "../api/carrier-call.ts";
 import { LockdError } from "../api/errors.ts";
 import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
+import { withinGrace } from "../host/pause.ts";
 import { acquireLease } from "./acquire.ts";
 import { callOptions, defaultOwner, ttlMsDefault } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
@@ -8,10 +10,20 @@ import { isBusy, isLeaseLost } from "./error-tests.ts";
 import { checkOptions, isObject, mismatch, mistake } from "./guard/argument-checks.ts";
 import { leaseOptions } from "./guard/signatures.ts";
 import { Session } from "./session.ts";
-import type { AcquireRequest, Busy, CallOptions, Holder } from "./types.ts";
+import type {
+  AcquireRequest,
+  Busy,
+  CallOptions,
+  Holder,
+  LeaseOptions,
+  LeaseSession,
+  LockdClient,
+} from "./types.ts";
 
 /** Tries for a key that is free again each time its holder is looked up. */
 const triesMax = 3;
+
+const leaseOptionNames = Object.keys(leaseOptions) as (keyof Given)[];
 
 /** The arguments of a call that takes a lease, whichever way they were written. */
 export interface LeaseCall<Work = never> {
@@ -25,38 +37,64 @@ export interface LeaseCall<Work = never> {
  * the request as well as in the options. @throws LockdConfigError
  */
 export function leaseCall<Work>(
-  client: ClientBase,
+  client: { readonly namespace: string },
   method: string,
   args: readonly unknown[],
 ): LeaseCall<Work> {
-  const [first, ...rest] = args;
-  const work = rest.find((arg) => typeof arg === "function") as Work | undefined;
-  const last = rest.find((arg) => arg !== work && arg !== undefined) ?? {};
-  const needsWork = method.endsWith("ithLease");
-  const usage = `${method}(key, ${needsWork ? "work, " : ""}options?)`;
-  if (typeof first !== "string" && !isObject(first)) throw mismatch(usage, "key", "text", first);
-  if (needsWork && work === undefined) throw mismatch(usage, "work", "function", rest[0]);
-  if (work !== undefined && /acquire$/i.test(method)) {
-    throw mistake(`${usage} runs no function; withLease does`);
+  const [first, second, third] = args;
+  const isSecond = typeof second === "function";
+  const work = (isSecond ? second : typeof third === "function" ? third : undefined) as Work;
+  const last = (isSecond ? third : second) || undefined;
+  const needsWork = method === "withLease" || method === "tryWithLease";
+  const usage = (): string => `${method}(key, ${needsWork ? "work, " : ""}options?)`;
+  if (typeof first !== "string" && !isObject(first)) throw mismatch(usage(), "key", "text", first);
+  if (needsWork && work === undefined) throw mismatch(usage(), "work", "function", second);
+  if (work !== undefined && !needsWork && method !== "acquireForUpdate") {
+    throw mistake(`${usage()} runs no function; withLease does`);
   }
-  if (!isObject(last)) throw mismatch(usage, "options", leaseOptions, last);
-  const own = callOptions(last);
-  const named = typeof first === "string" ? { key: first } : first;
-  const all = { ...own, ...named } as Partial<AcquireRequest> & LeaseCall["options"];
-  checkOptions(method, leaseOptions, all as Record<string, unknown>);
+  if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
+  const own: Given = callOptions(last);
+  const named: Given = typeof first === "string" ? { key: first } : first;
+  const all = last === undefined ? named : merged(own, named);
+  const isRequest = named.owner !== undefined && named.ttlMs !== undefined;
+  checkOptions(method, leaseOptions, all as Record<string, unknown>, {
+    isStrict: !isRequest || all.key === undefined,
+  });
+  if (isRequest) checkNamespace(method, named.namespace ?? client.namespace, all.namespace);
   const { key, namespace = client.namespace } = all;
   if (key?.trim()) normalizeKey(acquiredKeyText(key, normalizeNamespace(namespace, "default")));
   const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
   const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
   // The request of an acquire is complete by contract, and without a key it gets a new one.
   if (named === first && method.startsWith("acquire")) {
-    return { request: (rest.length === 0 ? first : all) as AcquireRequest, options, work };
+    return { request: all as AcquireRequest, options, work };
   }
-  if (!key?.trim() && ("key" in all || all.owner === undefined)) {
-    throw mistake(`${usage}: the key is missing or empty`);
+  if (!key?.trim() && ("key" in all || !isRequest)) {
+    throw mistake(`${usage()}: the key is missing or empty`);
   }
   const { owner = defaultOwner(), ttlMs = ttlMsDefault } = all;
   return { request: { ...all, owner, ttlMs }, options, work };
+}
+
+type Given = LeaseOptions & { key?: string | undefined; retryHandler?: boolean | undefined };
+
+/** What `named` has counts first, also if it inherits it. */
+function merged(own: Given, named: Given): Given {
+  const all: Record<string, unknown> = { ...own, ...named };
+  for (const name of leaseOptionNames) {
+    const value = named[name] ?? own[name];
+    if (value !== undefined) all[name] = value;
+  }
+  return all;
+}
+
+/**
+ * A namespace in the options beside a whole request used to be ignored. To heed it would silently
+ * take another lease, with another state, than such a program has always taken.
+ */
+export function checkNamespace(method: string, used: string, asked: string | undefined): void {
+  if (asked === undefined || asked === used) return;
+  throw mistake(`${method}: "namespace" belongs in the first argument, beside the key`);
 }
 
 export async function openSession(
@@ -105,10 +143,10 @@ async function holderOf(
   }
 }
 
-type WorkCall<T> = LeaseCall<(lease: Session) => T | Promise<T>>;
+type WorkCall<T> = LeaseCall<(lease: LeaseSession) => T | Promise<T>>;
 
 export async function withLease<T>(client: ClientBase, call: WorkCall<T>): Promise<T> {
-  return await runOnce(await openSession(client, call), call);
+  return await runHeld(client, await openSession(client, call), call);
 }
 
 export async function tryWithLease<T>(
@@ -116,20 +154,47 @@ export async function tryWithLease<T>(
   call: WorkCall<T>,
 ): Promise<{ acquired: true; value: T } | Busy> {
   const got = await trySession(client, call);
-  return got.acquired ? { acquired: true, value: await runOnce(got.lease, call) } : got;
+  return got.acquired ? { acquired: true, value: await runHeld(client, got.lease, call) } : got;
+}
+
+/** For what has `acquire` but no `withLease`: a test double, or a client of an older copy. */
+export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
+  const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
+  return await runOnce(session, call);
+}
+
+/** A client that closes stops the work, and waits for its rollback to free the key. */
+function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Promise<T> {
+  const { lease } = session;
+  let isClosing = false;
+  const forget = client.atClose(async () => {
+    isClosing = true;
+    lease.abort.abort(closedError());
+    const { clock, closeTimeoutMs } = client.options;
+    const ended = running.catch(() => {});
+    await withinGrace(clock, ended, session.signal, closeTimeoutMs);
+  });
+  lease.atEnd(forget);
+  const running = runOnce(session, call, async () => {
+    if (isClosing) throw closedError();
+    await checkKept(session);
+  });
+  return running;
 }
 
 /** Runs `work` once while the lease is renewed; commits if it returns, else rolls back. */
 async function runOnce<T>(
-  session: Session,
+  session: LeaseSession,
   { options: { signal }, work }: WorkCall<T>,
+  check?: () => Promise<void>,
 ): Promise<T> {
-  if (signal !== undefined) session.stopWorkWith(signal);
+  // No `instanceof`: the session may come from another copy of this library.
+  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
   let value: T;
   try {
     value = await (work?.(session) as T | Promise<T>);
     signal?.throwIfAborted();
-    await checkKept(session);
+    await check?.();
   } catch (error) {
     // If the rollback fails the lease expires anyway; the error of `work` matters more.
     await session.release({ rollback: true }).catch(() => {});
@@ -140,14 +205,15 @@ async function runOnce<T>(
 }
 
 /**
- * A release succeeds for a lost lease that has staged nothing. But the work may then have run
- * beside another holder's, which its caller must hear. @throws LeaseLostError
+ * Work that was told that its lease is lost may have stopped half-way, even if the server would
+ * still commit. And a release succeeds for a lost lease that has staged nothing, though the work
+ * may have run beside another holder's. @throws LeaseLostError
  */
 async function checkKept(session: Session): Promise<void> {
   const { hold, dirty, options } = session.lease;
-  if (session.released || dirty) return;
+  if (session.released) return;
+  if (isLeaseLost(session.signal.reason)) throw session.signal.reason;
   // Only the server knows whether a lease that was not renewed in time is really gone.
-  if (hold === undefined || options.clock.monotonicMs() < hold.sureUntil) {
-    if (isLeaseLost(session.signal.reason)) throw session.signal.reason;
-  } else await session.keepAlive();
+  const isSure = hold === undefined || options.clock.monotonicMs() < hold.sureUntil;
+  if (!dirty && !isSure) await session.keepAlive();
 }

@@ -1,5 +1,5 @@
 /** What a program without a compiler gets wrong is refused before any request, at its own line. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { createClient, LockdError, openLockd, startConsumers, withLease } from "../../src/index.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { request, sessionFixture } from "./session-fixture.ts";
@@ -34,7 +34,11 @@ it.each<[string, (lockd: Loose) => unknown]>([
   ["consumers must be an array, not an object", (l) => consume(l, { queue: "q" })],
   ["await openLockd", (l) => consume(Promise.resolve(l), [])],
   ['ttlMs must be a number of milliseconds, not "30s"', (l) => l.acquire("k", { ttlMs: "30s" })],
-  ['maxAttempts must be a number, not "3"', (l) => l.enqueue("q", "x", { maxAttempts: "3" })],
+  ['maxAttempts must be a number, not "3x"', (l) => l.enqueue("q", "x", { maxAttempts: "3x" })],
+  ['"retries"; did you mean waitMs', (l) => l.withLease("k", work, { retries: 3 })],
+  ["autoKeepAlive must be true or false, not 1", (l) => l.acquire("k", { autoKeepAlive: 1 })],
+  ['"namespace" belongs in the first', (l) => l.acquire(request, { namespace: "other" })],
+  ["the key is missing or empty", (l) => l.withLease({ owner: "me" }, work)],
   ["key must be a string, not a function", (l) => l.withLease(work, "k")],
   ["key must be a string, not an array", (l) => l.acquire(["k"], 5_000)],
   ["options must be an object, not 5000", (l) => l.withLease("k", 5_000, work)],
@@ -73,6 +77,23 @@ it("a program's own settings may be spread into options", async () => {
   const lease = await client.acquire({ ...settings, ...request });
   await lease.save(1, { ...settings, ...request } as Loose);
   await lease.release();
+});
+
+it("what may be meant as written works, with one warning", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const client: Loose = sessionFixture().client;
+  for (const failure of [new Error("no"), undefined]) {
+    const lease = await client.acquire({ ...request, retries: 3 }, false);
+    await lease.save(failure ? "discarded" : "kept");
+    await lease.release({ rollback: failure });
+  }
+  expect(await [request.key, request.key].map(client.load).at(1)).toBe("kept");
+  expect(await client.acquire(Object.create(request), {})).toMatchObject({ owner: "w1" });
+  expect(warn.mock.calls.map(([text]) => text)).toEqual([
+    expect.stringContaining('"retries"'),
+    expect.stringContaining("rollback"),
+  ]);
 });
 
 describe.each(["inline", "never", "first"] as const)("the stack, with wire: %s", (wire) => {

@@ -1,7 +1,14 @@
-import { describe, expect, it } from "vitest";
-import { isBusy, LeaseLostError, type Lockd, withLease } from "../../src/index.ts";
+import { once } from "node:events";
+import { describe, expect, it, vi } from "vitest";
+import {
+  type AcquireRequest,
+  isBusy,
+  LeaseLostError,
+  type Lockd,
+  withLease,
+} from "../../src/index.ts";
 import { until } from "../support/until.ts";
-import { advancing, request, sessionFixture } from "./session-fixture.ts";
+import { advancing, passive, request, sessionFixture } from "./session-fixture.ts";
 
 describe("withLease", () => {
   it("needs only a key, and takes options before or after the function", async () => {
@@ -40,6 +47,44 @@ describe("withLease", () => {
       await clock.advance(1_500);
       expect(signal.aborted).toBe(false);
     });
+  });
+
+  it("takes a test double that has only an acquire for requests", async () => {
+    const { client } = sessionFixture();
+    const double: Pick<Lockd, "acquire"> = { acquire: (r: AcquireRequest) => client.acquire(r) };
+    await withLease(double as Lockd, request, (lease) => lease.save(1));
+    expect(await client.load(request.key)).toBe(1);
+  });
+
+  it("commits nothing of work that stopped because the lease seemed lost", async () => {
+    const { client, clock, lockd } = sessionFixture();
+    vi.spyOn(lockd, "keepAlive").mockRejectedValue(passive);
+    const call = client.withLease("k", async (lease) => {
+      await lease.save("half");
+      while (!lease.signal.aborted) await clock.advance(250);
+    });
+    await expect(call).rejects.toThrow(LeaseLostError);
+    expect(await client.getBytes("k")).toBeNull();
+  });
+
+  it.each([
+    { heeds: true, releaseSessions: false },
+    { heeds: false, releaseSessions: true },
+  ])("close() frees the key and commits nothing: %o", async ({ heeds, releaseSessions }) => {
+    const { client, clock, lockd } = sessionFixture();
+    vi.spyOn(lockd, "close").mockResolvedValue();
+    const [saved, goOn] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const call = client.withLease("k", async (lease) => {
+      await lease.save("half");
+      saved.resolve();
+      await (heeds ? once(lease.signal, "abort") : goOn.promise);
+    });
+    const failed = call.catch((error: Error) => error.message);
+    await saved.promise;
+    await advancing(clock, client.close({ releaseSessions }));
+    goOn.resolve();
+    expect(await failed).toContain("closed");
+    expect(await lockd.status({ key: "k" })).toMatchObject({ held: false, version: 0 });
   });
 
   it("a draining server aborts the signal, and commits nothing under the work", async () => {

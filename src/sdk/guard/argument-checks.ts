@@ -1,7 +1,7 @@
 /** Refuses arguments that are surely, or most likely, a mistake, before anything is sent. */
 import { LockdConfigError } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace, normalizeQueue, shown } from "../../api/names.ts";
-import { meantNames } from "./meant-names.ts";
+import { everydayNames, meantNames } from "./meant-names.ts";
 
 interface Form {
   readonly wanted: string;
@@ -48,22 +48,35 @@ export interface Options {
 }
 
 /** The parameters of a method in their order; the name of an optional one ends with `?`. */
-export type Signature = Options;
+export type Signature = readonly (readonly [name: string, kind: Kind])[];
 
-type Parameters = readonly (readonly [name: string, kind: Kind])[];
 type Members = Readonly<Record<string, unknown>>;
 
+/** The call that options were given to. */
+interface Context {
+  /** Refuses what is only doubtful, too: for calls that no working program makes that way. */
+  readonly isStrict?: boolean;
+  readonly parameters?: Signature;
+  readonly args?: unknown[];
+}
+
 /** @throws LockdConfigError, invalid_key, invalid_queue, invalid_namespace */
-export function checkArguments(method: string, parameters: Parameters, args: unknown[]): void {
+export function checkArguments(method: string, parameters: Signature, args: unknown[]): void {
   let at = 0;
   for (const [name, kind] of parameters) {
     const value = args[at];
     at += 1;
-    if (value === undefined && name.endsWith("?")) continue;
+    // Not given, as in `isUrgent && { priority }`.
+    if (!value && name.endsWith("?")) continue;
     if (typeof kind === "string" ? forms[kind].is(value) : isObject(value)) {
       if (typeof kind !== "string")
         checkOptions(method, kind, value as Members, { parameters, args });
       continue;
+    }
+    // Drops the index, as in `keys.map(lockd.load)`.
+    if (at === 2 && typeof value === "number" && Array.isArray(args[2])) {
+      args.length = 1;
+      return;
     }
     const usage = `${method}(${parameters.map(([each]) => each).join(", ")})`;
     throw mismatch(usage, name.replace("?", ""), kind, value);
@@ -71,14 +84,15 @@ export function checkArguments(method: string, parameters: Parameters, args: unk
 }
 
 /**
- * Checks the types of known members. An unknown one is refused only if it looks meant for an option
- * that is not given, since programs spread their own settings into ours.
+ * Checks the types of known members. An unknown one matters only if it looks meant for an option
+ * that is not given, since programs spread their own settings into ours. What may be meant as it is
+ * written gets a warning in place of an error.
  */
 export function checkOptions(
   method: string,
   options: Options,
   given: Members,
-  call?: { readonly parameters: Parameters; readonly args: unknown[] },
+  call: Context = {},
 ): void {
   if (given instanceof AbortSignal) return;
   for (const name of Object.keys(given)) {
@@ -86,17 +100,36 @@ export function checkOptions(
     if (value === undefined || value === null) continue;
     const kind = Object.hasOwn(options, name) ? options[name] : undefined;
     if (kind === undefined) {
-      const advice =
-        (call && otherPlace(name, call.parameters, call.args)) ?? meant(name, options, given);
-      if (advice !== undefined)
-        throw mistake(`${method}: unknown option "${shown(name)}"; ${advice}`);
+      const advice = otherPlace(name, call) ?? meant(name, options, given);
+      if (advice === undefined) continue;
+      const error = mistake(`${method}: unknown option "${shown(name)}"; ${advice}`);
+      complain(error, call, everydayNames.has(name));
     } else if (typeof kind === "string" ? !forms[kind].is(value) : !isObject(value)) {
-      throw mismatch(method, name, kind, value);
-    } else if (typeof kind !== "string") checkOptions(`${method}: ${name}`, kind, value as Members);
+      complain(mismatch(method, name, kind, value), call, mayPassFor(kind, value));
+    } else if (typeof kind !== "string") {
+      checkOptions(`${method}: ${name}`, kind, value as Members, { isStrict: !!call.isStrict });
+    }
   }
 }
 
-function otherPlace(name: string, parameters: Parameters, args: unknown[]): string | undefined {
+/** JavaScript converts these: `false` for nothing, `1` for true, and `"10"` from a variable. */
+function mayPassFor(kind: Kind, value: unknown): boolean {
+  if (kind === "flag") return typeof value !== "string" || value === "";
+  if (value === false) return true;
+  return (kind === "ms" || kind === "number") && typeof value === "string" && /^\d+$/.test(value);
+}
+
+const warned = new Set<string>();
+const warningsMax = 100;
+
+function complain(error: Error, { isStrict = false }: Context, isDoubtful: boolean): void {
+  if (isStrict || !isDoubtful) throw error;
+  if (warned.has(error.message) || warned.size >= warningsMax) return;
+  warned.add(error.message);
+  process.emitWarning(error.message, "LockdWarning");
+}
+
+function otherPlace(name: string, { parameters = [], args = [] }: Context): string | undefined {
   const at = parameters.findIndex(([, kind]) => isObject(kind) && Object.hasOwn(kind, name));
   const isMissing = at !== -1 && (args[at] as Members | undefined)?.[name] === undefined;
   return isMissing ? `it belongs in the ${at === 0 ? "first" : "last"} argument` : undefined;

@@ -20,11 +20,10 @@ export function guard<Target extends object>(
   atOnce: readonly string[] = [],
 ): Target {
   const methods = target as Record<string, Method>;
-  for (const [name, signature] of Object.entries(signatures as Record<string, Signature>)) {
+  for (const [name, parameters] of Object.entries(signatures as Record<string, Signature>)) {
     const method = methods[name];
     if (method === undefined) continue;
-    const parameters = Object.entries(signature);
-    const takesWork = parameters.length === 0 || Object.values(signature).includes("function");
+    const takesWork = parameters.length === 0 || parameters.some(([, kind]) => kind === "function");
     const checked: Method = function (...args) {
       checkArguments(name, parameters, args);
       const hasWork = takesWork && args.some(isFunction);

@@ -25,6 +25,23 @@ const otherNames: Readonly<Record<string, string>> = {
   lql: "filter query where",
 };
 
+/** Of those, and of near spellings: what a program's own settings and records are often called. */
+export const everydayNames: ReadonlySet<string> = new Set([
+  ...["after", "attempts", "dir", "directory", "duration", "expires", "host", "jobId", "lease"],
+  ...[
+    "limit",
+    "name",
+    "path",
+    "resource",
+    "resources",
+    "retries",
+    "retry",
+    "server",
+    "slot",
+    "url",
+  ],
+]);
+
 /** Without case, separators and unit: `ttl_seconds` and `ttlMs` are both `ttl`. */
 function stem(name: string): string {
   const unit =

@@ -1,14 +1,54 @@
 /** What the library's methods take, for programs that no compiler checks. */
 import type { BundleOptions } from "../../api/credentials.ts";
 import type { ChangesRequest, OverviewRequest } from "../../api/observation.ts";
+import type { ObservationApi } from "../observation/observation-types.ts";
 import type { QueryRequest } from "../query/query-types.ts";
 import type * as queues from "../queue/queue-types.ts";
-import type { TransactionOptions } from "../txn/txn-types.ts";
+import type { TransactionCalls, TransactionOptions, TxnApi } from "../txn/txn-types.ts";
 import type * as sdk from "../types.ts";
-import type { Kind } from "./argument-checks.ts";
 
-/** The compiler names an option that is missing here. */
-export type Table<Type> = { readonly [Name in keyof Type]-?: Kind };
+/** The kinds that refuse no value of `Type`. */
+type KindOf<Type> = [Type] extends [string]
+  ? "text" | "key" | "queue" | "namespace"
+  : [Type] extends [number]
+    ? "number" | "ms"
+    : [Type] extends [boolean]
+      ? "flag"
+      : [Type] extends [sdk.AcquireRequest["waitMs"]]
+        ? "wait"
+        : KindOfObject<Type>;
+
+type KindOfObject<Type> = [Type] extends [AbortSignal]
+  ? "signal"
+  : [Type] extends [Method]
+    ? "function"
+    : [Type] extends [readonly unknown[]]
+      ? "list"
+      : [Type] extends [sdk.BodyInput]
+        ? "body"
+        : [Type] extends [object]
+          ? "object" | Table<Exclude<Type, AbortSignal>>
+          : never;
+
+type Method = (...args: never[]) => unknown;
+
+/** The compiler names an option that is missing here, or whose kind does not fit its type. */
+export type Table<Type> = {
+  readonly [Name in keyof Type]-?: "any" | KindOf<NonNullable<Type[Name]>>;
+};
+
+type Parameter<Type> =
+  | readonly [string, "any"]
+  | readonly [undefined extends Type ? `${string}?` : string, KindOf<NonNullable<Type>>];
+
+type ParametersOf<List> = { readonly [At in keyof List]-?: Parameter<List[At]> };
+
+/** The same for the methods of `Api` and their parameters, but for the `Unchecked` ones. */
+type Signatures<Api, Unchecked = never> = {
+  readonly [Name in Exclude<keyof Api & string, Unchecked> as Api[Name] extends Method
+    ? Name
+    : never]: Api[Name] extends (...args: infer List) => unknown ? ParametersOf<List> : never;
+};
 
 export const call = {
   signal: "signal",
@@ -16,7 +56,7 @@ export const call = {
   correlationId: "text",
 } as const satisfies Table<sdk.CallOptions>;
 
-const plain = { "options?": call } as const;
+const plain = ["options?", call] as const;
 const inNamespace = { namespace: "namespace", ...call } as const;
 const inTxn = { txnId: "text", txnLocal: "flag" } as const;
 const pauses = { baseMs: "ms", maxMs: "ms", multiplier: "number", jitterMs: "ms" } as const;
@@ -65,7 +105,7 @@ export const leaseOptions = {
   retryHandler: "flag",
   ...inTxn,
   ...inNamespace,
-} as const satisfies Table<sdk.AcquireRequest> & Record<string, Kind>;
+} as const satisfies Table<sdk.AcquireRequest> & Table<sdk.CallOptions> & { retryHandler: "flag" };
 
 const enqueue = {
   delayMs: "ms",
@@ -142,45 +182,54 @@ const query = {
   fields: "object",
 } as const satisfies Table<QueryRequest>;
 
-const read = { leaseId: "text", public: "flag", ...inNamespace } as const;
-const ofQueue = { queue: "queue", "options?": inNamespace } as const;
-const sending = { queue: "queue", payload: "body", "options?": enqueue } as const;
-const taking = { queue: "queue", options: dequeue } as const;
+const key = ["key", "key"] as const;
+const queue = ["queue", "queue"] as const;
+const namespace = ["namespace?", "namespace"] as const;
+const where = ["options?", inNamespace] as const;
+const read = ["options?", { leaseId: "text", public: "flag", ...inNamespace }] as const;
+const sending = [queue, ["payload", "body"], ["options?", enqueue]] as const;
+const taking = [queue, ["options", dequeue]] as const;
 
 /** They take several forms, which `leaseCall` tells apart and checks. */
-const leasing = {};
+export const leaseSignatures = {
+  withLease: [],
+  tryWithLease: [],
+  acquire: [],
+  tryAcquire: [],
+  acquireForUpdate: [],
+} as const;
+
+type Unchecked = "useLeaseId" | "clearLeaseId" | "registerLeaseToken" | "close";
 
 export const clientSignatures = {
-  withLease: leasing,
-  tryWithLease: leasing,
-  acquire: leasing,
-  tryAcquire: leasing,
-  acquireForUpdate: leasing,
-  get: { key: "key", "options?": read },
-  getBytes: { key: "key", "options?": read },
-  load: { key: "key", "options?": read },
-  loadOr: { key: "key", fallback: "any", "options?": read },
-  describe: { key: "key", "options?": inNamespace },
-  publicAttachments: { key: "key", "options?": inNamespace },
-  attachSession: { ids: "object" },
-  useNamespace: { namespace: "text" },
-  transaction: { work: "function", "options?": transaction },
+  get: [key, read],
+  getBytes: [key, read],
+  load: [key, read],
+  loadOr: [key, ["fallback", "any"], read],
+  describe: [key, where],
+  publicAttachments: [key, where],
+  attachSession: [["ids", "object"]],
+  useNamespace: [["namespace", "text"]],
+  transaction: [
+    ["work", "function"],
+    ["options?", transaction],
+  ],
   enqueue: sending,
   dequeue: taking,
   dequeueWithState: taking,
   dequeueBatch: taking,
-  subscribe: { queue: "queue", options: subscribe, "handler?": "function" },
-  watch: ofQueue,
-  queueStats: ofQueue,
-  query: { "request?": { ...query, return: "text" }, ...plain },
-  queryAll: { request: { ...query, pageSize: "number" }, ...plain },
-  flushIndex: { "namespace?": "namespace", "options?": { mode: "text", ...call } },
-  getNamespaceConfig: { "namespace?": "namespace", ...plain },
-  updateNamespaceConfig: {
-    config: { preferredEngine: "text", fallbackEngine: "text" },
-    "options?": { ifMatch: "text", ...inNamespace },
-  },
-} as const;
+  subscribe: [queue, ["options", subscribe], ["handler?", "function"]],
+  watch: [queue, where],
+  queueStats: [queue, where],
+  query: [["request?", { ...query, return: "text" }], plain],
+  queryAll: [["request", { ...query, pageSize: "number" }], plain],
+  flushIndex: [namespace, ["options?", { mode: "text", ...call }]],
+  getNamespaceConfig: [namespace, plain],
+  updateNamespaceConfig: [
+    ["config", { preferredEngine: "text", fallbackEngine: "text" }],
+    ["options?", { ifMatch: "text", ...inNamespace }],
+  ],
+} as const satisfies Signatures<sdk.LockdClient, keyof typeof leaseSignatures | Unchecked>;
 
 /** Methods that return no promise, unless they are given a handler. */
 export const atOnce = [
@@ -190,34 +239,49 @@ export const atOnce = [
 
 const conditions = { ifEtag: "text", ifVersion: "any", ...call } as const;
 const change = { ...conditions, queryHidden: "flag" } as const;
-const update = { "options?": { ...change, expectedSha256: "text", expectedBytes: "any" } } as const;
+const update = ["options?", { ...change, expectedSha256: "text", expectedBytes: "any" }] as const;
 const local = { ...change, baseDir: "text", openFile: "function", useFetchedCas: "flag" } as const;
+const updating = [["body", "body"], update] as const;
+const saving = [["value", "any"], update] as const;
 
 export const stateSignatures = {
-  get: plain,
-  getBytes: plain,
-  load: plain,
-  loadOr: { fallback: "any", ...plain },
-  update: { body: "body", ...update },
-  updateBytes: { body: "body", ...update },
-  updateStream: { body: "body", ...update },
-  updateAndRelease: { body: "body", ...update },
-  save: { value: "any", ...update },
-  saveAndRelease: { value: "any", ...update },
-  mutate: { lql: "any", "options?": change },
-  mutateLocal: { lql: "any", "options?": local },
-  updateMetadata: { metadata: { queryHidden: "flag" }, "options?": conditions },
-  remove: { "options?": conditions },
-} as const;
+  get: [plain],
+  getBytes: [plain],
+  load: [plain],
+  loadOr: [["fallback", "any"], plain],
+  update: updating,
+  updateBytes: updating,
+  updateStream: updating,
+  updateAndRelease: updating,
+  save: saving,
+  saveAndRelease: saving,
+  mutate: [
+    ["lql", "any"],
+    ["options?", change],
+  ],
+  mutateLocal: [
+    ["lql", "any"],
+    ["options?", local],
+  ],
+  updateMetadata: [
+    ["metadata", { queryHidden: "flag" }],
+    ["options?", conditions],
+  ],
+  remove: [["options?", conditions]],
+} as const satisfies Signatures<sdk.StateAccess>;
 
 export const sessionSignatures = {
-  keepAlive: { "options?": { ttlMs: "ms", ...call } },
-  release: { "options?": { rollback: "flag", ...call } },
-} as const;
+  keepAlive: [["options?", { ttlMs: "ms", ...call }]],
+  release: [["options?", { rollback: "flag", ...call }]],
+} as const satisfies Signatures<sdk.LeaseSession, keyof sdk.StateAccess | "close">;
 
-const selector = { selector: "object", ...plain } as const;
+const selecting = [["selector", "object"], plain] as const;
 
-export const readerSignatures = { list: plain, retrieve: selector, retrieveAll: plain } as const;
+export const readerSignatures = {
+  list: [plain],
+  retrieve: selecting,
+  retrieveAll: [plain],
+} as const satisfies Signatures<sdk.AttachmentReader>;
 
 const attachment = {
   name: "text",
@@ -225,54 +289,62 @@ const attachment = {
   contentType: "text",
   maxBytes: "number",
   preventOverwrite: "flag",
-} as const satisfies Table<sdk.AttachOptions>;
+} as const;
 
 export const attachmentSignatures = {
-  attach: { attachment, ...plain },
-  delete: selector,
-  deleteAll: plain,
-} as const;
+  attach: [["attachment", attachment], plain],
+  delete: selecting,
+  deleteAll: [plain],
+} as const satisfies Signatures<sdk.AttachmentStore, keyof sdk.AttachmentReader>;
 
-const nack = { "options?": { delayMs: "ms", error: "any", intent: "text", ...call } } as const;
-const extend = { "options?": { byMs: "ms", ...call } } as const;
+const nack = ["options?", { delayMs: "ms", error: "any", intent: "text", ...call }] as const;
+const extend = ["options?", { byMs: "ms", ...call }] as const;
 
-export const messageSignatures = { ack: plain, nack, defer: nack, extend } as const;
+export const messageSignatures = {
+  ack: [plain],
+  nack: [nack],
+  defer: [nack],
+  extend: [extend],
+} as const satisfies Signatures<queues.QueueMessage, "close">;
 
-const letters = { queue: "queue", choice: "object", "options?": inNamespace } as const;
+const letters = [queue, ["choice", "object"], where] as const;
+const ids = ["ids", "object"] as const;
 
 export const queueAdminSignatures = {
-  list: { "options?": inNamespace },
-  deadLetters: ofQueue,
-  deadLetter: { queue: "queue", messageId: "text", "options?": inNamespace },
+  list: [where],
+  deadLetters: [queue, where],
+  deadLetter: [queue, ["messageId", "text"], where],
   redrive: letters,
   purge: letters,
-  ack: { ids: "object", ...plain },
-  nack: { ids: "object", ...nack },
-  extend: { ids: "object", ...extend },
-} as const;
+  ack: [ids, ["options?", { stateEtag: "text", ...call }]],
+  nack: [ids, nack],
+  extend: [ids, extend],
+} as const satisfies Signatures<queues.QueueAdmin>;
+
+const anyOptions = ["options?", "object"] as const;
 
 export const transactionSignatures = {
-  acquire: { key: "any", "options?": "object" },
-  acquireAll: { keys: "list", "options?": "object" },
+  acquire: [["key", "any"], anyOptions],
+  acquireAll: [["keys", "list"], anyOptions],
   enqueue: sending,
-  dequeue: { queue: "queue", "options?": dequeue },
-  dequeueWithState: { queue: "queue", "options?": dequeue },
-} as const;
+  dequeue: [queue, ["options?", dequeue]],
+  dequeueWithState: [queue, ["options?", dequeue]],
+} as const satisfies Signatures<TransactionCalls>;
 
-const decision = { decision: "object", ...plain } as const;
-const ofTxn = { txnId: "text", ...plain } as const;
+const deciding = [["decision", "object"], plain] as const;
+const ofTxn = [["txnId", "text"], plain] as const;
 
 export const txnSignatures = {
-  prepare: decision,
-  commit: decision,
-  rollback: decision,
-  applyCommit: decision,
-  applyRollback: decision,
-  resolve: decision,
+  prepare: deciding,
+  commit: deciding,
+  rollback: deciding,
+  applyCommit: deciding,
+  applyRollback: deciding,
+  resolve: deciding,
   replay: ofTxn,
   explain: ofTxn,
-  list: { "request?": "object", ...plain },
-} as const;
+  list: [["request?", "object"], plain],
+} as const satisfies Signatures<TxnApi>;
 
 const changes = {
   namespace: "namespace",
@@ -282,7 +354,7 @@ const changes = {
   txnId: "text",
   after: "text",
   fromVersion: "any",
-} as const satisfies Partial<Table<ChangesRequest>>;
+} as const satisfies Table<ChangesRequest>;
 
 const overview = {
   namespaces: "list",
@@ -290,9 +362,12 @@ const overview = {
   limit: "number",
   order: "text",
   filter: "text",
-} as const satisfies Partial<Table<OverviewRequest>>;
+} as const satisfies Table<OverviewRequest>;
 
 export const observationSignatures = {
-  overview: { "request?": overview, ...plain },
-  events: { "request?": changes, "options?": { onInterruption: "function", ...call } },
-} as const;
+  overview: [["request?", overview], plain],
+  events: [
+    ["request?", changes],
+    ["options?", { onInterruption: "function", ...call }],
+  ],
+} as const satisfies Signatures<ObservationApi>;

@@ -12,6 +12,7 @@ import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
 import type { Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
+import { checkNamespace } from "../with-lease.ts";
 import { HolderDecision } from "./holder-decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
@@ -155,7 +156,9 @@ export class TransactionPart implements TransactionCalls {
     const named = typeof key === "string" ? { key } : key;
     checkOptions("acquire", leaseOptions, { ...o, ...named });
     const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(o);
-    const request = { namespace, owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
+    const request: TransactionAcquire = { owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
+    if (request.namespace === undefined)
+      checkNamespace("acquire", this.client.namespace, namespace);
     if (typeof request.key !== "string" || request.key.trim() === "") {
       throw new LockdConfigError("missing_key", "a transaction takes keys by their names");
     }
