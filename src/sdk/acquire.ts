@@ -5,7 +5,6 @@ import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
-import { heldSince } from "./lease-keeper.ts";
 import { acquireSlot, type SlotTerms } from "./slots.ts";
 import type { AcquireRequest, CallOptions } from "./types.ts";
 
@@ -35,27 +34,48 @@ export async function acquireLease(
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
   const { idempotencyKey = mintIdempotencyKey() } = given;
   const wait = blockSeconds(given.waitMs);
-  const request = { namespace, key, owner, ifNotExists, txnId, idempotencyKey, ttlSeconds };
   const terms = slotTerms(client, given);
   const startedMs = clock.monotonicMs();
   try {
-    const asked = { ...request, txnLocal, blockSeconds: wait, exact: true, returnState };
+    // Written out, here and below: a spread with further members is slow.
+    const asked = {
+      namespace,
+      key,
+      owner,
+      ifNotExists,
+      txnId,
+      txnLocal,
+      idempotencyKey,
+      ttlSeconds,
+      blockSeconds: wait,
+      exact: true,
+      returnState,
+    };
     const slot = terms && (await acquireSlot(lockd, asked, terms, call));
-    const { state, ...result } = slot?.lease ?? (await lockd.acquire(asked, call));
+    const result = slot?.lease ?? (await lockd.acquire(asked, call));
     const sentAt = Math.max(slot?.sentAt ?? startedMs, clock.monotonicMs() - answerMsMax);
-    const hold = heldSince(sentAt, ttlSeconds * 1_000);
-    await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
+    if (txnId !== undefined) {
+      await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
+    }
     const facts = {
-      ...result,
+      namespace: result.namespace,
+      key: result.key,
+      owner: result.owner,
+      leaseId: result.leaseId,
+      txnId: result.txnId,
+      fencingToken: result.fencingToken,
+      expiresAtUnix: result.expiresAtUnix,
+      expiresAtMs: result.expiresAtMs,
+      version: result.version,
+      stateEtag: result.stateEtag,
+      correlationId: result.correlationId || undefined,
       endpoint: noting.endpoint,
       ttlSeconds,
-      hold,
       joined: txnId !== undefined,
-      correlationId: result.correlationId || undefined,
     };
     const lease = new HeldLease(client, facts);
-    lease.heldFor(sentAt, hold.ttlMs);
-    return { lease, state };
+    lease.heldFor(sentAt, ttlSeconds * 1_000);
+    return { lease, state: result.state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }

@@ -27,8 +27,6 @@ export interface LeaseFacts {
   readonly ttlSeconds?: number;
   /** True when the caller named the transaction, so that its coordinator decides it. */
   readonly joined?: boolean;
-  /** Absent for a lease that was obtained elsewhere. */
-  readonly hold?: Hold;
 }
 
 /** What the next change expects to find. */
@@ -46,6 +44,7 @@ export class HeldLease {
   /** Absent where the server counts whole seconds. */
   expiresAtMs: number | undefined;
   fencingToken: number;
+  /** Absent for a lease that was obtained elsewhere. */
   hold: Hold | undefined;
   /** Longest lease time that the server was found to grant. */
   longestMs = Number.POSITIVE_INFINITY;
@@ -83,10 +82,9 @@ export class HeldLease {
     this.expiresAtUnix = facts.expiresAtUnix ?? 0;
     this.expiresAtMs = facts.expiresAtMs;
     this.fencingToken = facts.fencingToken;
-    this.hold = facts.hold;
     this.version = facts.version ?? 0;
     this.etag = facts.stateEtag ?? "";
-    this.knowsState = facts.hold !== undefined;
+    this.knowsState = facts.version !== undefined;
   }
 
   address(): LeaseAddress {
@@ -112,7 +110,7 @@ export class HeldLease {
       sentAt + hold.ttlMs * (1 - clockRateShare),
       nowMs + (this.expiresAtMs ?? 0) - clock.wallMs(),
     );
-    this.hold = { ...hold, sureUntil: Math.max(hold.sureUntil, exactUntil) };
+    this.hold = { sentAt, ttlMs: hold.ttlMs, sureUntil: Math.max(hold.sureUntil, exactUntil) };
     return this.hold;
   }
 

@@ -132,8 +132,21 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
     const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await shell
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
-        const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
-        const asked = { ...request, leaseId, tokenFloor: floor, ...end };
+        const { expiresAtUnix, expiresAtMs } = leaseEnd(view.nowMs, ttlSeconds, request.exact);
+        // Written out, since a spread with further members is slow.
+        const asked = {
+          namespace: request.namespace,
+          key: request.key,
+          owner: request.owner,
+          ifNotExists: request.ifNotExists,
+          binding: request.binding,
+          txnId,
+          explicit,
+          leaseId,
+          tokenFloor: floor,
+          expiresAtUnix,
+          expiresAtMs,
+        };
         const granted = grantLease(record, asked, nowUnix);
         if (granted.kind !== "write" || !explicit) return granted;
         const { openness, shared } = transactions().joining.openness(

@@ -4,6 +4,9 @@ import { checkArguments, type Signature } from "./argument-checks.ts";
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 
+/** Returns the arguments to pass on. */
+type Check = (args: unknown[]) => unknown[];
+
 /** Errors that came out of a caller's function; their stacks lead into it already. */
 const passedOn = new WeakSet<object>();
 
@@ -24,33 +27,35 @@ export function guard<Target extends object>(
     const method = methods[name];
     if (method === undefined) continue;
     const takesWork = parameters.length === 0 || parameters.some(([, kind]) => kind === "function");
-    const checked: Method = function (...args) {
-      checkArguments(name, parameters, args);
-      const hasWork = takesWork && args.some(isFunction);
-      return method.apply(this, hasWork ? args.map(markingErrors) : args);
+    const required = parameters.filter(([each]) => !each.endsWith("?"));
+    // Most calls have no options, and often nothing else to check.
+    const unchecked = required.every(([, kind]) => kind === "any") ? required.length : -1;
+    const checked: Check = (args) => {
+      if (args.length > unchecked) checkArguments(name, parameters, args);
+      return takesWork && args.some(isFunction) ? args.map(markingErrors) : args;
     };
-    methods[name] = atOnce.includes(name) ? immediate(checked) : promising(checked);
+    methods[name] = (atOnce.includes(name) ? immediate : promising)(method, checked);
   }
   return target;
 }
 
-function promising(method: Method): Method {
+function promising(method: Method, checked: Check): Method {
   return async function call(...args) {
     try {
-      return await method.apply(this, args);
+      return await method.apply(this, checked(args));
     } catch (error) {
       throw atCaller(error, call);
     }
   };
 }
 
-function immediate(method: Method): Method {
-  const withHandler = promising(method);
+function immediate(method: Method, checked: Check): Method {
+  const withHandler = promising(method, checked);
   return function call(...args) {
     if (args.some(isFunction)) return withHandler.apply(this, args);
     try {
-      const result = method.apply(this, args) as { next?: Method } | undefined;
-      if (result?.next !== undefined) result.next = promising(result.next);
+      const result = method.apply(this, checked(args)) as { next?: Method } | undefined;
+      if (result?.next !== undefined) result.next = promising(result.next, (same) => same);
       return result;
     } catch (error) {
       throw atCaller(error, call);
