@@ -8,8 +8,8 @@ import { readSettings } from "../cli/serve/settings.ts";
 export default class Dev extends BaseCommand {
   static override summary = "Try things out: a server in memory, with the dashboard";
   static override description =
-    'It begins with sample data in the namespace "sample", and shows lines to type in another ' +
-    "shell. Nothing is kept: when the dashboard is quit, the server and all it knew are gone.";
+    'The dashboard begins with sample data in the namespace "sample", and lines to type in ' +
+    "another shell. Nothing is kept: when it is quit, the server and all it knew are gone.";
   static override examples = ["lockd dev", "lockd dev --listen 127.0.0.1:0", "lockd dev --no-tui"];
   static override flags = {
     ...dashboardFlags,
@@ -19,7 +19,10 @@ export default class Dev extends BaseCommand {
       allowNo: true,
       default: true,
     }),
-    empty: Flags.boolean({ description: "begin without the sample data" }),
+    samples: Flags.boolean({
+      description: "begin with sample data; on unless --no-tui",
+      allowNo: true,
+    }),
   };
 
   protected override async run(): Promise<void> {
@@ -42,7 +45,8 @@ export default class Dev extends BaseCommand {
     const logMode = process.env.LOCKD_LOG_MODE === "json" ? "json" : "console";
     // The dashboard must show the samples, whatever -n says.
     const [shown = sampleNamespace] = flags.tui ? options.namespaces : [];
-    const namespace = flags.empty ? undefined : shown;
+    // Scripts that start a server with --no-tui expect an empty one, and only its log.
+    const namespace = (flags.samples ?? flags.tui) ? shown : undefined;
     process.exitCode = await runServer({
       plan: servePlan(settings, process.env, { isPlain: true }),
       version,
@@ -54,7 +58,7 @@ export default class Dev extends BaseCommand {
         if (namespace !== undefined) await addSamples(lockd, namespace);
         const tips = linesToTry(label, namespace);
         if (!flags.tui) {
-          if (logMode === "console")
+          if (namespace !== undefined && logMode === "console")
             for (const text of ["try in another shell:", ...tips]) note(text);
           return new Promise<number>(() => {});
         }

@@ -103,12 +103,16 @@ describe("without a terminal", () => {
     expect(stderr).toContain(words[0]);
   });
 
-  test("dev --no-tui serves from memory until it gets a signal", async () => {
-    const started = place.start(["dev", "--no-tui", "--listen", "127.0.0.1:0"]);
+  test.each([
+    { flags: [], line: "listening", queues: "no queue" },
+    { flags: ["--samples"], line: "export LOCKD_CLIENT_SERVER=", queues: "sample" },
+  ])("dev --no-tui $flags serves from memory until it gets a signal", async (one) => {
+    const started = place.start(["dev", "--no-tui", "--listen", "127.0.0.1:0", ...one.flags]);
     servers.push(started);
-    await started.says("export LOCKD_CLIENT_SERVER=");
+    await started.says(one.line);
     const url = /http:\/\/127\.0\.0\.1:\d+/.exec(started.stderr())?.[0] ?? "";
-    expect((await place.run(["acquire", "k", "-s", url])).code).toBe(0);
+    const { stdout, stderr } = await place.run(["queue", "list", "-s", url]);
+    expect(stdout + stderr).toContain(one.queues);
     started.child.kill("SIGTERM");
     expect((await started.ended).code).toBe(0);
   });

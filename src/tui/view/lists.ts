@@ -110,6 +110,11 @@ export function nameCell(state: DashboardState, paths: readonly string[]): (path
   return (path) => span(isBare ? path.slice(prefix.length) : path, "strong");
 }
 
+/** In a table, without the serial of its certificate, which would crowd the name out. */
+export function ownerCell(owner: string): string {
+  return owner.replace(/(CN=[^#]*)#[0-9a-f]+$/, "$1");
+}
+
 /** A lease with less time left is highlighted. */
 const soonMs = 5_000;
 
@@ -130,7 +135,7 @@ export function leaseTable(
       grow: 3,
       cut: "middle",
     }),
-    column("HOLDER", 8, ({ owner }) => owner, { grow: 2, widthMax: 28, cut: "middle" }),
+    column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
     right(
       "TOKEN",
       6,

@@ -13,7 +13,7 @@ import {
   serverNowMs,
 } from "../view-model/state.ts";
 import { type Line, line, lineText, type Span, span, type Tone } from "./line.ts";
-import { nameCell } from "./lists.ts";
+import { nameCell, ownerCell } from "./lists.ts";
 import { ageText, counted, grouped, isAtLeast } from "./numbers.ts";
 import { type Column, column, right, table } from "./table.ts";
 
@@ -98,7 +98,11 @@ function waiterLines(key: AwaitedKey, linesMax: number): readonly WaiterLine[] {
   }
   const named = waiting
     .slice(0, waiters > linesMax ? linesMax - 1 : linesMax)
-    .map(({ owner, sinceUnixMs }, at) => ({ key: at ? undefined : key, who: owner, sinceUnixMs }));
+    .map(({ owner, sinceUnixMs }, at) => ({
+      key: at ? undefined : key,
+      who: ownerCell(owner),
+      sinceUnixMs,
+    }));
   const more = { key: undefined, who: `and ${grouped(waiters - named.length)} more` };
   return waiters > named.length ? [...named, more] : named;
 }
@@ -111,7 +115,8 @@ export function awaitedBlock(state: DashboardState, rows: readonly Row[]): Block
   const name = ({ key }: WaiterLine): string => (key ? keyId(key) : "");
   const holder = ({ key }: WaiterLine): string => {
     if (key === undefined) return "";
-    return "held" in key && !key.held ? "nobody" : `${key.owner}${key.inDoubt ? ", in doubt" : ""}`;
+    if ("held" in key && !key.held) return "nobody";
+    return `${ownerCell(key.owner ?? "")}${key.inDoubt ? ", in doubt" : ""}`;
   };
   const left = ({ key }: WaiterLine): string => {
     const leftMs = remainingMs(state, focused(state), key?.remainingMs ?? 0);

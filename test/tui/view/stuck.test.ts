@@ -20,12 +20,12 @@ const dead = { ...calm, queues: madeUpQueues.slice(0, 1), letters };
 
 describe("the first screen", () => {
   test("names holder, waiters and since when, causes, and what is in doubt", () => {
-    const awaited = [madeUpStatus(1, ["anna", "bob"])];
+    const awaited = [madeUpStatus(1, ["anna/CN=a#3d175d22f5ba1f63", "bob"])];
     const { screen } = new Told().look({ awaited, letters, counts: { ...counts, waiters: 2 } });
     expect(screen).toContain(
       "Stuck: 2 waiting for 1 key, 1,312 dead letters, 1 transaction in doubt",
     );
-    expect(screen).toMatch(/order-000001 +worker-2-4712 +21s +anna +19s\n +bob +18s\n/);
+    expect(screen).toMatch(/order-000001 +worker-2-4712 +21s +anna\/CN=a +19s\n +bob +18s\n/);
     expect(screen).toMatch(/default\/emails +4m 59s ago +mailbox 1 is full/);
     expect(screen).toMatch(/default\/webhooks +1,310 in all/);
     expect(screen).toMatch(/gq000002 +15s +not decided in time: default\/orders/);
