@@ -354,7 +354,7 @@ const changes = {
   txnId: "text",
   after: "text",
   fromVersion: "any",
-} as const satisfies Table<ChangesRequest>;
+} as const satisfies Table<Omit<ChangesRequest, "slotWaiter">>;
 
 const overview = {
   namespaces: "list",
