@@ -66,16 +66,11 @@ function badDuration(text: string, what: string): UsageError {
   );
 }
 
-/** Seconds of a duration that must be positive, to the millisecond; see {@link exactly}. */
+/** Whole seconds of a duration that must be positive, rounded up, at least 1. */
 export function parseTtlSeconds(text: string, what: string): number {
   const ms = parseDuration(text, what);
   if (ms <= 0) throw new UsageError(`${what} must be more than 0`);
-  return Math.ceil(ms) / 1000;
-}
-
-/** The member that lets a request have these seconds, if one of them has a fraction. */
-export function exactly(...seconds: readonly number[]): { readonly exact?: true } {
-  return seconds.every(Number.isInteger) ? {} : { exact: true };
+  return Math.max(1, Math.ceil(ms / 1000));
 }
 
 const sizeUnits: Readonly<Record<string, number>> = {

@@ -38,11 +38,11 @@ export function waitMsOf(flags: WaitFlags, byDefault: string): number {
   return ms === 0 && block !== undefined ? Number.POSITIVE_INFINITY : ms;
 }
 
-/** The same in the API's seconds: -1 for not at all, 0 for ever. @throws UsageError */
+/** The same in the API's whole seconds: -1 for not at all, 0 for ever. @throws UsageError */
 export function waitSecondsOf(flags: WaitFlags, byDefault: string): number {
   const ms = waitMsOf(flags, byDefault);
   if (ms === 0) return -1;
-  return Number.isFinite(ms) ? Math.ceil(ms) / 1000 : 0;
+  return Number.isFinite(ms) ? Math.ceil(ms / 1000) : 0;
 }
 
 /**

@@ -7,7 +7,7 @@ import { acquireLease, acquireTxn, mayBeShared } from "../cli/lease/acquire.ts";
 import { firstGiven, typedKey } from "../cli/lease/lease-input.ts";
 import { acquireLines, kindLines } from "../cli/lease/lease-output.ts";
 import { note, noteUnless, writeResult } from "../cli/output/output.ts";
-import { exactly, parseTtlSeconds } from "../cli/values.ts";
+import { parseTtlSeconds } from "../cli/values.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
@@ -39,15 +39,12 @@ export default class Acquire extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Acquire);
-    const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
-    const blockSeconds = waitSecondsOf(flags, "10s");
     const request = {
       key: typedKey(flags, args.key),
       namespace: firstGiven(flags.namespace),
       owner: firstGiven(flags.owner) ?? defaultOwner(),
-      ttlSeconds,
-      blockSeconds,
-      ...exactly(ttlSeconds, blockSeconds),
+      ttlSeconds: parseTtlSeconds(flags.ttl, "--ttl"),
+      blockSeconds: waitSecondsOf(flags, "10s"),
       ifNotExists: flags["if-not-exists"],
       idempotencyKey: flags["idempotency-key"],
     };

@@ -9,7 +9,6 @@ import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
 import { noteIsland } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
-import { exactly } from "../cli/values.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 
 export default class Dequeue extends BaseCommand {
@@ -40,11 +39,9 @@ export default class Dequeue extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Dequeue);
     const txnId = firstGiven(flags["txn-id"]);
-    const waitSeconds = waitSecondsOf(flags, "forever");
     const request = {
       ...takeInput(flags, args.queue, process.env),
-      waitSeconds,
-      ...exactly(waitSeconds),
+      waitSeconds: waitSecondsOf(flags, "forever"),
       txnId,
       // The transaction must roll back if the message's lease is lost before the commit.
       txnBound: txnId === undefined ? undefined : true,

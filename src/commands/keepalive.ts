@@ -6,7 +6,7 @@ import { exportLine } from "../cli/output/eval-output.ts";
 import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { isoTime } from "../cli/output/plain-text.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
-import { exactly, parseTimeLimit, parseTtlSeconds } from "../cli/values.ts";
+import { parseTimeLimit, parseTtlSeconds } from "../cli/values.ts";
 
 export default class KeepAlive extends BaseCommand {
   static override summary = "Move the end of a lease";
@@ -25,13 +25,12 @@ export default class KeepAlive extends BaseCommand {
     const { flags, args } = await this.parse(KeepAlive);
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "optional" });
     const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
-    const request = { ...lease, ttlSeconds, ...exactly(ttlSeconds) };
     const everyMs = flags.every === undefined ? 0 : parseTimeLimit(flags.every, "--every");
     const output = formOf(flags);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     do {
-      const { expiresAtUnix } = await lockd.keepAlive(request, call);
+      const { expiresAtUnix } = await lockd.keepAlive({ ...lease, ttlSeconds }, call);
       await writeOut(rendered(expiresAtUnix, output, everyMs > 0));
     } while (everyMs > 0 && (await pauseOrAbort(everyMs, call.signal)));
   }

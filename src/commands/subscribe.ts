@@ -4,7 +4,6 @@ import { note } from "../cli/output/output.ts";
 import { printDeliveries } from "../cli/queue/print-deliveries.ts";
 import { queueArgs, takeFlags, takeInput, wholeInput } from "../cli/queue/queue-input.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
-import { exactly } from "../cli/values.ts";
 import { waitFlags, waitSecondsOf } from "../cli/wait-flags.ts";
 import { workFlags, workTerms } from "../cli/work/work-plan.ts";
 
@@ -40,7 +39,7 @@ export default class Subscribe extends BaseCommand {
     const connection = await this.connect();
     if (flags.exec === undefined) {
       process.exitCode = await printDeliveries(connection.lockd.queues, {
-        take: { ...take, pageSize, waitSeconds, ...exactly(waitSeconds) },
+        take: { ...take, pageSize, waitSeconds },
         max: terms.plan.max,
         say,
         ack: flags.ack,

@@ -124,14 +124,14 @@ test.each([
   [{ wait: "0" }, -1],
   [{ wait: "0.0s" }, -1],
   [{ wait: "forever" }, 0],
-  [{ wait: "1.5" }, 1.5],
+  [{ wait: "1.5" }, 2],
   [{ wait: "1d" }, 86_400],
   [{ block: "0" }, 0],
   [{ block: "" }, 0],
   [{ block: "nowait" }, -1],
   [{ block: "-5s" }, -1],
-  [{ block: "1500ms" }, 1.5],
-])("the wait of %j is %d", (flags, seconds) => expect(waitSecondsOf(flags, "10s")).toBe(seconds));
+  [{ block: "1500ms" }, 2],
+])("the wait of %j is %i", (flags, seconds) => expect(waitSecondsOf(flags, "10s")).toBe(seconds));
 
 test("two waits are refused", () => {
   expect(() => waitSecondsOf({ wait: "1", block: "1" }, "10s")).toThrow("only one of");

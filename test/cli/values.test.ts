@@ -41,8 +41,8 @@ describe("values as users type them", () => {
     expect(() => parseSize(text, "x")).toThrow(UsageError);
   });
 
-  test("ttl keeps its milliseconds and is positive; switches and whole numbers are strict", () => {
-    expect(parseTtlSeconds("100ms", "--ttl")).toBe(0.1);
+  test("ttl is rounded up and positive; switches and whole numbers are strict", () => {
+    expect(parseTtlSeconds("100ms", "--ttl")).toBe(1);
     expect(() => parseTtlSeconds("0", "--ttl")).toThrow(/more than 0/);
     expect([parseSwitch("on", "x"), parseSwitch("F", "x")]).toEqual([true, false]);
     expect(() => parseSwitch("maybe", "x")).toThrow(UsageError);

@@ -25,14 +25,11 @@ import { explainingWait } from "./waiting.ts";
  */
 export async function acquireLease(
   lockd: Lockd,
-  { island, ...asked }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
+  { island, ...request }: AcquireRequest & OnIsland & { readonly ttlSeconds: number },
   env: NodeJS.ProcessEnv,
   { say, ...call }: LockdCall & { readonly say: (text: string) => void },
 ): Promise<AcquireResult> {
-  const isInside = env[runLeasesVariable] !== undefined;
-  // The enclosing process renews the lease in whole seconds, and needs time to learn of it.
-  const request = isInside ? { ...asked, ttlSeconds: Math.ceil(asked.ttlSeconds) } : asked;
-  if (isInside) {
+  if (env[runLeasesVariable] !== undefined) {
     const own = await ownLease(lockd, { ...request, island }, env, call);
     if (own !== undefined) return own;
     await refuseOwnKeys(lockd, [request], env, call);

@@ -78,7 +78,7 @@ export class LastRun {
   async isDue(call: LockdCall): Promise<boolean> {
     const { clock, period, request, say } = this.#parts;
     const { blockSeconds = 0 } = request;
-    const seconds = blockSeconds === 0 ? 0 : Math.max(waitSecondsMin, Math.ceil(blockSeconds));
+    const seconds = blockSeconds === 0 ? 0 : Math.max(waitSecondsMin, blockSeconds);
     const { lease, text } = await this.#take(seconds, call);
     this.#before = text;
     await this.#readStoreClock(lease, call);
@@ -128,9 +128,7 @@ export class LastRun {
     const { lockd, clock, request, sayWaiting } = this.#parts;
     const asked = { ...this.#address, owner: request.owner, ttlSeconds, blockSeconds };
     const acquiring = lockd.acquire({ ...asked, returnState: true }, call);
-    // A run that was told not to wait does not say that it waits.
-    const told = { ...asked, blockSeconds: request.blockSeconds };
-    const lease = await explainingWait(acquiring, lockd, told, sayWaiting);
+    const lease = await explainingWait(acquiring, lockd, asked, sayWaiting);
     this.#lease = lease;
     // Nothing relies on the hold: the store refuses the commit of a lease that has ended.
     const heldNow = () => heldSince(clock.nowMs(), ttlSeconds * 1_000);

@@ -5,7 +5,7 @@ import { Flags, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";
-import { exactly, parseDuration, parseTimeLimit, parseTtlSeconds } from "../values.ts";
+import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../values.ts";
 import { type WaitFlags, waitFlags, waitSecondsOf } from "../wait-flags.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
 import type { TxnIsland } from "./txn-islands.ts";
@@ -53,7 +53,7 @@ interface RunFlags extends WaitFlags {
 
 /** @throws UsageError */
 export function runPlan(flags: RunFlags) {
-  const ttlSeconds = Math.ceil(parseTtlSeconds(flags.ttl, "--ttl"));
+  const ttlSeconds = parseTtlSeconds(flags.ttl, "--ttl");
   if (ttlSeconds < runTtlSecondsMin) {
     throw new UsageError(
       `--ttl ${flags.ttl} leaves no room to renew and to stop the command; use ` +
@@ -63,9 +63,8 @@ export function runPlan(flags: RunFlags) {
   const { "term-grace": grace, "conflict-exit-code": busy } = flags;
   const graceMs = grace === undefined ? undefined : parseTimeLimit(grace, "--term-grace");
   const limit = positiveTime(flags.limit, "--limit", parseTimeLimit);
-  const blockSeconds = waitSecondsOf(flags, "forever");
   return {
-    acquire: { ttlSeconds, blockSeconds, ...exactly(blockSeconds) },
+    acquire: { ttlSeconds, blockSeconds: waitSecondsOf(flags, "forever") },
     timing: leaseTiming(ttlSeconds, graceMs),
     commits: parseCommitOn(flags["commit-on"]),
     closeTimeoutMs: closeTimeoutOf(flags["close-timeout"]),
