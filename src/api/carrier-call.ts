@@ -19,6 +19,8 @@ export interface CarrierCall extends LockdCall {
   readonly preferEndpoint?: string | undefined;
   /** Called with the endpoint that gave the answer. */
   readonly onEndpoint?: ((endpoint: string) => void) | undefined;
+  /** Called for each request that got no answer from lockd, and so may still arrive there. */
+  readonly onLostAnswer?: (() => void) | undefined;
   /** Dedupe key for an enqueue that has none; used only where responses can get lost. */
   readonly repeatKey?: string | undefined;
   /** Overrides the client's backoff for a waiting acquire. */

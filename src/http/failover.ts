@@ -123,6 +123,11 @@ function refusalIn(probed: Outcome): Outcome | undefined {
   return isGatewayFailure(cause) ? fault : undefined;
 }
 
+function noteLost(progress: CallProgress): void {
+  progress.lostAnswers += 1;
+  progress.call.onLostAnswer?.();
+}
+
 function noteFault(
   round: Round,
   fault: ExchangeFault,
@@ -131,7 +136,7 @@ function noteFault(
 ) {
   if (outgoing.body?.failure !== undefined) throw outgoing.body.failure.cause;
   round.fault = fault;
-  if (fault.sent) progress.lostAnswers += 1;
+  if (fault.sent) noteLost(progress);
   if (fault.sent && outgoing.changes) progress.outcomeUnknown = true;
   const isSpent = outgoing.body?.sendable === false || (fault.sent && !outgoing.repeatable);
   round.isFinal = isSpent || fault.cause instanceof TlsRefusal;
@@ -147,7 +152,7 @@ function noteAnswer(
   const error = unavailable(answer);
   const { code, retryAfterMs = 0 } = error ?? {};
   const isLost = isGatewayFailure(error);
-  if (isLost) progress.lostAnswers += 1;
+  if (isLost) noteLost(progress);
   const isPassive = code === "node_passive";
   // A server that is cut off from its store may have written before it lost the store.
   const isCutOff = (code === "store_unavailable" || isLost) && outgoing.repeatable;

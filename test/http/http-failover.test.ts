@@ -49,6 +49,14 @@ describe("failover", () => {
     },
   );
 
+  it("tells the caller of a request that was sent in vain, but not of a refused one", async () => {
+    const [a, b] = [await serve([cut]), await serve([ok(described)])];
+    let lost = 0;
+    const call: CarrierCall = { onLostAnswer: () => (lost += 1) };
+    await carrier([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);
+    expect(lost).toBe(1);
+  });
+
   it("names all endpoints when all refuse", async () => {
     const urls = [await refusingUrl(), await refusingUrl()];
     const error = await failureOf(carrier(urls).describe({ key: "k" }));

@@ -3,6 +3,7 @@
  * All times are milliseconds of the lease clock, counted from before a request was sent (see
  * `sdk/lease-keeper.ts`).
  */
+import type { CarrierCall } from "../../api/carrier-call.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
@@ -99,6 +100,11 @@ export class RenewalLength {
   constructor(clock: LeaseClock) {
     this.#clock = clock;
   }
+
+  /** For a request that the carrier has sent again by itself. */
+  readonly onLostAnswer = (): void => {
+    this.#unanswered += 1;
+  };
 
   async send<T>(timing: LeaseTiming, renew: (seconds: number) => Promise<T>): Promise<T> {
     if (this.#unanswered === 0) {
@@ -218,7 +224,8 @@ class JudgedLease {
     const { lockd, clock } = this.#parts;
     const sentAt = clock.nowMs();
     const { expiresAtUnix } = await this.#length.send(timing, async (ttlSeconds) => {
-      const answer = await lockd.keepAlive({ ...this.address, ttlSeconds }, { signal });
+      const call: CarrierCall = { signal, onLostAnswer: this.#length.onLostAnswer };
+      const answer = await lockd.keepAlive({ ...this.address, ttlSeconds }, call);
       this.#extraSeconds = ttlSeconds - timing.ttlSeconds;
       return answer;
     });

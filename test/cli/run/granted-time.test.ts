@@ -113,7 +113,7 @@ test.for([
   expect(leases.hold.sureUntil - runClock.nowMs()).toBeGreaterThan(20_000);
 });
 
-test("a renewal that was given up and arrives late does not undercut a longer one", async () => {
+test.for(["given up", "sent again"])("a late renewal, %s, undercuts no longer one", async (how) => {
   const { engine, clock } = testEngine({});
   const lockd = new ProbedLockd(engine);
   const runClock = new RunClock({ steadyMs: () => clock.monotonicMs(), bootMs: undefined });
@@ -123,11 +123,14 @@ test("a renewal that was given up and arrives late does not undercut a longer on
   const { signal } = new AbortController();
   await leases.judge(signal);
   let arrive = async (): Promise<unknown> => undefined;
-  lockd.next("keepAlive", async (_probed, through) => {
+  lockd.next("keepAlive", async ({ call }, through) => {
     arrive = through;
-    throw new Error("no answer");
+    if (how === "given up") throw new Error("no answer");
+    call.onLostAnswer?.();
+    return await through();
   });
-  await expect(leases.renew(signal)).rejects.toThrow("no answer");
+  if (how === "given up") await expect(leases.renew(signal)).rejects.toThrow("no answer");
+  else await leases.renew(signal);
   for (let time = 0; time < 2; time += 1) {
     lockd.next("keepAlive", (_probed, through) => through().finally(() => clock.advance(900)));
     await leases.renew(signal);
