@@ -6,7 +6,7 @@ import { exitNotes } from "../../scripts/cli-docs/exit-notes.ts";
 import { readManifest } from "../../scripts/cli-docs/manifest.ts";
 import { sortedByPurpose } from "../../scripts/cli-docs/purposes.ts";
 import { cliDocsFolder, cliPages } from "../../scripts/cli-docs.ts";
-import { exitCodes } from "../../src/api/error-registry.ts";
+import { meaningsByCode } from "../../scripts/error-docs.ts";
 
 const commands = readManifest();
 const pages = cliPages();
@@ -60,7 +60,7 @@ test("every page is listed under exactly one purpose", () => {
 });
 
 test("all documented exit codes exist and have a meaning", () => {
-  const known = new Set<number>([...Object.values(exitCodes), 126, 127]);
+  const known = new Set(Object.keys(meaningsByCode).map(Number));
   for (const { id } of commands) {
     for (const { code, meaning } of exitNotes(id)) {
       expect(known, `${id} ${code}`).toContain(code);

@@ -61,6 +61,7 @@ test("half a character is printed as it is stored", async () => {
   const target = { file: undefined, directory: undefined, rows: false };
   expect(await collectOut(() => writeRows(rows, target))).toBe('"\\ud83e"\n');
   const state = await engine.get({ namespace, key, public: true });
-  const printed = await collectOut(() => printState(state, { file: undefined, type: "json" }));
+  const print = async () => void (await printState(state, { file: undefined, type: "json" }));
+  const printed = await collectOut(print);
   expect(printed).toBe('"\\ud83e"\n');
 });
