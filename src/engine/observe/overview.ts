@@ -1,5 +1,4 @@
 /** A status overview of bounded size. A failed part is listed in `trouble`; the rest is valid. */
-
 import { failure, LockdError } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
