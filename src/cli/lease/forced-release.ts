@@ -1,27 +1,14 @@
-/** Takes a lease from its holder: `lockd release --force`, and the same in the dashboard. */
+/** Takes a lease from its holder: `lockd release --force`. */
 import { failure } from "../../api/errors.ts";
-import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { destructiveFlags, Given } from "../flags.ts";
 import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 import { UsageError } from "../usage-error.ts";
+import { forcibleLease } from "./forcible-lease.ts";
 import { firstGiven, type LeaseFlags, typedKey } from "./lease-input.ts";
 import { wouldRelease } from "./release.ts";
-
-type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
-  Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;
-
-/** The lease that the user has seen. Only that one is ended, never a later holder's. */
-export type ShownLease = Held & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
-
-/** The lease of a held key, or why it cannot be taken away. */
-export function forcibleLease(held: Held): ShownLease | string {
-  const { owner = "somebody", leaseId, txnId } = held;
-  if (held.inDoubt) return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
-  if (leaseId && txnId) return { ...held, owner, leaseId, txnId };
-  return "this server does not report the transaction id that a release needs";
-}
 
 type ForceFlags = LeaseFlags & Given<typeof destructiveFlags> & { readonly output: string };
 

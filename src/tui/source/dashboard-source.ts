@@ -5,12 +5,12 @@ import type {
   MessagesAnswer,
   Overview,
   OverviewCounts,
-  OverviewLease,
   OverviewOrder,
   QueuedMessage,
 } from "../../api/observation.ts";
 import type { DeadLetter, DeadLetterList, QueueStats, QueueSummary } from "../../api/queues.ts";
 import type { TxnExplanation } from "../../api/transactions.ts";
+import type { ShownLease } from "../../cli/lease/forcible-lease.ts";
 import type { StoreServer } from "../../cli/observe/ha-report.ts";
 
 export interface LookRequest {
@@ -82,11 +82,6 @@ export type Detail =
       readonly payload: Content | undefined;
     }
   | { readonly kind: "transaction"; readonly txn: TxnExplanation };
-
-export type ShownLease = Pick<
-  OverviewLease,
-  "namespace" | "key" | "owner" | "leaseId" | "txnId" | "fencingToken" | "waiters"
->;
 
 /** What the dashboard may change, each behind `--write` and a confirmation. */
 export type Action =

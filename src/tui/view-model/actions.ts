@@ -1,5 +1,6 @@
 /** Release, put back and delete: what they would act on, and the question before them. */
 import type { QueueSummary } from "../../api/queues.ts";
+import { forcibleLease } from "../../cli/lease/forcible-lease.ts";
 import { inputCharactersMax } from "../limits.ts";
 import type { Action } from "../source/dashboard-source.ts";
 import { grouped, isAtLeast } from "../view/numbers.ts";
@@ -56,11 +57,8 @@ export function actionOn(target: Target, kind: Action["kind"], isOne = false): A
     const { key } = target;
     if (key === undefined) return "select a held key to release it";
     if ("held" in key && !key.held) return `nobody holds ${keyId(key)}`;
-    const { owner = "somebody", leaseId, txnId } = key;
-    if (key.inDoubt)
-      return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
-    if (leaseId && txnId) return { kind, lease: { ...key, owner, leaseId, txnId } };
-    return "this server does not report the transaction id that a release needs";
+    const lease = forcibleLease(key);
+    return typeof lease === "string" ? lease : { kind, lease };
   }
   const { queue: summary, letterId: messageId } = target;
   if (summary === undefined) return "select a dead letter, or a queue that has some";

@@ -1,0 +1,16 @@
+/** Which leases can be taken from their holders, by `lockd release --force` or the dashboard. */
+import type { StatusResult } from "../../api/lockd.ts";
+
+type Held = Pick<StatusResult, "namespace" | "key" | "owner" | "leaseId" | "txnId"> &
+  Pick<StatusResult, "fencingToken" | "waiters" | "inDoubt">;
+
+/** The lease that the user has seen. Only that one is ended, never a later holder's. */
+export type ShownLease = Held & Readonly<Record<"owner" | "leaseId" | "txnId", string>>;
+
+/** The lease of a held key, or why it cannot be taken away. */
+export function forcibleLease(held: Held): ShownLease | string {
+  const { owner = "somebody", leaseId, txnId } = held;
+  if (held.inDoubt) return `transaction ${txnId} is in doubt and keeps the key until it is decided`;
+  if (leaseId && txnId) return { ...held, owner, leaseId, txnId };
+  return "this server does not report the transaction id that a release needs";
+}
