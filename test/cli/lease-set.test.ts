@@ -90,8 +90,7 @@ test("one failed renewal fails all, and a permanent error takes precedence", asy
   await expect(leases.renew(noSignal)).rejects.toBe(gone);
 });
 
-test("only a wait with a fraction of a second makes the request exact", () => {
-  const asked = (wait: string) => runPlan({ ttl: "3500ms", "commit-on": "0", wait }).acquire;
-  expect(asked("0.2")).toEqual({ ttlSeconds: 4, blockSeconds: 0.2, exact: true });
-  expect(asked("2")).toEqual({ ttlSeconds: 4, blockSeconds: 2 });
+test("the times of a run are rounded up to whole seconds", () => {
+  const { acquire } = runPlan({ ttl: "3500ms", "commit-on": "0", wait: "0.2" });
+  expect(acquire).toEqual({ ttlSeconds: 4, blockSeconds: 1 });
 });

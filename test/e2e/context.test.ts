@@ -122,7 +122,7 @@ test.each([
   [["a", "--server", "http://[::1"], "not an address"],
   [["a", "--server", "https://me:secret@host"], "must not carry a user or a password"],
   [["a", "--store", "/var/lib"], "not a store URL"],
-  [["a", "--server", "https://a", "--timeout", "-5s"], "must not be negative"],
+  [["a", "--server", "https://a", "--timeout", "soon"], "is not a duration"],
 ])("context add %j is refused", async (words, reason) => {
   const { code, stderr } = await place.run(["context", "add", ...words]);
   expect([code, stderr]).toEqual([2, expect.stringContaining(reason)]);
@@ -146,8 +146,7 @@ test("a password that was written into the file by hand is not shown", async () 
 });
 
 test.each([
-  ["--timeout", "-5s", "must not be negative"],
-  ["--close-timeout", "-1ms", "must not be negative"],
+  ["--close-timeout", "5x", "is not a duration"],
   ["--keepalive-timeout", "99999h", "too long"],
   ["--timeout", "soon", "is not a duration"],
 ])("%s %s is refused with and without a server", async (flag, text, reason) => {

@@ -48,7 +48,7 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
       const waitedMs = clock.nowMs() - parts.startedAt;
       const asked = {
         ...acquire,
-        blockSeconds: blockSecondsLeft(acquire.blockSeconds ?? 0, waitedMs, acquire.exact),
+        blockSeconds: blockSecondsLeft(acquire.blockSeconds ?? 0, waitedMs),
       };
       const there = on?.lockd ?? lockd;
       const taking = takeOne({ ...parts, lockd: there, signal: calledOff }, asked);
