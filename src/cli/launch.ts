@@ -121,6 +121,7 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   const subjects = asksForHelp ? Object.keys(helpSubjects) : [];
   const isTopic = subjects.includes(topic) || ids.some((id) => id.startsWith(`${topic}:`));
   if (named.length === 0 || isTopic) return showHelp(program, topic);
+  if (topic === "help") return showHelp(program, "");
   const { commandFor } = await import("./suggestion.ts");
   const typed = named.slice(0, 2);
   const known = [...ids, ...subjects].map((id) => id.replaceAll(":", " "));

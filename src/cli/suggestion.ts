@@ -36,3 +36,16 @@ export function commandFor(typed: readonly string[], known: readonly string[]): 
   const isTopic = known.some((command) => command.startsWith(`${first} `));
   return whole ?? (isTopic ? undefined : nearest(first, known));
 }
+
+/** What flock(1) calls lockd's flags. */
+const flockFlags: ReadonlyMap<string, string> = new Map([
+  ["-w", "--wait"],
+  ["--nb", "--no-wait"],
+  ["--nonblock", "--no-wait"],
+  ["--nonblocking", "--no-wait"],
+]);
+
+/** Suggests one of a command's flags for an unknown one: by synonym, else by closest spelling. */
+export function flagFor(typed: string, known: readonly string[]): string | undefined {
+  return nearest(flockFlags.get(typed) ?? typed, known);
+}

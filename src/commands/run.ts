@@ -6,6 +6,7 @@ import { exitCodeOf } from "../cli/output/failure-report.ts";
 import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
+import { UsageError } from "../cli/usage-error.ts";
 import { defaultOwner } from "../sdk/call-options.ts";
 
 export default class Run extends BaseCommand {
@@ -29,10 +30,14 @@ export default class Run extends BaseCommand {
   static override flags = runFlags;
 
   protected override async run(): Promise<void> {
+    const { env } = process;
     const { own, command } = splitCommand(this.argv);
     const { flags, args } = await this.parse(Run, own);
+    if (this.input.typed.has("namespace") && !(args.key ?? flags.key ?? env.LOCKD_CLIENT_KEY)) {
+      throw new UsageError("there is no key: -n names a namespace; not to wait, write --no-wait");
+    }
     const plan = runPlan(flags);
-    const keys = runKeys(keyInput(flags, args.key, process.env), flags.also ?? [], flags.slots);
+    const keys = runKeys(keyInput(flags, args.key, env), flags.also ?? [], flags.slots);
     const connection = await this.connect();
     const { runUnderLease } = await import("../cli/run/run-under-lease.ts");
     process.exitCode = await runUnderLease({
@@ -41,7 +46,7 @@ export default class Run extends BaseCommand {
       input: this.input,
       call: this.call,
       command,
-      env: clientEnvironment(flags, process.env),
+      env: clientEnvironment(flags, env),
       keys,
       acquire: { ...plan.acquire, owner: flags.owner ?? defaultOwner() },
       overIslands: flags.islands || keys.some(({ islandName }) => islandName !== undefined),

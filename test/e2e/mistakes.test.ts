@@ -25,6 +25,7 @@ test.each([
     ["work", "mail"],
     "2 lockd: usage: there is no command to run; .* lockd work mail -- ./backup.sh",
   ],
+  [["run", "-w", "5", "k", "--", "true"], "2 lockd: usage: unknown flag -w; did you mean --wait"],
   [["run"], "2 lockd: usage: there is no command to run; .* lockd run KEY -- ./backup.sh --all"],
   [
     ["mutate", "jobs/nightly", "/n++"],
@@ -55,6 +56,11 @@ test.each([
   // The shell holds another key; an empty key must not fall back to it.
   const answer = await told(words, { LOCKD_CLIENT_KEY: "other" });
   expect(answer.replace(/\n.*/s, "")).toMatch(new RegExp(`^${text}`));
+});
+
+test("flock's -n in front of the key is explained", async () => {
+  const answer = await told(["run", "-n", "nightly", "--", "true"], {});
+  expect(answer).toMatch(/^2 lockd: usage: there is no key: -n names a namespace; .* --no-wait$/);
 });
 
 test("TLS to a plain HTTP server suggests the right address", async () => {

@@ -1,7 +1,7 @@
 /** Turns an error into its text or JSON for stderr, and its exit code. */
 import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
-import { nearest } from "../suggestion.ts";
+import { flagFor } from "../suggestion.ts";
 import { Interrupted, UsageError } from "../usage-error.ts";
 import { plainLines, plainText, withoutSecrets } from "./plain-text.ts";
 
@@ -128,7 +128,7 @@ export function parseFailure(error: unknown, command: string): unknown {
       .join("; ");
   const unknown = failed.flags?.[0];
   const known = Object.keys(failed.parse?.input?.flags ?? {}).map((name) => `--${name}`);
-  const near = unknown === undefined ? undefined : nearest(unknown, known);
+  const near = unknown === undefined ? undefined : flagFor(unknown, known);
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
   return new UsageError(
     `${first}${hint} (see lockd ${command.replaceAll(":", " ")} --help)`,
