@@ -24,15 +24,19 @@ export class Pipelines {
    * reading would stop, and a disconnect would go unnoticed.
    */
   inTurn(response: ServerResponse, run: () => void): void {
-    this.#newest.set(response.req.socket, response);
+    const { socket } = response.req;
+    const before = this.#newest.get(socket);
+    this.#newest.set(socket, response);
     // Only the answer that goes out next has the socket; the others get it in their turn.
     if (response.socket !== null) {
       run();
       return;
     }
-    const { socket } = response.req;
     const waiting = (this.#waiting.get(socket) ?? 0) + 1;
-    if (waiting > pipelinedRequestsMax || isLong(response.req)) {
+    // Nothing waits behind an answer that has ended. Over TLS the client may even have read it
+    // before Node reports it as sent, and then does not pipeline at all.
+    const isHeldUp = before?.writableEnded !== true;
+    if (waiting > pipelinedRequestsMax || (isHeldUp && isLong(response.req))) {
       socket.destroy();
       return;
     }
