@@ -1,7 +1,5 @@
 import { nearest } from "../api/nearest.ts";
 
-export { nearest };
-
 /** Names that other tools use for lockd's commands. */
 const otherNames: Readonly<Record<string, string>> = {
   acquire: "lock",

@@ -90,7 +90,7 @@ export class LongPolls {
   }
 
   #secondsMax(waitsFor: Wait["waitsFor"]): number {
-    // A waiter loses its place in line with each request.
+    // A grant whose answer is cut off is found again, so this wait need not end early.
     if (waitsFor === "lease") return Infinity;
     return Math.min(this.#patienceSeconds, waitsFor === "messages" ? Infinity : cautiousSecondsMax);
   }

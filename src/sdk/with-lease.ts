@@ -89,8 +89,8 @@ function merged(own: Given, named: Given): Given {
 }
 
 /**
- * A namespace in the options beside a whole request used to be ignored. To heed it would silently
- * take another lease, with another state, than such a program has always taken.
+ * Refuses a namespace in the options beside a whole request. Such a program has its state in the
+ * request's namespace, so heeding the option would silently give it another lease and state.
  */
 export function checkNamespace(method: string, used: string, asked: string | undefined): void {
   if (asked === undefined || asked === used) return;

@@ -1,11 +1,11 @@
 /** Every command has help, with examples that its own parser accepts. */
-import { existsSync, globSync, readFileSync } from "node:fs";
+import { closeSync, existsSync, globSync, openSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { parse } from "@oclif/core/parser";
 import { expect, test } from "vitest";
 import { readManifest as readCommands } from "../../scripts/cli-docs/manifest.ts";
 import { helpPages } from "../../scripts/help-pages.ts";
-import { helpPage } from "../../src/cli/help-page.ts";
+import { helpPage, styledFor } from "../../src/cli/help-page.ts";
 import { readManifest } from "../../src/cli/program.ts";
 import { commandClass } from "../support/command-class.ts";
 
@@ -105,6 +105,19 @@ test("the global flags, the variables and the exit codes have pages of their own
   expect(helpPage(root, "flags")).toMatch(/^ {2}-s, --server URL /m);
   expect(helpPage(root, "environment")).toMatch(/^ {2}LOCKD_CLIENT_SERVER +--server$/m);
   expect(helpPage(root, "exit-codes")).toMatch(/^ {2}6 +the lease is gone/m);
+});
+
+test("headings are bold only on a terminal that wants styles", () => {
+  // Like a terminal, /dev/null is a character device.
+  const [device, file] = [openSync("/dev/null", "r"), openSync(import.meta.filename, "r")];
+  const text = "USAGE\n  lockd COMMAND\n";
+  expect(styledFor(device, text, { TERM: "xterm" })).toBe(
+    text.replace("USAGE", "\x1b[1m$&\x1b[22m"),
+  );
+  expect(styledFor(device, text, { TERM: "xterm", NO_COLOR: "1" })).toBe(text);
+  expect(styledFor(device, text, { TERM: "dumb" })).toBe(text);
+  expect(styledFor(file, text, { TERM: "xterm" })).toBe(text);
+  for (const descriptor of [device, file]) closeSync(descriptor);
 });
 
 test("help names pages of the manual where they are installed", () => {

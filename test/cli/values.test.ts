@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { nearest } from "../../src/api/nearest.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
 import { exportLine } from "../../src/cli/output/eval-output.ts";
 import { prettyJson } from "../../src/cli/output/output.ts";
 import { spanText } from "../../src/cli/output/plain-text.ts";
 import { parseCommitOn } from "../../src/cli/run/run-plan.ts";
-import { nearest } from "../../src/cli/suggestion.ts";
 import { UsageError } from "../../src/cli/usage-error.ts";
 import {
   parseDuration,

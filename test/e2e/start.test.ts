@@ -103,7 +103,7 @@ async function bytecodeOf(words: readonly string[]): Promise<number> {
 }
 
 test("a command's bytecode has what it uses, not the whole program", async () => {
-  // 0.1 and 1.1 MB; with every function of the program in it, half a megabyte more of each.
+  // 0.1 and 1.2 MB; with every function of the program in it, half a megabyte more of each.
   expect(await bytecodeOf(["--help"])).toBeLessThan(300_000);
   expect(await bytecodeOf(["acquire"])).toBeLessThan(1_250_000);
 });

@@ -7,10 +7,10 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
+import { nearest } from "../../api/nearest.ts";
 import { isClosed } from "../../security/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
-import { nearest } from "../suggestion.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { configDirectory, knownConfigDirectory } from "./config-file.ts";
 

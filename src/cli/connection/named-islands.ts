@@ -1,5 +1,5 @@
 /** Islands by their names: those under `client.islands` in the config file, and contexts. */
-import { nearest } from "../suggestion.ts";
+import { nearest } from "../../api/nearest.ts";
 import { UsageError } from "../usage-error.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import {

@@ -1,6 +1,7 @@
 /** Checks the configuration file and the permissions in its directory. */
 
 import { readdirSync, type Stats, statSync } from "node:fs";
+import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { readBlocks } from "../auth/read-bundle.ts";
@@ -14,7 +15,6 @@ import { shellWord } from "../output/eval-output.ts";
 import { withoutSecrets } from "../output/plain-text.ts";
 import { servePlan } from "../serve/serve-plan.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
-import { nearest } from "../suggestion.ts";
 import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 

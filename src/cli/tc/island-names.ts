@@ -3,13 +3,13 @@ import { normalEndpoint } from "../../api/endpoints.ts";
 import { LockdTransportError } from "../../api/errors.ts";
 import { shortHash } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
+import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseEndpoints } from "../../http/endpoints.ts";
 import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { connectIsland, type NamedIsland, namedIslands } from "../connection/named-islands.ts";
 import { describeFailure } from "../output/failure-report.ts";
 import { withoutSecrets } from "../output/plain-text.ts";
-import { nearest } from "../suggestion.ts";
 import { UsageError } from "../usage-error.ts";
 
 /** The fewest leading characters that may stand for a hash. */
