@@ -1,4 +1,5 @@
 /** Milliseconds mean milliseconds, on every way to the engine. Its clock stands still. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/index.ts";
 import { leaseAnswer, serve } from "../http/http-fixture.ts";
@@ -46,6 +47,8 @@ describe.each(["inline", "never", "first"] as const)("wire: %s", (way) => {
     const short = client.acquire({ ...theirs, waitMs: 200, backoff: { baseMs: 1_000 } });
     short.catch(() => {});
     await waiters();
+    // The client's clock runs. With time left it may ask again, and the engine would never answer.
+    await sleep(210);
     await clock.advance(200);
     await expect(short).rejects.toMatchObject({ code: "acquire_timeout" });
     const patient = client.acquire({ ...theirs, waitMs: "forever" });
