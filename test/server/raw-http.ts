@@ -75,6 +75,7 @@ export class RawConnection {
       this.socket.on("data", look);
       this.socket.once("close", gone);
       look();
+      if (this.socket.closed) gone();
     });
   }
 

@@ -2,6 +2,7 @@
 import { expect } from "vitest";
 import { boundaryIn, dechunked, post } from "../../server/raw-chunks.ts";
 import { type Answer, RawConnection } from "../../server/raw-http.ts";
+import { until } from "../../support/until.ts";
 import { freshQueue } from "../queue-story.ts";
 import type { Wire } from "./wire.ts";
 
@@ -118,4 +119,9 @@ export function identityIn({ message }: WireDelivery): Record<string, unknown> {
 /** What arrived on a stream so far, without its chunk sizes. */
 export function arrived(raw: RawConnection): string {
   return dechunked(raw.heard).body;
+}
+
+/** Waits for a text on a stream, wherever flow control has cut its chunks. */
+export function untilArrived(raw: RawConnection, pattern: RegExp): Promise<void> {
+  return until(() => expect(arrived(raw)).toMatch(pattern));
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { post } from "../../server/raw-chunks.ts";
 import { type Answer, RawConnection } from "../../server/raw-http.ts";
 import { expect, lasts, longAgo, test } from "../lockd-suite.ts";
-import { arrived, identityIn, QueueWire, type WireDelivery } from "./queue-wire.ts";
+import { arrived, identityIn, QueueWire, untilArrived, type WireDelivery } from "./queue-wire.ts";
 import type { Wire } from "./wire.ts";
 
 const mismatch = "409 queue_message_lease_mismatch";
@@ -18,14 +18,14 @@ export function observerWireCases(wire: Wire): void {
   test("watch events are byte-exact, and time alone can cause one", async () => {
     const queue = new QueueWire(wire);
     const raw = watching(queue);
-    await raw.until(/id: 1\n/);
+    await untilArrived(raw, /id: 1\n/);
     const first = String((await queue.put("x")).json.message_id);
-    await raw.until(/id: 2\n/);
+    await untilArrived(raw, /id: 2\n/);
     await queue.take();
-    await raw.until(/id: 3\n/);
+    await untilArrived(raw, /id: 3\n/);
     const later = String((await queue.put("y", { delay_seconds: 1 })).json.message_id);
     // Nobody reads or writes meanwhile.
-    await raw.until(/id: 4\nevent: queue_watch\ndata: .*\n\n/);
+    await untilArrived(raw, /id: 4\nevent: queue_watch\ndata: .*\n\n/);
     raw.socket.destroy();
     const event = (id: number, head: string) =>
       `id: ${id}\nevent: queue_watch\ndata: {"namespace":"default","queue":"${queue.queue}",` +
@@ -53,7 +53,7 @@ export function observerWireCases(wire: Wire): void {
     await queue.put("y");
     for (let at = 0; at < 10; at += 1) {
       const raw = watching(queue);
-      await raw.until(/id: 1\n.*\n.*"available":true/);
+      await untilArrived(raw, /id: 1\n.*\n.*"available":true/);
       raw.socket.destroy();
       const { head_age_seconds, pending_candidates, ...rest } = (await stats()).json;
       expect([head_age_seconds, pending_candidates]).not.toContain(0);
