@@ -1,5 +1,5 @@
-/** Deletions after which a map is replaced. */
-const deletionsMax = 4096;
+/** Deletions for each of its entries after which a map is replaced. */
+const deletionsMax = 4;
 
 /** A larger map is left alone: its entries live long anyway. */
 const entriesMax = 1024;
@@ -29,14 +29,48 @@ export class BusyMap<Key, Value> {
 
   delete(key: Key): void {
     if (!this.#map.delete(key)) return;
+    const { size } = this.#map;
     this.#deletions += 1;
-    if (this.#deletions < deletionsMax || this.#map.size > entriesMax) return;
+    if (this.#deletions < deletionsMax * (size + 1) || size > entriesMax) return;
     this.#deletions = 0;
-    this.#map = new Map(this.#map);
+    this.#map = size === 0 ? new Map() : new Map(this.#map);
+  }
+
+  clear(): void {
+    this.#map.clear();
   }
 
   /** If the map is changed meanwhile, this may yield values that have been replaced or deleted. */
   values(): IterableIterator<Value> {
     return this.#map.values();
+  }
+}
+
+/** The same for a set. */
+export class BusySet<Item> implements Iterable<Item> {
+  readonly #items = new BusyMap<Item, Item>();
+
+  get size(): number {
+    return this.#items.size;
+  }
+
+  has(item: Item): boolean {
+    return this.#items.get(item) !== undefined;
+  }
+
+  add(item: Item): void {
+    this.#items.set(item, item);
+  }
+
+  delete(item: Item): void {
+    this.#items.delete(item);
+  }
+
+  clear(): void {
+    this.#items.clear();
+  }
+
+  [Symbol.iterator](): IterableIterator<Item> {
+    return this.#items.values();
   }
 }

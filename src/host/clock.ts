@@ -41,20 +41,38 @@ export class SystemClock implements MachineClock {
   }
 
   schedule(delayMs: number, run: () => void): ScheduledCall {
-    const until = this.#leaseClock.nowMs() + delayMs;
-    const arm = (leftMs: number): NodeJS.Timeout => {
-      const last = leftMs <= timeoutMsMax;
-      const timer = setTimeout(
-        () => {
-          if (last) run();
-          else pending = arm(Math.max(0, until - this.#leaseClock.nowMs()));
-        },
-        Math.min(Math.ceil(leftMs), timeoutMsMax),
-      );
-      return timer.unref();
+    return new Timer(this.#leaseClock, delayMs, run);
+  }
+}
+
+/**
+ * A class, since V8 may decide to make the objects of a literal in the old generation. Each would
+ * then keep all that `run` refers to alive until the next full collection.
+ */
+class Timer implements ScheduledCall {
+  readonly #clock: LeaseClock;
+  readonly #until: number;
+  readonly #run: () => void;
+  #pending: NodeJS.Timeout;
+
+  constructor(clock: LeaseClock, delayMs: number, run: () => void) {
+    this.#clock = clock;
+    this.#until = clock.nowMs() + delayMs;
+    this.#run = run;
+    this.#pending = this.#arm(delayMs);
+  }
+
+  cancel(): void {
+    clearTimeout(this.#pending);
+  }
+
+  #arm(leftMs: number): NodeJS.Timeout {
+    if (leftMs <= timeoutMsMax)
+      return setTimeout(this.#run, Math.ceil(Math.max(0, leftMs))).unref();
+    const next = (): void => {
+      this.#pending = this.#arm(this.#until - this.#clock.nowMs());
     };
-    let pending = arm(Math.max(0, delayMs));
-    return { cancel: () => clearTimeout(pending) };
+    return setTimeout(next, timeoutMsMax).unref();
   }
 }
 

@@ -3,6 +3,7 @@
  * nothing, so a call without a time limit would wait there for ever while another server has long
  * taken over. Hence an endpoint with open calls is probed while it is silent.
  */
+import { BusySet } from "../bytes/busy-map.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import type { Endpoint } from "./endpoints.ts";
 
@@ -30,7 +31,7 @@ type Cut = (cause: Error) => void;
 interface Known {
   standing: Standing;
   answeredMs: number;
-  readonly open: Set<Cut>;
+  readonly open: BusySet<Cut>;
   misses: number;
   isWatched: boolean;
   isAsked: boolean;
@@ -110,7 +111,7 @@ export class EndpointWatch {
   #of(endpoint: Endpoint): Known {
     let known = this.#known.get(endpoint);
     if (known === undefined) {
-      const idle = { open: new Set<Cut>(), misses: 0, isWatched: false, isAsked: false };
+      const idle = { open: new BusySet<Cut>(), misses: 0, isWatched: false, isAsked: false };
       known = { standing: "serving", answeredMs: -Infinity, ...idle };
       this.#known.set(endpoint, known);
     }

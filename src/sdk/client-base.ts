@@ -2,6 +2,7 @@ import { type CarrierCall, closedError } from "../api/carrier-call.ts";
 import { callerCorrelationId } from "../api/correlation-id.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { Lockd } from "../api/lockd.ts";
+import { BusyMap, BusySet } from "../bytes/busy-map.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import { type ExtendingCarrier, ExtendingThread } from "./queue/extending-thread.ts";
@@ -15,11 +16,11 @@ export type DrainListener = (endpoint: string) => void;
 export class ClientShared {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
-  readonly sessions = new Set<Session>();
+  readonly sessions = new BusySet<Session>();
   /** Fencing tokens by their lease ids, for calls that name the lease only. */
-  readonly tokens = new Map<string, number>();
+  readonly tokens = new BusyMap<string, number>();
   /** Run when the client closes, to stop consumers and event streams. */
-  readonly closers = new Set<() => Promise<void>>();
+  readonly closers = new BusySet<() => Promise<void>>();
   /** Extends the leases of messages from a worker thread; undefined where none can be used. */
   readonly extending: ExtendingThread | undefined;
   readonly warned = new Set<string>();

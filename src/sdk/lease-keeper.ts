@@ -109,8 +109,10 @@ export class LeaseKeeper {
   #failures = 0;
   #timer: { cancel(): void } | undefined;
   #running: Promise<void> = Promise.resolve();
-  /** When the timer is due, and how long this thread had been busy when it was set. */
-  #due = { at: Number.POSITIVE_INFINITY, busyMs: 0 };
+  /** When the timer is due; undefined without one. */
+  #dueAt: number | undefined;
+  /** How long this thread had been busy when the timer was set. */
+  #busyMs = 0;
   #lastError: unknown;
   #starved = false;
 
@@ -127,10 +129,10 @@ export class LeaseKeeper {
   }
 
   /** Resolves when no renewal is under way any more. */
-  async stop(): Promise<void> {
+  stop(): Promise<void> {
     if (this.#mode !== "lost") this.#mode = "resting";
     this.#cancel();
-    await this.#running;
+    return this.#running;
   }
 
   /** After a failed release: stops renewing, and calls `lost` when the lease expires. */
@@ -208,7 +210,8 @@ export class LeaseKeeper {
   #wake(delayMs: number, isSecond = false): void {
     const { clock } = this.#options;
     const at = clock.monotonicMs() + delayMs;
-    this.#due = { at, busyMs: clock.busyMs?.() ?? 0 };
+    this.#dueAt = at;
+    this.#busyMs = clock.busyMs?.() ?? 0;
     this.#timer = clock.schedule(delayMs, () => {
       const isLate = clock.monotonicMs() - at > unreadMs;
       if (!isLate || isSecond || !this.#isRenewing) this.#check();
@@ -222,7 +225,7 @@ export class LeaseKeeper {
   #cancel(): void {
     this.#noteStarved();
     this.#timer?.cancel();
-    this.#due = { at: Number.POSITIVE_INFINITY, busyMs: 0 };
+    this.#dueAt = undefined;
   }
 
   async #renew(limitMs: number): Promise<void> {
@@ -259,10 +262,11 @@ export class LeaseKeeper {
 
   /** Sets `starved` if the timer missed the deadline because this thread was busy. */
   #noteStarved(): void {
+    if (this.#dueAt === undefined) return;
     const { clock } = this.#options;
     const now = clock.monotonicMs();
-    const lateMs = now - this.#due.at;
+    const lateMs = now - this.#dueAt;
     if (lateMs <= 0 || now < this.#stopAt || clock.busyMs === undefined) return;
-    this.#starved ||= clock.busyMs() - this.#due.busyMs >= lateMs * busyShare;
+    this.#starved ||= clock.busyMs() - this.#busyMs >= lateMs * busyShare;
   }
 }

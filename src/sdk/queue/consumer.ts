@@ -1,3 +1,4 @@
+import { BusySet } from "../../bytes/busy-map.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
 
@@ -34,7 +35,7 @@ export interface Consuming<M extends Taken> {
  */
 export class Consumer<M extends Taken> {
   readonly #given: Consuming<M>;
-  readonly #inHand = new Set<Promise<void>>();
+  readonly #inHand = new BusySet<Promise<void>>();
   /** Streams that failed since the last message. */
   #failures = 0;
   #workFailed: { readonly error: unknown } | undefined;

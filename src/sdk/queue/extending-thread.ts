@@ -4,6 +4,7 @@ import { Worker } from "node:worker_threads";
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdTransportError } from "../../api/errors.ts";
 import type { ExtendRequest, ExtendResult } from "../../api/queues.ts";
+import { BusyMap } from "../../bytes/busy-map.ts";
 import type { ClientClock } from "../../host/client-ports.ts";
 import { type Hold, LeaseKeeper } from "../lease-keeper.ts";
 import type { ClientOptions } from "../types.ts";
@@ -124,7 +125,7 @@ export class ExtendingThread {
   /** True once the thread was needed and its file was not there. */
   isMissing = false;
   readonly #carrier: ExtendingCarrier;
-  readonly #runs = new Map<number, Run>();
+  readonly #runs = new BusyMap<number, Run>();
   #count = 0;
   #worker: Worker | undefined;
   #offers: OfferedRuns | undefined;
@@ -159,7 +160,7 @@ export class ExtendingThread {
     };
     const stop = async (): Promise<void> => {
       if (run !== undefined && !this.#withdraw(run.id)) {
-        if (this.#runs.has(run.id)) this.#order({ kind: "stop", id: run.id });
+        if (this.#runs.get(run.id) !== undefined) this.#order({ kind: "stop", id: run.id });
         await run.over;
       }
       run = undefined;
