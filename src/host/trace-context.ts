@@ -5,7 +5,7 @@ export interface TraceContext {
   readonly baggage?: string | undefined;
 }
 
-/** Called before every request; returns undefined if the request belongs to no trace. */
+/** Called before every call; returns undefined if the call belongs to no trace. */
 export type TraceContextSource = () => TraceContext | undefined | Promise<TraceContext | undefined>;
 
 /** Maximum length of each of these headers; servers reject longer ones. */

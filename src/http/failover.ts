@@ -194,12 +194,14 @@ function endpointOrder(
  * The caller's limit replaces the built-in one, but is divided among the endpoints that are left:
  * a hung first one must not use up the time of a healthy second.
  */
-function tryLimitMs(
+export function tryLimitMs(
   clock: ClientClock,
   outgoing: OutgoingCall,
   { deadlineMs }: CallProgress,
   left: number,
 ): number | undefined {
+  // Its outcome counts even if it has used up the time.
+  if (outgoing.firstTry !== undefined) return outgoing.firstTry.limitMs;
   if (deadlineMs === undefined) return outgoing.tryLimitMs;
   const remainingMs = deadlineMs - clock.monotonicMs();
   if (!Number.isFinite(remainingMs)) return undefined;

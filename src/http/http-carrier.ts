@@ -19,7 +19,7 @@ import {
   exchange,
   type HttpAnswer,
 } from "./exchange.ts";
-import { firstAnswer, type Outcome, unavailable } from "./failover.ts";
+import { firstAnswer, type Outcome, tryLimitMs, unavailable } from "./failover.ts";
 import { isGatewayFailure, unreadable } from "./foreign-answer.ts";
 import {
   type HttpLockdOptions,
@@ -33,6 +33,8 @@ import { type CallDetails, OutgoingCall } from "./outgoing-call.ts";
 import { headerText, readAnswer, readFrame } from "./read-answer.ts";
 import { awaitLeader, type CallProgress, persist } from "./retry.ts";
 import { plainHttpRefusal } from "./tls-refusal.ts";
+import type { FrameOutcome } from "./wire/frame-exchange.ts";
+import type { WireLink } from "./wire/wire-link.ts";
 
 /** How to send one operation and how to read its response. */
 export interface Sending<Result> extends CallDetails {
@@ -65,6 +67,8 @@ export class HttpCarrier {
   readonly longPolls: LongPolls;
   readonly #connections: Connections;
   readonly #watch: EndpointWatch;
+  /** Undefined where a call needs more than a try at a known server from its start. */
+  readonly #onlyEndpoint: Endpoint | undefined;
   /** Aborts when the client closes; ends calls that may wait for long. */
   readonly closing = new AbortController();
   #closed: Promise<void> | undefined;
@@ -74,6 +78,9 @@ export class HttpCarrier {
     this.options = resolveHttpOptions(options);
     this.longPolls = new LongPolls(this.options);
     this.#connections = new Connections(this.options);
+    const { endpoints, owner, insistence } = this.options;
+    const isPlain = endpoints.length === 1 && owner === undefined && insistence === undefined;
+    this.#onlyEndpoint = isPlain ? endpoints[0] : undefined;
     this.#watch = new EndpointWatch({
       clock: this.options.clock,
       probe: (endpoint, limitMs) => this.#serves(endpoint, limitMs),
@@ -151,29 +158,55 @@ export class HttpCarrier {
     request: Request,
     sending: Sending<Result>,
   ): Promise<Result> {
+    const limitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
+    const outgoing = new OutgoingCall(operation, request, sending, limitMs);
+    const context = this.options.traceContext?.();
+    if (context === undefined) return this.#sent(outgoing, sending);
+    return Promise.resolve(context).then((found) => {
+      outgoing.trace = traceHeaders(found);
+      return this.#sent(outgoing, sending);
+    });
+  }
+
+  /**
+   * With one server and an open wire there is nothing to choose or wait for, so the frame leaves at
+   * once. Only if that brings no result are the retries set up, and told of this first try.
+   */
+  #sent<Result>(outgoing: OutgoingCall, sending: Sending<Result>): Promise<Result> {
+    const { clock } = this.options;
+    const { progress } = sending;
+    const { signal, deadlineMs, call } = progress;
+    const endpoint = this.#onlyEndpoint;
+    const wire = endpoint && this.#connections.wireTo(endpoint)?.ready;
+    const limitMs = wire && tryLimitMs(clock, outgoing, progress, 1);
+    const frame = wire && (limitMs ?? 1) > 0 && outgoing.asFrame(call.correlationId);
+    if (!frame) return this.#retried(outgoing, sending);
+    const startedAt = clock.monotonicMs();
+    const limits = { clock, signal, limitMs, limitCoversStream: deadlineMs !== undefined };
+    return wire.call(frame, limits).then((outcome) => {
+      if (outcome !== undefined && "status" in outcome && outcome.status === 200) {
+        return resultOf(outgoing, sending, this.#answerOf(endpoint, outcome, call));
+      }
+      outgoing.firstTry = { startedAt, limitMs, outcome };
+      return this.#retried(outgoing, sending);
+    });
+  }
+
+  #retried<Result>(outgoing: OutgoingCall, sending: Sending<Result>): Promise<Result> {
     const { progress, waits = false } = sending;
-    const tryLimitMs = operation.unlimited ? undefined : this.options.httpTimeoutMs;
-    const outgoing = new OutgoingCall(operation, request, sending, tryLimitMs);
     const attempt = () => this.#attempt(outgoing, sending);
     const persists = !waits && (outgoing.persistent || outgoing.changes);
     // An acquire that waits has a loop of its own.
-    const insists = this.options.insistence && !(waits && operation.name === "acquire");
+    const insists = this.options.insistence && !(waits && outgoing.operation === "acquire");
     const sent = () => {
       if (insists) return insist(this.options, outgoing, { progress, waits }, attempt);
       return persists ? persist(this.options, outgoing, progress, attempt) : attempt();
     };
-    // A change that also commits may be refused after it was staged.
-    const onlyStages = operation.stages && (request as { release?: string }).release === undefined;
-    return onlyStages ? awaitLeader(this.options, outgoing, progress, sent) : sent();
+    return outgoing.onlyStages ? awaitLeader(this.options, outgoing, progress, sent) : sent();
   }
 
-  async #attempt<Result>(
-    outgoing: OutgoingCall,
-    { progress, read, framed }: Sending<Result>,
-  ): Promise<Result> {
-    // Await the trace context only if there is one.
-    const context = this.options.traceContext?.();
-    if (context !== undefined) outgoing.trace = traceHeaders(await context);
+  async #attempt<Result>(outgoing: OutgoingCall, sending: Sending<Result>): Promise<Result> {
+    const { progress } = sending;
     const answer = await firstAnswer(
       {
         options: this.options,
@@ -184,24 +217,7 @@ export class HttpCarrier {
       outgoing,
       progress,
     );
-    const { correlationId } = progress.call;
-    const details = { operation: outgoing.operation, endpoint: answer.endpoint, correlationId };
-    if (answer.status >= 300) {
-      const body = answer.body instanceof Uint8Array ? answer.body : new Uint8Array(0);
-      const { outcomeUnknown } = progress;
-      throw errorOfAnswer({ ...answer, body }, { ...details, outcomeUnknown });
-    }
-    try {
-      if (answer.frame === undefined || outgoing.form === undefined) return read(checked(answer));
-      const result = readFrame(outgoing.form, answer.frame);
-      return framed === undefined ? (result as Result) : framed(result as never);
-    } catch (error) {
-      if (!(error instanceof LockdProtocolError)) throw error;
-      if (!(answer.body instanceof Uint8Array)) void answer.body.close();
-      // The server may have carried out the request; only its response is unreadable.
-      const outcomeUnknown = outgoing.changes;
-      throw new LockdProtocolError("protocol", error.message, { ...details, outcomeUnknown });
-    }
+    return resultOf(outgoing, sending, answer);
   }
 
   async #otherServes(silent: Endpoint): Promise<boolean> {
@@ -243,7 +259,7 @@ export class HttpCarrier {
     if ("kind" in came) {
       const leftMs = deadlineMs === undefined ? limitMs : deadlineMs - clock.monotonicMs();
       outcome = await this.#connections.explained(endpoint, came, { ...limits, limitMs: leftMs });
-    } else outcome = this.#answerOf(endpoint, came, call);
+    } else outcome = plainHttpFault(endpoint, came) ?? this.#answerOf(endpoint, came, call);
     outcome = (owner && notTheOwner(outcome, owner)) ?? outcome;
     if ("kind" in outcome) this.#watch.heard(endpoint, "failed");
     else {
@@ -255,10 +271,8 @@ export class HttpCarrier {
   }
 
   /** Also tells those who want to know which endpoint answered, and whether it drains. */
-  #answerOf({ url }: Endpoint, answer: Answer, call: CarrierCall): Outcome {
+  #answerOf({ url }: Endpoint, answer: Answer, call: CarrierCall): HttpAnswer {
     const { status, headers, body, frame } = answer;
-    const cause = status === 400 && body instanceof Uint8Array && plainHttpRefusal(url, body);
-    if (cause) return { kind: "fault", sent: false, reason: "connection", cause };
     const draining = headerText(headers, "shutdown-imminent");
     if (draining && /^\s*(1|true|yes|on)\s*$/i.test(draining)) this.options.onDraining?.(url);
     call.onEndpoint?.(url);
@@ -275,14 +289,12 @@ export class HttpCarrier {
     const link = this.#connections.wireTo(endpoint);
     let left = limits;
     if (link !== undefined && outgoing.form !== undefined) {
-      const startedAt = limits.clock.monotonicMs();
-      if (link.ready === undefined) {
-        const cause = await link.open(outgoing.form.streams, limits);
-        if (cause !== undefined) return { kind: "fault", sent: false, reason: "connection", cause };
-        left = limitsLeft(limits, startedAt);
-      }
-      const frame = link.ready && outgoing.asFrame(correlationId);
-      const outcome = frame && (await link.ready?.call(frame, left));
+      const { firstTry } = outgoing;
+      outgoing.firstTry = undefined;
+      const startedAt = firstTry?.startedAt ?? limits.clock.monotonicMs();
+      const { outcome } = firstTry ?? {
+        outcome: await overWire(link, outgoing, limits, correlationId),
+      };
       if (outcome !== undefined) return outcome;
       // A consumer may have waited long for the message that is too long for a frame.
       outgoing.shortenWait(limits.clock.monotonicMs() - startedAt);
@@ -294,6 +306,55 @@ export class HttpCarrier {
     const outcome = await exchange(dispatcher, request, left);
     if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
     return outcome;
+  }
+}
+
+/** Opens the wire first where that is worth it. */
+async function overWire(
+  link: WireLink,
+  outgoing: OutgoingCall,
+  limits: ExchangeLimits,
+  correlationId: string | undefined,
+): Promise<FrameOutcome> {
+  let left = limits;
+  if (link.ready === undefined) {
+    const startedAt = limits.clock.monotonicMs();
+    const cause = await link.open(outgoing.form?.streams === true, limits);
+    if (cause !== undefined) return { kind: "fault", sent: false, reason: "connection", cause };
+    left = limitsLeft(limits, startedAt);
+  }
+  const frame = link.ready && outgoing.asFrame(correlationId);
+  return frame && (await link.ready?.call(frame, left));
+}
+
+function plainHttpFault({ url }: Endpoint, { status, body }: Answer): ExchangeFault | undefined {
+  const cause = status === 400 && body instanceof Uint8Array && plainHttpRefusal(url, body);
+  return cause ? { kind: "fault", sent: false, reason: "connection", cause } : undefined;
+}
+
+/** @throws the error that the answer stands for, LockdProtocolError */
+function resultOf<Result>(
+  outgoing: OutgoingCall,
+  { progress, read, framed }: Sending<Result>,
+  answer: HttpAnswer,
+): Result {
+  const { correlationId } = progress.call;
+  const details = { operation: outgoing.operation, endpoint: answer.endpoint, correlationId };
+  if (answer.status >= 300) {
+    const body = answer.body instanceof Uint8Array ? answer.body : new Uint8Array(0);
+    const { outcomeUnknown } = progress;
+    throw errorOfAnswer({ ...answer, body }, { ...details, outcomeUnknown });
+  }
+  try {
+    if (answer.frame === undefined || outgoing.form === undefined) return read(checked(answer));
+    const result = readFrame(outgoing.form, answer.frame);
+    return framed === undefined ? (result as Result) : framed(result as never);
+  } catch (error) {
+    if (!(error instanceof LockdProtocolError)) throw error;
+    if (!(answer.body instanceof Uint8Array)) void answer.body.close();
+    // The server may have carried out the request; only its response is unreadable.
+    const outcomeUnknown = outgoing.changes;
+    throw new LockdProtocolError("protocol", error.message, { ...details, outcomeUnknown });
   }
 }
 

@@ -9,7 +9,7 @@ import { type FrameForm, frameFormOf, isWellTyped } from "../api/wire/frame-form
 import { frameBodyBytesMax, frameLengthMax, windowDefault } from "../api/wire/protocol.ts";
 import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
 import type { Envelope, OutgoingBody } from "./outgoing-body.ts";
-import type { OutgoingFrame } from "./wire/frame-exchange.ts";
+import type { FrameOutcome, OutgoingFrame } from "./wire/frame-exchange.ts";
 
 /** Additions to, and overrides of, the operation table for one call. */
 export interface CallDetails
@@ -30,6 +30,13 @@ export interface CallDetails
   /** Items of a stream on the wire that may come ahead of their reader. */
   readonly window?: number | undefined;
   readonly unwanted?: OutgoingFrame["unwanted"];
+}
+
+/** A try over the wire that has brought no result. */
+interface FirstTry {
+  readonly startedAt: number;
+  readonly limitMs: number | undefined;
+  readonly outcome: FrameOutcome;
 }
 
 /** States up to this size are read whole; longer ones are streamed. */
@@ -65,8 +72,10 @@ export class OutgoingCall {
   readonly mayStream: ExchangeLimits["mayStream"];
   /** Undefined if only HTTP carries this kind of call. */
   readonly form: FrameForm | undefined;
-  /** Headers of the trace that the next try belongs to: a flat list of names and values. */
+  /** Headers of the trace that it belongs to: a flat list of names and values. */
   trace: readonly string[] = [];
+  /** Made before the retries began; they take it in place of their first one. */
+  firstTry: FirstTry | undefined;
   readonly #entry: Entry;
   #request: Json;
   readonly #details: CallDetails;
@@ -85,6 +94,11 @@ export class OutgoingCall {
     this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
     this.mayStream = details.mayStream ?? false;
     this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
+  }
+
+  /** False for a change that also commits, which may be refused after it was staged. */
+  get onlyStages(): boolean {
+    return this.#entry.stages === true && this.#request.release === undefined;
   }
 
   /** Takes what was waited already off a limited wait for messages. */

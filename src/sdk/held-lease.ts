@@ -155,30 +155,22 @@ export class HeldLease {
   }
 
   /** Runs a call that needs the lease. */
-  async guarded<T>(operation: string, work: () => Promise<T>): Promise<T> {
+  async guarded<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
     try {
       if (!this.#over) return await work();
       const { key } = this.facts;
       const message = `the session of "${key}" was released; acquire it again to ${operation}`;
       throw new SessionClosedError("session_closed", message, { operation });
     } catch (error) {
+      // The change may have been staged, so losing the lease is no longer harmless.
+      if (stages && isOutcomeUnknown(error)) this.dirty = true;
       throw this.remember(error);
     }
   }
 
   /** Runs a call that stages a change: one at a time, in call order. */
   change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
-    const run = () =>
-      this.guarded(operation, async () => {
-        try {
-          return await work();
-        } catch (error) {
-          // The change may have been staged, so losing the lease is no longer harmless.
-          if (isOutcomeUnknown(error)) this.dirty = true;
-          throw error;
-        }
-      });
-    return this.changes.run(run, callOptions(o).signal);
+    return this.changes.run(() => this.guarded(operation, work, true), callOptions(o).signal);
   }
 
   /**

@@ -139,7 +139,13 @@ export class Session extends StateCalls implements LeaseSession {
     lease.atEnd(() => void keeper.stop());
     keeper.start();
     // If the check fails, assume that the full lease time was granted.
-    this.#learnGranted().catch(() => {});
+    if (!this.#looksLong()) this.#learnGranted().catch(() => {});
+  }
+
+  #looksLong(): boolean {
+    const { hold, expiresAtMs, expiresAtUnix, options } = this.lease;
+    const leftMs = (expiresAtMs ?? expiresAtUnix * 1_000) - options.clock.wallMs();
+    return hold === undefined || leftMs > hold.ttlMs - shortMs;
   }
 
   /**
@@ -149,18 +155,13 @@ export class Session extends StateCalls implements LeaseSession {
   async #learnGranted(): Promise<void> {
     const { lease, namespace, key } = this;
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
-    const looksLong = (): boolean => {
-      const leftMs = this.expiresAt.getTime() - clock.wallMs();
-      return lease.hold === undefined || leftMs > lease.hold.ttlMs - shortMs;
-    };
-    if (looksLong()) return;
     // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
     await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
       lease.keeper?.doubt();
       throw error;
     });
     const { hold } = lease;
-    if (hold === undefined || looksLong()) return;
+    if (hold === undefined || this.#looksLong()) return;
     const askedAt = clock.monotonicMs();
     const status = await lease.lockd.status({ namespace, key }, lease.carrierCall({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
@@ -180,8 +181,8 @@ export class Session extends StateCalls implements LeaseSession {
     this.lease.atEnd(() => signal.removeEventListener("abort", stop));
   }
 
-  async stopKeepAlive(): Promise<void> {
-    await this.lease.keeper?.stop();
+  stopKeepAlive(): Promise<void> {
+    return this.lease.keeper?.stop() ?? Promise.resolve();
   }
 
   release(o?: Call<{ rollback?: boolean | undefined }>): Promise<void> {

@@ -101,16 +101,16 @@ export class StateCalls implements StateAccess {
     return await this.updateBytes(await oneShotBody(body), o);
   }
 
-  async save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await this.updateBytes(jsonBody(value), o);
+  save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.updateBytes(jsonBody(value), o);
   }
 
   async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
     return await withKept(body, o, (kept) => this.#sendAndRelease(kept, o));
   }
 
-  async saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
-    return await this.#sendAndRelease(jsonBody(value), o);
+  saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#sendAndRelease(jsonBody(value), o);
   }
 
   async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
@@ -184,11 +184,11 @@ export class StateCalls implements StateAccess {
    * Update and commit in one durable write where the server can, else one after the other. The
    * carrier may repeat the fused call: the engine remembers the last commit of a key.
    */
-  async #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+  #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
     const { lease } = this;
     const call = lease.carrierCall(o);
     const committing = lease.change("update", o, async () => {
-      const request: UpdateRequest = { ...this.#request(o), release: "commit" };
+      const request = this.#request(o, "commit");
       try {
         const result = await lease.lockd.update(request, body, call);
         const answer = staged(lease, result);
@@ -202,13 +202,23 @@ export class StateCalls implements StateAccess {
     });
     // The lease is renewed meanwhile, as the upload may be long; after a failure it is not.
     lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
-    return await committing;
+    return committing;
   }
 
-  #request(o: Call<UpdateOptions> | undefined): UpdateRequest {
-    const { expectedSha256, expectedBytes, queryHidden, ...cas } = callOptions(o);
-    const known = { ...this.lease.address(), ...conditions(cas, this.lease) };
-    return { ...known, expectedSha256, expectedBytes, queryHidden };
+  #request(o: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
+    const options = callOptions(o);
+    const { expectedSha256, expectedBytes, queryHidden } = options;
+    const { ifVersion, ifStateEtag } = conditions(options, this.lease);
+    const address = this.lease.address();
+    return {
+      ...address,
+      ifVersion,
+      ifStateEtag,
+      expectedSha256,
+      expectedBytes,
+      queryHidden,
+      release,
+    };
   }
 }
 
