@@ -7,6 +7,7 @@ import {
   type Frame,
   framesIn,
   type Notice,
+  noMask,
   Outbox,
   wireProtocol,
 } from "../../api/wire/protocol.ts";
@@ -30,7 +31,7 @@ const silentChecksMax = { busy: 3, idle: 5 };
  * Answers that are handed out in one turn of the event loop. The calls that follow from them leave
  * before the next ones are looked at, so client and server work at the same time, not in turns.
  */
-const framesPerTurn = 16;
+const framesPerTurn = 32;
 
 /** With more bytes than this still to be sent, an urgent call is quicker over HTTP. */
 const backlogBytesMax = 256 * 1024;
@@ -85,6 +86,7 @@ export class WireConnection implements FrameLine {
       headers: { host },
       perMessageDeflate: false,
       maxPayload: answerBytesMax,
+      generateMask: noMask,
     } as ClientOptions)
       .on("message", (data: Buffer) => this.#read(data.toString()))
       .on("pong", () => this.#heard())

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LockdTimeoutError } from "../../../src/api/errors.ts";
+import { keptJson } from "../../../src/api/json-text.ts";
 import type { WireUse } from "../../../src/host/client-ports.ts";
 import { credentialsIn } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
@@ -110,6 +111,16 @@ test.each([
 });
 
 describe("a proxy in the way", () => {
+  test("sees the frames unmasked, and no line that it could take for a request", async () => {
+    const { front, lockd } = await behindFront();
+    const lines = "\r\nGET /forged HTTP/1.1\r\n\r\n";
+    const attributes = keptJson('{\r\n"n":\n12345678901234567890}') as Record<string, unknown>;
+    await lockd.queues.enqueue({ queue: "q", attributes }, Buffer.from(lines));
+    const json = front.framed.slice(front.framed.indexOf("[[1,"));
+    expect(json).toContain("GET /forged");
+    expect(json).not.toMatch(/[\r\n]/);
+  });
+
   test("the time spent on a wire that is lost counts against the call's limit", async () => {
     const { front, lockd, clock, gate } = await behindFront();
     await lockd.status(key);

@@ -14,6 +14,8 @@ export class Front {
   readonly connections = { made: 0, used: 0 };
   /** The paths of the HTTP requests that have passed. */
   readonly paths: string[] = [];
+  /** What clients have sent since the last request, as Latin-1. */
+  framed = "";
   readonly #wires: (readonly [client: Socket, server: Socket])[] = [];
 
   static async before(target: string): Promise<Front> {
@@ -67,6 +69,7 @@ export class Front {
     server.pipe(client);
     client.on("data", (chunk: Buffer) => {
       const path = /^[A-Z]+ (\/[^ ?]*)\S* HTTP/.exec(chunk.toString("latin1", 0, 500))?.[1];
+      this.framed = path === undefined ? this.framed + chunk.toString("latin1") : "";
       const isUpgrade = path === "/v1/wire";
       if (isUpgrade) {
         this.upgrades += 1;
