@@ -37,15 +37,19 @@ export function splitExact<Request extends Exact>(
   return exact === "" ? { whole } : { whole, exact };
 }
 
-/** Undoes {@link splitExact}. @throws invalid_body */
-export function joinExact(fields: object, whole: Members, exact: unknown): Members {
-  if (exact === undefined) return whole;
-  const request: Record<string, unknown> = { ...whole, exact: true };
+/** Undoes {@link splitExact} in a request that was just read. @throws invalid_body */
+export function joinExact(
+  fields: object,
+  request: Record<string, unknown>,
+  exact: unknown,
+): Members {
+  if (exact === undefined) return request;
+  request.exact = true;
   for (const entry of String(exact).split(",")) {
     const [wire = "", text] = entry.trim().split("=");
     const name = rowsOf(fields).find((row) => row.wire === wire)?.name ?? "";
     const seconds = Number(text);
-    if (!name.endsWith("Seconds") || !(seconds >= 0.001) || Math.ceil(seconds) !== whole[name]) {
+    if (!name.endsWith("Seconds") || !(seconds >= 0.001) || Math.ceil(seconds) !== request[name]) {
       const rule = "must be like ttl_seconds=1.5, and round up to the seconds of the request";
       throw failure("invalid_body", `exact seconds ${rule}`);
     }

@@ -37,17 +37,22 @@ export class WireSession {
   readonly #parts: SessionParts;
   readonly #calls = new BusyMap<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
+  /** Messages of this turn of the event loop. */
+  #unread: string[] = [];
   #isOver = false;
   #saidDraining = false;
 
   constructor(parts: SessionParts) {
     this.#parts = parts;
     const { webSocket, request, callsMax } = parts;
-    webSocket.on("message", (data: Buffer) => this.#read(data.toString()));
+    webSocket.on("message", (data: Buffer) => this.#arrived(data.toString()));
     // Each ping is answered, and so adds to what is unsent.
     webSocket.on("ping", () => this.#holdIfClogged());
-    webSocket.on("error", () => this.#abandon());
-    webSocket.on("close", () => this.#abandon());
+    const gone = (): void => {
+      this.#readAll();
+      this.#abandon();
+    };
+    webSocket.on("error", gone).on("close", gone);
     request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
       if (this.#calls.size === 0) this.retire();
     });
@@ -75,6 +80,14 @@ export class WireSession {
   #notify(notice: Notice): void {
     this.#outbox.add(JSON.stringify([0, notice]));
   }
+
+  #arrived(text: string): void {
+    if (this.#unread.push(text) === 1) void this.#parts.router.endOfTurn().then(this.#readAll);
+  }
+
+  readonly #readAll = (): void => {
+    for (const text of this.#unread.splice(0)) this.#read(text);
+  };
 
   #read(text: string): void {
     const frames = framesIn(text);

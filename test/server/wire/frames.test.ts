@@ -64,6 +64,13 @@ describe("calls", () => {
     expect(wire.messages.at(-1)).toHaveLength(3);
   });
 
+  test("a release counts although the connection breaks right behind it", async () => {
+    const { wire, lockd } = await served();
+    wire.send([1, "release", leaseOf(await wire.call("acquire", taking("k")))]);
+    wire.socket.send(Buffer.from([0xff]), { binary: false });
+    await until(async () => !(await lockd.status({ key: "k" })).held);
+  });
+
   test.each(["cancels", "goes away"])("a waiter who %s leaves the line", async (how) => {
     const { wire, lockd } = await served();
     await lockd.acquire({ key: "k", owner: "holder", ttlSeconds: 600 });
