@@ -90,7 +90,7 @@ async function* changesOf(
   const wake = (): void => news.resolve();
   ended.addEventListener("abort", wake, { once: true });
   const queue = await parts.directory.with(target, async (found) => found);
-  const unlisten = queue.listen(wake);
+  const leave = queue.attend(wake);
   let last: string | undefined | null = null;
   try {
     await queue.look();
@@ -113,7 +113,7 @@ async function* changesOf(
       news = Promise.withResolvers();
     }
   } finally {
-    unlisten();
+    leave();
     ended.removeEventListener("abort", wake);
   }
 }

@@ -5,9 +5,8 @@
  */
 import type { LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DeliveryStream, DequeueRequest } from "../../api/queues.ts";
-import { pause } from "../ports/clock.ts";
+import { DeliveryWindow, endMsOf } from "./delivery-window.ts";
 import { type Consumer, take, takeFirst, takeReady, withConsumer } from "./dequeue.ts";
-import type { Message } from "./message.ts";
 import type { QueueParts } from "./queue-records.ts";
 
 /** Deliveries leased in one batch, if the window has room, so that they share one disk sync. */
@@ -28,35 +27,28 @@ export function subscribe(
   });
 }
 
-interface Unresolved {
-  readonly leaseId: string;
-  readonly fencingToken: number;
-  expiresAtMs: number;
-}
-
 class Subscription implements DeliveryStream {
   readonly #consumer: Consumer;
   readonly #signals: readonly AbortSignal[];
   readonly #stopped = new AbortController();
-  readonly #unresolved = new Map<string, Unresolved>();
-  readonly #unlisten: () => void;
+  readonly #window: DeliveryWindow;
+  readonly #leave: () => void;
   /** Deliveries that are leased but not yet read by the consumer. */
   #ahead: Delivery[];
-  /** Ends a wait for room in the window. */
-  #freed = new AbortController();
 
   /** No more deliveries: the stream ends cleanly, also while its window is full. */
   readonly #stop = (): void => {
     this.#stopped.abort();
-    this.#freed.abort();
+    this.#window.wake();
   };
 
   constructor(consumer: Consumer, first: Delivery, signal: AbortSignal | undefined) {
     const { parts, queue } = consumer;
     this.#consumer = consumer;
     this.#ahead = [first];
-    this.#unlisten = queue.listen((messageId, message) => this.#changed(messageId, message));
-    this.#track(first);
+    this.#leave = queue.attend();
+    this.#window = new DeliveryWindow(queue.windows, parts.options.clock);
+    this.#window.add(first);
     this.#signals = signal === undefined ? [parts.drained] : [parts.drained, signal];
     for (const one of this.#signals) one.addEventListener("abort", this.#stop, { once: true });
     if (this.#signals.some(({ aborted }) => aborted)) this.#stop();
@@ -75,7 +67,8 @@ class Subscription implements DeliveryStream {
   async close(): Promise<void> {
     const unread = this.#ahead.splice(0);
     this.#stop();
-    this.#unlisten();
+    this.#leave();
+    for (const { messageId } of this.#window.deliveries) this.#window.remove(messageId);
     for (const one of this.#signals) one.removeEventListener("abort", this.#stop);
     const { records } = this.#consumer.parts;
     // The consumer never saw these, so requeue them without waiting for their leases to expire.
@@ -89,14 +82,14 @@ class Subscription implements DeliveryStream {
       const next = this.#ahead.shift();
       if (next !== undefined) {
         if (this.#isHeld(next)) return next;
-      } else if (this.#unresolved.size < pageSize) {
+      } else if (this.#window.size < pageSize) {
         if (!(await this.#take())) return undefined;
       } else {
         // A no-wait subscription waits for room only while another message is ready. Otherwise the
         // last delivery's lease would expire and the stream would deliver that message again.
         if (waitMs === 0 && !(await this.#hasMore())) return undefined;
         // Check again: the window may have opened, or the stream stopped, during the await.
-        const isFull = this.#unresolved.size >= pageSize;
+        const isFull = this.#window.size >= pageSize;
         if (isFull && !this.#stopped.signal.aborted) await this.#roomInWindow();
       }
     }
@@ -108,7 +101,7 @@ class Subscription implements DeliveryStream {
     const { parts, request, payloadBytesMax: bytesMax } = this.#consumer;
     const waitMs = request.waitMs === 0 ? 0 : undefined;
     const { signal } = this.#stopped;
-    const count = Math.min(request.pageSize - this.#unresolved.size, aheadMax);
+    const count = Math.min(request.pageSize - this.#window.size, aheadMax);
     try {
       const page = await parts.directory.withConsumer(request.target, async () => {
         const ready = count > 1 ? await takeReady(this.#consumer, count, { bytesMax }) : [];
@@ -116,7 +109,7 @@ class Subscription implements DeliveryStream {
         const one = await take(this.#consumer, { waitMs, signal });
         return one === undefined ? [] : [one];
       });
-      for (const delivery of page) this.#track(delivery);
+      for (const delivery of page) this.#window.add(delivery);
       this.#ahead.push(...page);
       // Closed meanwhile: give these back.
       if (signal.aborted) await this.close();
@@ -136,67 +129,37 @@ class Subscription implements DeliveryStream {
   #isHeld(delivery: Delivery): boolean {
     const { messageId, leaseId, payload } = delivery;
     if (endMsOf(delivery) > this.#nowMs()) return true;
-    if (this.#unresolved.get(messageId)?.leaseId === leaseId) this.#unresolved.delete(messageId);
+    this.#window.remove(messageId, leaseId);
     if (!(payload instanceof Uint8Array)) void payload.close().catch(() => undefined);
     return false;
-  }
-
-  #track(delivery: Delivery): void {
-    const { messageId, leaseId, fencingToken } = delivery;
-    const expiresAtMs = endMsOf(delivery);
-    this.#unresolved.set(messageId, { leaseId, fencingToken, expiresAtMs });
-  }
-
-  /** Called when a message is written: its delivery may have been settled or extended. */
-  #changed(messageId: string | undefined, message: Message | undefined): void {
-    const delivery = this.#unresolved.get(messageId ?? "");
-    if (messageId === undefined || delivery === undefined) return;
-    if (message?.lease?.id === delivery.leaseId) {
-      delivery.expiresAtMs = message.notVisibleUntilMs;
-      return;
-    }
-    // A late notification of the enqueue, which completed after the delivery: nothing is settled.
-    if (message !== undefined && message.fencingToken < delivery.fencingToken) return;
-    this.#unresolved.delete(messageId);
-    // Without a reason, every ack would pay for an exception with a stack trace.
-    this.#freed.abort("settled");
   }
 
   /** Waits until a delivery is settled or expires, or until it is time to poll the store. */
   async #roomInWindow(): Promise<void> {
     const { parts, request } = this.#consumer;
-    const { clock, store } = parts.options;
-    const { exclusive } = store.capabilities;
-    const ends = [...this.#unresolved.values()].map(({ expiresAtMs }) => expiresAtMs);
+    const { exclusive } = parts.options.store.capabilities;
+    const ends = this.#window.deliveries.map(({ endsAtMs }) => endsAtMs);
     // Other processes settle without notifying this one; a sole writer only waits for expiry.
     const waitMs = exclusive ? Math.max(1, Math.min(...ends) - this.#nowMs()) : recheckMs;
-    this.#freed = new AbortController();
-    await pause(clock, waitMs, this.#freed.signal);
-    const nowMs = this.#nowMs();
-    for (const [messageId, { expiresAtMs }] of this.#unresolved) {
-      if (expiresAtMs <= nowMs) this.#unresolved.delete(messageId);
-    }
-    const isFull = this.#unresolved.size >= request.pageSize;
+    await this.#window.room(waitMs);
+    const isFull = this.#window.size >= request.pageSize;
     if (isFull && !exclusive && !this.#stopped.signal.aborted) await this.#recheck();
   }
 
   async #recheck(): Promise<void> {
     const { parts, request } = this.#consumer;
-    for (const [messageId, delivery] of [...this.#unresolved]) {
+    for (const delivery of this.#window.deliveries) {
+      const { messageId } = delivery;
       const at = { ...request.target, messageId };
       const stored = await parts.records.read(at).catch(() => "unknown" as const);
       if (stored === "unknown") return;
       const message = stored?.message;
-      if (message?.lease?.id === delivery.leaseId) delivery.expiresAtMs = message.notVisibleUntilMs;
-      else this.#unresolved.delete(messageId);
+      if (message?.lease?.id === delivery.leaseId) delivery.endsAtMs = message.notVisibleUntilMs;
+      else this.#window.remove(messageId);
     }
   }
 
   #nowMs(): number {
     return this.#consumer.parts.options.clock.wallMs();
   }
-}
-
-function endMsOf({ leaseExpiresAtMs, leaseExpiresAtUnix }: Delivery): number {
-  return leaseExpiresAtMs ?? leaseExpiresAtUnix * 1000;
 }
