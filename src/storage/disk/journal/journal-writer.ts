@@ -186,7 +186,8 @@ export class JournalWriter {
   /** The tag a name will have once all queued plans are durable; undefined = absent. */
   #tagOf(name: string): VersionTag | undefined {
     const known = this.#pending.get(name) ?? this.overlay.get(name);
-    return known === undefined ? this.#rows.tagOf(name) : tagAfter(known);
+    if (known !== undefined) return tagAfter(known);
+    return this.overlay.isKnownAbsent(name) ? undefined : this.#rows.tagOf(name);
   }
 
   async #writeAll(): Promise<void> {

@@ -42,7 +42,10 @@ export class JournaledRows {
 
   get(name: string): StoredObject | undefined {
     const fresh = this.#overlay.get(name);
-    return fresh === undefined ? this.#rows.get(name) : objectOf(fresh);
+    if (fresh !== undefined) return objectOf(fresh);
+    const row = this.#rows.get(name);
+    if (row === undefined) this.#overlay.noteAbsent(name);
+    return row;
   }
 
   getMany(names: readonly string[]): readonly (StoredObject | undefined)[] {

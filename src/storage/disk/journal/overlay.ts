@@ -1,6 +1,10 @@
+import { BusySet } from "../../../bytes/busy-map.ts";
 import { byBytes } from "../../../bytes/byte-order.ts";
 import { changesPrefix, type NamePage, type PageOptions } from "../../../engine/ports/store.ts";
 import type { JournalEntry } from "../../frames/entry-frame.ts";
+
+/** Names that are remembered as absent; most are written within a moment, or never. */
+const absentNamesMax = 1024;
 
 /**
  * The writes that only the journal has: the newest one of each name, until its segment is moved
@@ -10,6 +14,7 @@ export class Overlay {
   readonly #entries = new Map<string, JournalEntry>();
   /** The entries under `changesPrefix`. */
   readonly #tracked = new Map<string, JournalEntry>();
+  readonly #absent = new BusySet<string>();
   #lastSeq: number;
 
   /** @param lastSeq the last sequence that SQLite has */
@@ -26,9 +31,20 @@ export class Overlay {
     return this.#entries.get(name);
   }
 
+  /** Neither SQLite nor the journal has it. Spares the write that creates it a second lookup. */
+  noteAbsent(name: string): void {
+    if (this.#absent.size >= absentNamesMax) this.#absent.clear();
+    this.#absent.add(name);
+  }
+
+  isKnownAbsent(name: string): boolean {
+    return this.#absent.has(name);
+  }
+
   /** Entries come in the order of their sequences. */
   add(entry: JournalEntry): void {
     this.#lastSeq = entry.seq;
+    this.#absent.delete(entry.name);
     this.#entries.set(entry.name, entry);
     if (entry.name.startsWith(changesPrefix)) this.#tracked.set(entry.name, entry);
   }

@@ -1,6 +1,14 @@
 /** Which writes share a frame, and so a sync. */
-import { afterEach, expect, test } from "vitest";
-import { CleanUps, openJournal, outcomeOf, put, textOf } from "./journal-fixture.ts";
+import { afterEach, expect, test, vi } from "vitest";
+import {
+  absent,
+  CleanUps,
+  openJournal,
+  outcomeOf,
+  put,
+  putStep,
+  textOf,
+} from "./journal-fixture.ts";
 import { RecordingFiles } from "./recording-files.ts";
 
 const cleanUps = new CleanUps();
@@ -36,4 +44,18 @@ test("a write that still waits for its frame is made by closing", async () => {
   await store.close();
   expect(await outcomes).toEqual(["applied"]);
   expect(await textOf(rows, "a0")).toBe("0");
+});
+
+test("a name read as absent is created without a second lookup, and only once", async () => {
+  const { store, rows } = await open();
+  const create = () => outcomeOf(store.apply([putStep("a", "1", absent)]));
+  const lookups = vi.spyOn(rows, "tagOf");
+  expect(await store.get("a")).toBeUndefined();
+  const first = create();
+  // Still absent for readers, as the write is not durable yet.
+  expect(await store.get("a")).toBeUndefined();
+  expect([await first, lookups.mock.calls]).toEqual(["applied", []]);
+  // Only SQLite has it after that.
+  await (await store.snapshot()).close();
+  expect([await create(), lookups.mock.calls]).toEqual(["conflict", [["a"]]]);
 });
