@@ -1,6 +1,6 @@
 /**
- * A change stream on a shared store: it polls the records and reports the differences. Changes that
- * begin and end between two polls are missed, but the latest version of a state is always reported.
+ * A change stream on a shared store: it polls the records and reports the differences. Of what
+ * begins and ends between two polls, only the latest state and the end of the last lease show.
  */
 import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
@@ -114,7 +114,15 @@ export class PollStream {
       return [coalesced(stateChange(place, unseenKey, now))];
     }
     if (!isOver || lease.id !== before.lease?.id) {
-      return recordChanges(place, before, now).map(coalesced);
+      const changes = recordChanges(place, before, now).map(coalesced);
+      const { fencingToken } = now;
+      if (now.lease !== undefined || fencingToken <= before.fencingToken) return changes;
+      // A lease has come and gone. Once it is released, only its token is left of it.
+      const ended = lease && leaseChange(place, "lease_expired", lease);
+      return [
+        ...changes,
+        ended ?? { kind: "lease_released", ...place, fencingToken, coalesced: true },
+      ];
     }
     const changes = recordChanges(place, { ...before, lease: undefined }, now).map(coalesced);
     return [...changes, leaseChange(place, "lease_expired", lease)];

@@ -12,13 +12,21 @@ export interface SeenKey {
   readonly version: number;
   readonly stateEtag: string | undefined;
   readonly lease: Lease | undefined;
+  /** Of the last lease, also if that is over. */
+  readonly fencingToken: number;
 }
 
-export const unseenKey: SeenKey = { version: 0, stateEtag: undefined, lease: undefined };
+export const unseenKey: SeenKey = {
+  version: 0,
+  stateEtag: undefined,
+  lease: undefined,
+  fencingToken: 0,
+};
 
 export function seenKey(record: KeyRecord | undefined): SeenKey {
   if (record === undefined) return unseenKey;
-  return { version: record.version, stateEtag: record.state?.etag, lease: record.lease };
+  const { version, state, lease, fencingToken } = record;
+  return { version, stateEtag: state?.etag, lease, fencingToken };
 }
 
 /** The fields that all events of a key share. */
