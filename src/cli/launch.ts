@@ -11,6 +11,7 @@ import { withoutSecrets } from "./output/plain-text.ts";
 import { leavePipesBlocking } from "./output/shared-pipe.ts";
 import {
   type FlagShape,
+  fullTopic,
   loadCommand,
   longestCommand,
   type Program,
@@ -116,7 +117,7 @@ async function helpOrSuggest(program: Program, words: readonly string[]): Promis
   const command = longestCommand(named, program.ids);
   if (asksForHelp && command !== undefined) return showHelp(program, command.id, "full");
   const { helpSubjects } = await import("./help-page.ts");
-  const topic = named.join(":");
+  const topic = fullTopic(named.join(":"), program.ids);
   const ids = Object.values(program.ids).filter((id) => !program.hidden.includes(id));
   const subjects = asksForHelp ? Object.keys(helpSubjects) : [];
   const isTopic = subjects.includes(topic) || ids.some((id) => id.startsWith(`${topic}:`));

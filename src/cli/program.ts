@@ -90,6 +90,15 @@ export function longestCommand(
   return undefined;
 }
 
+/** `q:dlq` is short for the topic `queue:dlq`; any other name is returned as it is. */
+export function fullTopic(typed: string, ids: Readonly<Record<string, string>>): string {
+  for (const [name, id] of Object.entries(ids)) {
+    const rest = name.slice(typed.length);
+    if (name.startsWith(`${typed}:`) && id.endsWith(rest)) return id.slice(0, -rest.length);
+  }
+  return typed;
+}
+
 type CommandClass = Pick<typeof BaseCommand, "baseFlags" | "flags"> &
   (new (
     argv: readonly string[],

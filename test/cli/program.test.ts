@@ -3,7 +3,13 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, test } from "vitest";
-import { outlineFile, outlineOf, readManifest, readProgram } from "../../src/cli/program.ts";
+import {
+  fullTopic,
+  outlineFile,
+  outlineOf,
+  readManifest,
+  readProgram,
+} from "../../src/cli/program.ts";
 
 const root = path.join(import.meta.dirname, "../..");
 
@@ -55,4 +61,15 @@ test("aliases resolve to their command, and serve flags may come first", () => {
       { name: "loud", takesValue: false },
     ],
   });
+});
+
+test.each([
+  ["q", "queue"],
+  ["q:dlq", "queue:dlq"],
+  ["ns:set", "namespace:set"],
+  ["queue", "queue"],
+  ["nosuch", "nosuch"],
+  ["", ""],
+])("the topic %j is %j in full", (typed, full) => {
+  expect(fullTopic(typed, readProgram(root).ids)).toBe(full);
 });
