@@ -13,6 +13,16 @@ export interface OpenedLockd {
   readonly close: () => Promise<void>;
 }
 
+/**
+ * Time limits for a client of the suites. Its server shares a process with 16 busy cases and
+ * accepts one connection in each turn of the event loop, which on a loaded machine takes seconds.
+ */
+export const patient = {
+  httpTimeoutMs: 120_000,
+  keepAliveTimeoutMs: 120_000,
+  closeTimeoutMs: 120_000,
+};
+
 export const longAgo = "0000000000000000000g";
 
 export function addressOf(lease: AcquireResult): LeaseAddress & { key: string } {

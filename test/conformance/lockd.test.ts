@@ -22,7 +22,7 @@ import { attachmentCases, uploadCases } from "./attachment-cases.ts";
 import { eligibilityCases } from "./eligibility-cases.ts";
 import { indexCases } from "./index-cases.ts";
 import { acquireCases, holdingCases } from "./lease-cases.ts";
-import { describeLockd, type OpenedLockd } from "./lockd-suite.ts";
+import { describeLockd, type OpenedLockd, patient } from "./lockd-suite.ts";
 import { mutateCases, mutateRaceCases } from "./mutate-cases.ts";
 import { namesCases } from "./names-cases.ts";
 import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
@@ -92,7 +92,7 @@ async function overHttp(
   const { httpLibrary = "undici", wire = "never", index } = more;
   const place = directory === undefined ? {} : { directory };
   const server = await startRealServer(index === undefined ? place : { ...place, index });
-  const lockd = new HttpLockd({ endpoints: server.url, httpLibrary, wire });
+  const lockd = new HttpLockd({ ...patient, endpoints: server.url, httpLibrary, wire });
   return {
     lockd,
     close: async () => {

@@ -5,12 +5,12 @@ import path from "node:path";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { describeLockd, type OpenedLockd } from "./lockd-suite.ts";
+import { describeLockd, type OpenedLockd, patient } from "./lockd-suite.ts";
 import { queueCases } from "./queue-cases.ts";
 
 async function overHttp(): Promise<OpenedLockd> {
   const server = await startRealServer({});
-  const lockd = new HttpLockd({ endpoints: server.url, wire: "never" });
+  const lockd = new HttpLockd({ ...patient, endpoints: server.url, wire: "never" });
   return {
     lockd,
     close: async () => {
@@ -41,7 +41,7 @@ describeLockd("queues over HTTP on mem://", overHttp, queueCases);
 
 describeLockd(
   "queues over the wire on disk://",
-  () => onDisk((url) => new HttpLockd({ endpoints: url, wire: "first" })),
+  () => onDisk((url) => new HttpLockd({ ...patient, endpoints: url, wire: "first" })),
   queueCases,
 );
 

@@ -13,7 +13,7 @@ import { LocalLockd } from "../../src/local/local-lockd.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { startRealServer } from "../support/real-server.ts";
-import { describeLockd, type OpenedLockd } from "./lockd-suite.ts";
+import { describeLockd, type OpenedLockd, patient } from "./lockd-suite.ts";
 import { stagedMessageCases } from "./staged-message-cases.ts";
 import { txnApplyCases } from "./txn-apply-cases.ts";
 import { idempotencyCases, txnCommitCases, txnDecisionCases } from "./txn-cases.ts";
@@ -92,7 +92,7 @@ async function overHttp(
   options: Partial<HttpLockdOptions> = {},
 ): Promise<OpenedLockd> {
   const server = await startRealServer(directory === undefined ? {} : { directory });
-  const lockd = new HttpLockd({ endpoints: server.url, ...options });
+  const lockd = new HttpLockd({ ...patient, endpoints: server.url, ...options });
   return {
     lockd,
     close: async () => {

@@ -6,6 +6,8 @@ import { exitCodes } from "../../../src/api/error-registry.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import { retryOptions } from "../../../src/cli/connection/retries.ts";
 import { note } from "../../../src/cli/output/output.ts";
+import type { Monotonic } from "../../../src/engine/ports/clock.ts";
+import { SystemClock } from "../../../src/host/clock.ts";
 import { MockProxy } from "../../http/mock-proxy.ts";
 import { commandClass } from "../../support/command-class.ts";
 import { startRealServer } from "../../support/real-server.ts";
@@ -30,10 +32,13 @@ const message = `jobs --message m --lease ${id} --meta-etag e --fencing-token 1`
 
 beforeAll(() => {
   vi.stubEnv("LOCKD_CONFIG_DIR", path.join(tmpdir(), `lockd-none-${process.pid}`));
+  // Pauses still end. But a cut that a busy machine delays must not pass for a proxy's timeout.
+  vi.spyOn(SystemClock.prototype, "monotonicMs").mockReturnValue(0 as Monotonic);
 });
 
 afterAll(() => {
   vi.unstubAllEnvs();
+  vi.restoreAllMocks();
   process.exitCode = undefined;
 });
 

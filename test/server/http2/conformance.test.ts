@@ -3,7 +3,7 @@
 import { afterAll, describe } from "vitest";
 import { HttpLockd } from "../../../src/http/http-lockd.ts";
 import { attachmentCases, uploadCases } from "../../conformance/attachment-cases.ts";
-import { describeLockd } from "../../conformance/lockd-suite.ts";
+import { describeLockd, patient } from "../../conformance/lockd-suite.ts";
 import { queryCases } from "../../conformance/query-cases.ts";
 import { subscribeCases } from "../../conformance/queue-state-cases.ts";
 import { fusedCases, updateCases } from "../../conformance/state-cases.ts";
@@ -23,7 +23,7 @@ afterAll(async () => {
 });
 
 describeLockd("over HTTP/2", async () => {
-  const lockd = new HttpLockd({ endpoints: bridge.url });
+  const lockd = new HttpLockd({ ...patient, endpoints: bridge.url });
   return { lockd, close: () => lockd.close() };
 }, [updateCases, fusedCases, uploadCases, attachmentCases, queryCases, subscribeCases]);
 
