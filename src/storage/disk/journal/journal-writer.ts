@@ -281,6 +281,8 @@ export class JournalWriter {
     this.#queue = [];
     this.#queuedBytes = 0;
     this.#pending = new BusyMap();
+    // Recovery takes a skipped sequence for a lost write.
+    this.#seq = this.overlay.lastSeq;
     for (const plan of batch) {
       // A plan without entries wrote nothing, whatever became of the others.
       if (wrote && !certain && plan.entries.length > 0) {
