@@ -50,6 +50,16 @@ export interface LockdCall {
    * subscription fails with `use_http` before it leases more.
    */
   readonly payloadBytesMax?: number | undefined;
+  /** Set by a server, so that the engine can take a place back from a client that does not read. */
+  readonly reader?: AnswerReader | undefined;
+}
+
+/** The client that a streamed answer goes to. */
+export interface AnswerReader {
+  /** How long the server has waited for the client to take more; 0 if it does not wait. */
+  stalledMs(): number;
+  /** Ends the answer in a way that the client cannot mistake for a complete one. */
+  breakOff(): void;
 }
 
 /** A number, or its decimal text still to be checked (a header, a flag). */

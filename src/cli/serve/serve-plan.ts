@@ -1,7 +1,6 @@
 /** Validates the settings and turns them into the server's options. */
 
 import { isIPv4 } from "node:net";
-import { availableParallelism } from "node:os";
 import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
 import { parseLogLevel } from "../../host/telemetry.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
@@ -94,13 +93,13 @@ function logLevelPlan(text: string) {
   throw new UsageError(`log-level "${text}" must be ${known}`);
 }
 
+/** An idle consumer costs memory but no CPU, so the default does not depend on the processors. */
+const consumersMaxDefault = 10_000;
+
 function queuesPlan(settings: SettingValues, storeUrl: string) {
   const { ms, whole, isOn } = readers(settings);
   return {
-    // The default is 64 per CPU, within these bounds.
-    consumersMax:
-      whole("queue-max-consumers", 0) ||
-      Math.min(4_096, Math.max(128, 64 * availableParallelism())),
+    consumersMax: whole("queue-max-consumers", 0) || consumersMaxDefault,
     pollMs: Math.max(1, ms("queue-poll-interval")),
     pollJitterMs: ms("queue-poll-jitter"),
     safetyPollMs: Math.max(1, ms("queue-resilient-poll-interval")),

@@ -147,7 +147,7 @@ const settings = {
   "log-level": ["info", "trace, debug, info, warn, error, fatal or none"],
   "queue-max-consumers": [
     0,
-    "consumers that may wait at once; 0 for 64 a CPU, 128 at least, 4096 at most",
+    "consumers that may wait at once; one certificate gets three quarters at most; 0 for 10000",
   ],
   "queue-poll-interval": ["3s", "poll interval for a queue that other processes may write"],
   "queue-poll-jitter": ["500ms", "added to that pause at random, at most; 0 for none"],

@@ -3,6 +3,7 @@ import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type * as api from "../../api/observation.ts";
 import type { EngineParts } from "../engine-parts.ts";
+import { Pool } from "../pool.ts";
 import type { Monotonic, ScheduledCall } from "../ports/clock.ts";
 import type { KeyRecord } from "../record/key-record.ts";
 import { checkOwner } from "../requests/checked.ts";
@@ -25,7 +26,7 @@ import { storedNames } from "./stored-names.ts";
 const changeRingMax = 16_384;
 
 /** Max open change streams per process; each one has to filter every event. */
-const changeStreamsMax = 1_000;
+const changeStreamsMax = 2_000;
 
 /** Interval of the check for expired leases while a stream is open. */
 const expiryTickMs = 1_000;
@@ -43,6 +44,13 @@ export class EngineObservation implements api.Observation {
   readonly #engine: ObservedEngine;
   /** Created with the first stream; earlier events could not be requested anyway. */
   #ring: ChangeRing | undefined;
+  readonly #pool = new Pool({
+    size: changeStreamsMax,
+    what: "change streams",
+    code: "overloaded",
+    details: { retryAfterMs: 10_000 },
+  });
+  /** Streams that are being read. */
   #streams = 0;
   #tick: ScheduledCall | undefined;
   #over = false;
@@ -73,10 +81,6 @@ export class EngineObservation implements api.Observation {
       request.slotWaiter && filter.prefix !== undefined
         ? { name: `${filter.records.name}1`, owner: checkOwner(request.slotWaiter, call?.caller) }
         : undefined;
-    if (this.#streams >= changeStreamsMax) {
-      const detail = `${changeStreamsMax} change streams are open already`;
-      throw failure("overloaded", detail, { retryAfterMs: 10_000 });
-    }
     if (filter.queue !== undefined && !exclusive) {
       const detail = "the messages of a queue can be watched through a server only: lockd serve";
       throw failure("invalid_observation", detail);
@@ -96,7 +100,12 @@ export class EngineObservation implements api.Observation {
     if (exclusive) void this.#engine.known.load().catch(() => {});
     const source = exclusive ? new RingStream(parts) : new PollStream(parts);
     const events = this.#counted(source.events(), call?.signal, end, waiter);
-    return { close: async () => end(), [Symbol.asyncIterator]: () => events };
+    const { items, leave } = this.#pool.takeFor(events, call ?? {});
+    const close = async (): Promise<void> => {
+      leave();
+      end();
+    };
+    return { close, [Symbol.asyncIterator]: () => items };
   }
 
   /** Called after this process wrote a record, before `known` is updated. */

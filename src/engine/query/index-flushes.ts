@@ -4,6 +4,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import type { IndexFlushRequest, IndexFlushResult } from "../../api/queries.ts";
 import type { EngineParts } from "../engine-parts.ts";
+import { Pool } from "../pool.ts";
 import { callStore } from "../store-failure.ts";
 import type { NamespaceIndex } from "./candidates.ts";
 import { wordOf } from "./query-request.ts";
@@ -24,6 +25,11 @@ export class IndexFlushes {
   readonly #parts: EngineParts;
   /** By namespace; at most {@link backgroundFlushesMax}. */
   readonly #background = new Map<string, BackgroundFlush>();
+  readonly #pool = new Pool({
+    size: backgroundFlushesMax,
+    what: "background index flushes",
+    code: "index_flush_busy",
+  });
 
   constructor(parts: EngineParts) {
     this.#parts = parts;
@@ -43,7 +49,7 @@ export class IndexFlushes {
     }
     let seq = 0;
     let flushId: string | undefined;
-    if (mode === "async") flushId = this.#startInBackground(index, namespace);
+    if (mode === "async") flushId = this.#startInBackground(index, namespace, call);
     else seq = (await callStore(() => index.flush(namespace, call.signal))).seq;
     const { pending } = await callStore(() => index.status(namespace));
     const indexSeq = seq === 0 ? undefined : seq;
@@ -58,16 +64,13 @@ export class IndexFlushes {
   }
 
   /** Starts a flush unless one is running for the namespace; returns its id. */
-  #startInBackground(index: NamespaceIndex, namespace: string): string {
+  #startInBackground(index: NamespaceIndex, namespace: string, { caller }: LockdCall): string {
     const running = this.#background.get(namespace);
     if (running !== undefined) return running.id;
-    if (this.#background.size >= backgroundFlushesMax) {
-      const detail = `${backgroundFlushesMax} namespaces are being flushed; try again soon`;
-      throw failure("index_flush_busy", detail);
-    }
+    const leave = this.#pool.take({ caller });
     const id = this.#parts.options.random.uuid();
     const abort = new AbortController();
-    const done = this.#runInBackground(index, namespace, abort);
+    const done = this.#runInBackground(index, namespace, abort).finally(leave);
     this.#background.set(namespace, { id, abort, done });
     return id;
   }

@@ -3,14 +3,17 @@ import type { Clock, Monotonic } from "../ports/clock.ts";
 /** The time slice of a walk, after which it yields to leases, other calls and other walks. */
 const scanSliceMs = 5;
 
+type Place = "first" | "last";
+
 /**
  * Keeps long walks from blocking the event loop. A walk works in time slices, and only one walk of
  * the process gets a slice at a time, so other work (above all leases) waits for at most one slice
- * however many walks are running.
+ * however many walks are running. Certificates take turns, and so do the walks of each.
  */
 export class ScanTurns {
   readonly #clock: Clock;
-  readonly #waiting: (() => void)[] = [];
+  /** By certificate, in the order of their turns. */
+  readonly #waiting = new Map<string | undefined, (() => void)[]>();
   #isArmed = false;
 
   constructor(clock: Clock) {
@@ -18,25 +21,30 @@ export class ScanTurns {
   }
 
   /** The pacer for a new walk, which gets a slice at once unless other walks are waiting. */
-  newPacer(): Pacer {
-    return new Pacer(this.#clock, this, this.#waiting.length > 0);
+  newPacer(identity?: string): Pacer {
+    return new Pacer(this.#clock, (place) => this.#turn(identity, place), this.#waiting.size > 0);
   }
 
   /** Resolves when it is the caller's turn, after others had theirs. */
-  turn(place: "first" | "last"): Promise<void> {
+  #turn(identity: string | undefined, place: Place): Promise<void> {
     return new Promise((resolve) => {
-      if (place === "first") this.#waiting.unshift(resolve);
-      else this.#waiting.push(resolve);
+      const line = this.#waiting.get(identity) ?? [];
+      this.#waiting.set(identity, line);
+      if (place === "first") line.unshift(resolve);
+      else line.push(resolve);
       this.#arm();
     });
   }
 
   #arm(): void {
-    if (this.#isArmed || this.#waiting.length === 0) return;
+    if (this.#isArmed || this.#waiting.size === 0) return;
     this.#isArmed = true;
     this.#clock.schedule(0, () => {
       this.#isArmed = false;
-      const next = this.#waiting.shift();
+      const [identity, line = []] = this.#waiting.entries().next().value ?? [];
+      const next = line.shift();
+      this.#waiting.delete(identity);
+      if (line.length > 0) this.#waiting.set(identity, line);
       this.#arm();
       next?.();
     });
@@ -46,13 +54,13 @@ export class ScanTurns {
 /** Tracks one walk's time slice. */
 export class Pacer {
   readonly #clock: Clock;
-  readonly #turns: ScanTurns;
+  readonly #turn: (place: Place) => Promise<void>;
   #sliceBegan: Monotonic | undefined;
   #isNew = true;
 
-  constructor(clock: Clock, turns: ScanTurns, waits: boolean) {
+  constructor(clock: Clock, turn: (place: Place) => Promise<void>, waits: boolean) {
     this.#clock = clock;
-    this.#turns = turns;
+    this.#turn = turn;
     this.#sliceBegan = waits ? undefined : clock.monotonicMs();
   }
 
@@ -69,7 +77,7 @@ export class Pacer {
     if (!this.isDue(this.#clock.monotonicMs())) return;
     const place = this.#isNew ? "first" : "last";
     this.#isNew = false;
-    await this.#turns.turn(place);
+    await this.#turn(place);
     this.#sliceBegan = this.#clock.monotonicMs();
   }
 }

@@ -37,11 +37,12 @@ export interface Consumer {
   readonly parts: QueueParts;
   readonly queue: LiveQueue;
   readonly request: CheckedDequeue;
+  readonly caller: LockdCall["caller"];
   /** See `LockdCall.payloadBytesMax`. */
   readonly payloadBytesMax: number;
 }
 
-/** Runs `use` for a consumer. @throws as checkDequeue, queue_busy, shutdown_draining */
+/** Runs `use` for a consumer. @throws as checkDequeue, shutdown_draining */
 export async function withConsumer<Answer>(
   parts: QueueParts,
   request: DequeueRequest,
@@ -51,8 +52,8 @@ export async function withConsumer<Answer>(
   const checked = checkDequeue(request, parts.options.defaultNamespace, caller);
   await parts.transactions().recovery.messageTraffic();
   parts.refuseWhenDraining();
-  return parts.directory.withConsumer(checked.target, (queue) =>
-    use({ parts, queue, request: checked, payloadBytesMax }),
+  return parts.directory.with(checked.target, (queue) =>
+    use({ parts, queue, request: checked, caller, payloadBytesMax }),
   );
 }
 
@@ -96,7 +97,7 @@ export async function takeFirst(
 
 /**
  * One delivery, or undefined when there is none within the wait time.
- * @throws the reason of an aborted signal, shutdown_draining, use_http
+ * @throws the reason of an aborted signal, queue_busy, shutdown_draining, use_http
  */
 export async function take(consumer: Consumer, patience: Patience): Promise<Delivery | undefined> {
   const { parts, queue } = consumer;
@@ -186,7 +187,7 @@ async function fill(
 }
 
 async function nextCandidate(
-  { parts, queue }: Consumer,
+  { parts, queue, caller }: Consumer,
   turn: { readonly ticket: number; hasLooked: boolean },
   patience: Patience,
 ): Promise<string | undefined> {
@@ -202,9 +203,15 @@ async function nextCandidate(
   }
   if (patience.waitMs === 0) return undefined;
   parts.refuseWhenDraining();
-  const waiting = queue.line.wait(turn.ticket, patience);
-  queue.serve();
-  return waiting;
+  // Only the wait takes a place, so a ready message is delivered however many others wait.
+  const leave = parts.directory.waits.take({ caller });
+  try {
+    const waiting = queue.line.wait(turn.ticket, patience);
+    queue.serve();
+    return await waiting;
+  } finally {
+    leave();
+  }
 }
 
 /** The delivery; undefined if the candidate was undeliverable; "failed" on a store error. */

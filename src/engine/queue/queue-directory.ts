@@ -1,11 +1,19 @@
 /** The queues this process has in memory, with counts of their consumers and deliveries. */
-import { failure } from "../../api/errors.ts";
+import { Pool } from "../pool.ts";
 import type { QueueConsumers } from "../ports/metrics.ts";
 import { LiveQueue, type LiveQueuePorts } from "./live-queue.ts";
 import type { Message, MessageAt, QueueId } from "./message.ts";
 
-/** Queues one process keeps in memory; idle ones are evicted, and if none is idle: `queue_busy`. */
+/** With this many queues in memory, idle ones are evicted. The pools bound those in use. */
 const trackedQueuesMax = 10_000;
+
+/** Queues that one eviction looks at, so that it stays cheap while most are in use. */
+const evictionLooksMax = 16;
+
+/** Open subscriptions and queue watches; each keeps its queue in memory. */
+const queueStreamsMax = 20_000;
+
+const busy = { code: "queue_busy", details: { retryAfterMs: 1000 } } as const;
 
 export class QueueDirectory {
   readonly #ports: LiveQueuePorts;
@@ -13,11 +21,21 @@ export class QueueDirectory {
   readonly #queues = new Map<string, LiveQueue>();
   /** Lease expiry (Unix seconds) of this process's deliveries, by message id. */
   readonly #held = new Map<string, number>();
-  /** Consumers waiting or trying, over all queues. */
-  consumers = 0;
+  /** Consumers that wait for a message, over all queues. */
+  readonly waits: Pool;
+  /** Subscriptions and watches. */
+  readonly streams: Pool;
 
   constructor(ports: LiveQueuePorts) {
+    const { consumersMax } = ports.settings;
+    const streamsMax = Math.max(queueStreamsMax, consumersMax);
     this.#ports = ports;
+    this.waits = new Pool({ ...busy, size: consumersMax, what: "waiting consumers" });
+    this.streams = new Pool({ ...busy, size: streamsMax, what: "subscriptions and queue watches" });
+  }
+
+  get consumers(): number {
+    return this.waits.used;
   }
 
   /** The queues at which consumers wait right now, and how many. */
@@ -35,10 +53,7 @@ export class QueueDirectory {
     return this.#held.size;
   }
 
-  /**
-   * Runs `use` with the queue, which is not evicted meanwhile.
-   * @throws queue_busy when too many queues are in use
-   */
+  /** Runs `use` with the queue, which is not evicted meanwhile. */
   async with<Answer>(target: QueueId, use: (queue: LiveQueue) => Promise<Answer>): Promise<Answer> {
     const queue = this.#open(target);
     queue.users += 1;
@@ -46,21 +61,6 @@ export class QueueDirectory {
       return await use(queue);
     } finally {
       queue.users -= 1;
-    }
-  }
-
-  /** As `with`, but counts toward the limit on concurrent consumers. @throws queue_busy */
-  async withConsumer<Answer>(
-    target: QueueId,
-    use: (queue: LiveQueue) => Promise<Answer>,
-  ): Promise<Answer> {
-    const { consumersMax } = this.#ports.settings;
-    if (this.consumers >= consumersMax) throw busy(`${consumersMax} consumers wait here already`);
-    this.consumers += 1;
-    try {
-      return await this.with(target, use);
-    } finally {
-      this.consumers -= 1;
     }
   }
 
@@ -100,18 +100,15 @@ export class QueueDirectory {
   }
 
   #makeRoom(): void {
+    let looks = 0;
     for (const [key, queue] of this.#queues) {
-      if (!queue.isIdle) continue;
-      queue.close();
       this.#queues.delete(key);
-      return;
+      if (queue.isIdle) queue.close();
+      else this.#queues.set(key, queue);
+      looks += 1;
+      if (looks === evictionLooksMax || this.#queues.size < trackedQueuesMax) return;
     }
-    throw busy(`${trackedQueuesMax} queues are in use here already`);
   }
-}
-
-function busy(detail: string): Error {
-  return failure("queue_busy", detail, { retryAfterMs: 1000 });
 }
 
 function keyOf({ namespace, queue }: QueueId): string {

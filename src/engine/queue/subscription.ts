@@ -22,8 +22,14 @@ export function subscribe(
   call: LockdCall,
 ): Promise<DeliveryStream> {
   return withConsumer(parts, request, call, async (consumer) => {
-    const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
-    return new Subscription(consumer, first, call.signal);
+    const leavePool = parts.directory.streams.take(call);
+    try {
+      const first = await takeFirst(consumer, call.waitSignal ?? call.signal);
+      return new Subscription(consumer, first, call.signal, leavePool);
+    } catch (error) {
+      leavePool();
+      throw error;
+    }
   });
 }
 
@@ -32,7 +38,8 @@ class Subscription implements DeliveryStream {
   readonly #signals: readonly AbortSignal[];
   readonly #stopped = new AbortController();
   readonly #window: DeliveryWindow;
-  readonly #leave: () => void;
+  readonly #leaveQueue: () => void;
+  readonly #leavePool: () => void;
   /** Deliveries that are leased but not yet read by the consumer. */
   #ahead: Delivery[];
 
@@ -42,11 +49,17 @@ class Subscription implements DeliveryStream {
     this.#window.wake();
   };
 
-  constructor(consumer: Consumer, first: Delivery, signal: AbortSignal | undefined) {
+  constructor(
+    consumer: Consumer,
+    first: Delivery,
+    signal: AbortSignal | undefined,
+    leavePool: () => void,
+  ) {
     const { parts, queue } = consumer;
     this.#consumer = consumer;
     this.#ahead = [first];
-    this.#leave = queue.attend();
+    this.#leaveQueue = queue.attend();
+    this.#leavePool = leavePool;
     this.#window = new DeliveryWindow(queue.windows, parts.options.clock);
     this.#window.add(first);
     this.#signals = signal === undefined ? [parts.drained] : [parts.drained, signal];
@@ -67,7 +80,8 @@ class Subscription implements DeliveryStream {
   async close(): Promise<void> {
     const unread = this.#ahead.splice(0);
     this.#stop();
-    this.#leave();
+    this.#leaveQueue();
+    this.#leavePool();
     for (const { messageId } of this.#window.deliveries) this.#window.remove(messageId);
     for (const one of this.#signals) one.removeEventListener("abort", this.#stop);
     const { records } = this.#consumer.parts;
@@ -103,7 +117,7 @@ class Subscription implements DeliveryStream {
     const { signal } = this.#stopped;
     const count = Math.min(request.pageSize - this.#window.size, aheadMax);
     try {
-      const page = await parts.directory.withConsumer(request.target, async () => {
+      const page = await parts.directory.with(request.target, async () => {
         const ready = count > 1 ? await takeReady(this.#consumer, count, { bytesMax }) : [];
         if (ready.length > 0) return ready;
         const one = await take(this.#consumer, { waitMs, signal });

@@ -3,7 +3,7 @@ import type { IncomingMessage } from "node:http";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
-import type { LockdCall } from "../../api/lockd.ts";
+import type { AnswerReader, LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, writeMembers } from "../../api/operations/fields.ts";
 import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
@@ -27,7 +27,7 @@ interface CallParts {
   readonly session: WireSession;
 }
 
-export class FrameCall implements LockdCall, OpenCall {
+export class FrameCall implements LockdCall, AnswerReader, OpenCall {
   readonly id: number;
   readonly correlationId: string;
   readonly caller: Caller | undefined;
@@ -40,6 +40,9 @@ export class FrameCall implements LockdCall, OpenCall {
   /** Items of a stream that the client still has room for. */
   #window: number;
   #onRoom: (() => void) | undefined;
+  /** Since when the stream has waited for room. */
+  #stalledSince: number | undefined;
+  #isCut = false;
   /** What HTTP would have answered, for metrics and traces. */
   #status = 200;
 
@@ -78,6 +81,19 @@ export class FrameCall implements LockdCall, OpenCall {
   /** The client has room for `count` more items. A stream that waits looks again, also for 0. */
   widen(count: number): void {
     this.#window += count;
+    this.#onRoom?.();
+  }
+
+  get reader(): AnswerReader {
+    return this;
+  }
+
+  stalledMs(): number {
+    return this.#stalledSince === undefined ? 0 : performance.now() - this.#stalledSince;
+  }
+
+  breakOff(): void {
+    this.#isCut = true;
     this.#onRoom?.();
   }
 
@@ -142,6 +158,8 @@ export class FrameCall implements LockdCall, OpenCall {
       }
     } finally {
       await items.close?.();
+      // A stream that was never read, and has no `close`, learns of its end only by the signal.
+      this.#abort?.abort(new ClientGone());
     }
   }
 
@@ -150,8 +168,14 @@ export class FrameCall implements LockdCall, OpenCall {
     const { session } = this.#parts;
     while (!this.#isCancelled && (this.#window <= 0 || session.isClogged)) {
       if (session.isRetired) return false;
+      this.#stalledSince ??= performance.now();
       await new Promise<void>((resolve) => (this.#onRoom = resolve));
+      if (this.#isCut) {
+        const detail = "the stream was not read, and another call needed its place";
+        throw failure("overloaded", detail, { retryAfterMs: 1_000 });
+      }
     }
+    this.#stalledSince = undefined;
     return !this.#isCancelled;
   }
 

@@ -117,6 +117,19 @@ describe("a flush", () => {
     });
   });
 
+  test("in the background leaves room for other certificates", async () => {
+    const { engine, index } = indexedEngine();
+    index.onFlush = () => new Promise(() => {});
+    const flush = (namespace: string, identity: string) =>
+      engine.queries.flushIndex(
+        { namespace, mode: "async" },
+        { caller: { identity, require() {} } },
+      );
+    for (let n = 0; n < 6; n += 1) await flush(`n${n}`, "a");
+    await expect(flush("n6", "a")).rejects.toMatchObject({ code: "index_flush_busy" });
+    await flush("n6", "b");
+  });
+
   test("in the background keeps its id while it runs; at most eight namespaces", async () => {
     const { engine, index } = indexedEngine();
     const gate = Promise.withResolvers<void>();

@@ -1,0 +1,119 @@
+/**
+ * A limit on what the callers of one process hold at once, such as waits or streams.
+ *
+ * One certificate may hold three quarters of the places that the others leave, so no certificate
+ * can take them all, and many certificates together can. Callers without a certificate cannot be
+ * told apart, and may use the whole pool.
+ */
+import { failure } from "../api/errors.ts";
+import type { LockdCall } from "../api/lockd.ts";
+import { BusySet } from "../bytes/busy-map.ts";
+
+const certificateShare = 0.75;
+
+/** A reader that has taken nothing for this long loses its place to a call that needs it. */
+const stalledMsMax = 30_000;
+
+export interface PoolLimit {
+  readonly size: number;
+  /** Plural, for the refusal: "waiting consumers". */
+  readonly what: string;
+  readonly code: "overloaded" | "queue_busy" | "throttled" | "index_flush_busy";
+  readonly details?: { readonly retryAfterMs: number; readonly qrfState?: string };
+}
+
+/** With `reader`, the place is one that a stalled reader can lose. */
+type Taker = Pick<LockdCall, "caller" | "reader">;
+
+interface StreamPlace extends Taker {
+  readonly leave: () => void;
+}
+
+export class Pool {
+  readonly #limit: PoolLimit;
+  /** Places by certificate; undefined stands for all callers without one. */
+  readonly #held = new Map<string | undefined, number>();
+  readonly #streams = new BusySet<StreamPlace>();
+  #used = 0;
+
+  constructor(limit: PoolLimit) {
+    this.#limit = limit;
+  }
+
+  get used(): number {
+    return this.#used;
+  }
+
+  /** Takes a place. @returns an idempotent function that frees it @throws the limit's code */
+  take({ caller, reader }: Taker): () => void {
+    const identity = caller?.identity;
+    if (!this.#hasRoom(identity)) this.#makeRoom(identity);
+    let isHeld = true;
+    const leave = (): void => {
+      if (!isHeld) return;
+      isHeld = false;
+      this.#count(identity, -1);
+      if (place !== undefined) this.#streams.delete(place);
+    };
+    const place = reader && { caller, reader, leave };
+    if (place !== undefined) this.#streams.add(place);
+    this.#count(identity, 1);
+    return leave;
+  }
+
+  /** Takes a place until `items` end or the call is aborted, even if nobody ever reads them. */
+  takeFor<Item>(items: AsyncIterable<Item>, call: LockdCall) {
+    const { signal } = call;
+    const free = this.take(call);
+    const leave = (): void => {
+      signal?.removeEventListener("abort", leave);
+      free();
+    };
+    signal?.addEventListener("abort", leave);
+    if (signal?.aborted === true) leave();
+    async function* held(): AsyncGenerator<Item> {
+      try {
+        yield* items;
+      } finally {
+        leave();
+      }
+    }
+    return { items: held(), leave };
+  }
+
+  #heldBy(identity: string | undefined): number {
+    return this.#held.get(identity) ?? 0;
+  }
+
+  #count(identity: string | undefined, change: 1 | -1): void {
+    const count = this.#heldBy(identity) + change;
+    if (count === 0) this.#held.delete(identity);
+    else this.#held.set(identity, count);
+    this.#used += change;
+  }
+
+  #hasRoom(identity: string | undefined): boolean {
+    const free = this.#limit.size - this.#used;
+    const own = this.#heldBy(identity);
+    if (identity === undefined || own === 0) return free > 0;
+    return own + 1 <= certificateShare * (own + free);
+  }
+
+  /** Cuts stalled readers, but none whose certificate holds fewer places than this one. */
+  #makeRoom(identity: string | undefined): void {
+    for (const { caller, reader, leave } of this.#streams) {
+      if (reader === undefined || reader.stalledMs() < stalledMsMax) continue;
+      if (this.#heldBy(caller?.identity) < this.#heldBy(identity)) continue;
+      leave();
+      reader.breakOff();
+      if (this.#hasRoom(identity)) return;
+    }
+    const { size, what, code, details } = this.#limit;
+    const detail =
+      this.#used >= size
+        ? `the limit of ${size} ${what} is reached`
+        : `the certificate ${identity} has ${this.#heldBy(identity)} ${what}, which is its share ` +
+          `of the server's limit of ${size}`;
+    throw failure(code, detail, details);
+  }
+}
