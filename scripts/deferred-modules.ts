@@ -120,7 +120,7 @@ const deferred: readonly {
 ];
 
 /** Rarely needed, so loaded from node_modules; they would make up most of the bundle. */
-const rare = /^(@oclif\/core(\/(handle|help|ux))?|undici\/lib\/dispatcher\/pool\.js)$/;
+const rare = /^(@oclif\/core(\/(handle|help|ux))?|undici)$/;
 
 /** Keeps modules that ordinary commands do not need out of the start-up path. */
 export const deferredModules: Plugin = {

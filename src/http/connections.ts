@@ -1,5 +1,6 @@
+import { setMaxListeners } from "node:events";
 import type { Socket } from "node:net";
-import type { SecureContext } from "node:tls";
+import type { SecureContext, TLSSocket } from "node:tls";
 import type { buildConnector, Pool } from "undici";
 import { closedError } from "../api/carrier-call.ts";
 import type { Credentials } from "../api/credentials.ts";
@@ -7,11 +8,11 @@ import { LockdConfigError } from "../api/errors.ts";
 import { ownerPath } from "../api/owner-path.ts";
 import { wirePath } from "../api/wire/protocol.ts";
 import { pause, untilAborted } from "../host/pause.ts";
-import type { Endpoint } from "./endpoints.ts";
+import { addressOf, type Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
-import type { TlsConnector } from "./tls-connector.ts";
-import { tlsRefusal } from "./tls-refusal.ts";
+import type { MutualTls } from "./mutual-tls.ts";
+import { type TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
 import { WireLink } from "./wire/wire-link.ts";
 
 /** Connect timeout; after it the next endpoint is tried. */
@@ -30,14 +31,18 @@ const idleMsMax = 300_000;
 /** How long a failed call waits to learn whether its connection broke because we are refused. */
 const explainMsMax = 2_000;
 
+const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
+
 /** Connections to the endpoints, made when first needed and kept while they are used. */
 export class Connections {
   readonly #options: ResolvedHttpOptions;
   readonly #connectTimeoutMs: number;
   readonly #secureContext: SecureContext | undefined;
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
-  readonly #connectors = new Map<string, TlsConnector>();
+  readonly #tls = new Map<string, MutualTls>();
   readonly #links = new Map<Endpoint, WireLink>();
+  /** Ends probes, and the connections that are still being made, which undici would leave. */
+  readonly #destroyed = new AbortController();
   #isDestroyed = false;
 
   /** @throws LockdConfigError */
@@ -45,6 +50,7 @@ export class Connections {
     this.#options = options;
     this.#connectTimeoutMs = Math.min(options.httpTimeoutMs, connectTimeoutMsMax);
     this.#secureContext = options.credentials && secureContextOf(options.credentials);
+    setMaxListeners(0, this.#destroyed.signal);
   }
 
   /** The connections to an endpoint; loads the HTTP library on its first use. */
@@ -69,15 +75,22 @@ export class Connections {
   /** The wire to an endpoint; undefined if this client uses only HTTP. */
   wireTo(endpoint: Endpoint): WireLink | undefined {
     let link = this.#links.get(endpoint);
-    const { wire, clock, credentials, bundleAdvice } = this.#options;
+    const { wire, clock } = this.#options;
     if (link !== undefined || wire === "never") return link;
     link = new WireLink({
       clock,
       isExpected: wire === "first",
       host: new URL(endpoint.origin).host,
       path: this.prefixAt(endpoint) + wirePath,
-      connect: async () => (await this.#connector(endpoint))?.connect() ?? plainSocket(endpoint),
-      refusalIn: (failure) => tlsRefusal(failure, credentials ?? bundleAdvice),
+      connector: async () => {
+        const tls = await this.#tlsTo(endpoint);
+        return () => tls?.connect() ?? plainSocket(endpoint);
+      },
+      refusalIn: async (failure) => {
+        const isHangUp = "code" in failure && hangUpCodes.has(String(failure.code));
+        const tls = isHangUp ? this.#tls.get(endpoint.url) : undefined;
+        return this.#statedRefusal(failure) ?? (await tls?.diagnose());
+      },
     });
     this.#links.set(endpoint, link);
     return link;
@@ -89,17 +102,16 @@ export class Connections {
     fault: ExchangeFault,
     { clock, signal, limitMs = Infinity }: Pick<ExchangeLimits, "clock" | "signal" | "limitMs">,
   ): Promise<ExchangeFault> {
-    const { credentials, bundleAdvice } = this.#options;
-    const connector = this.#connectors.get(endpoint.url);
-    const stated = tlsRefusal(fault.cause, credentials ?? bundleAdvice);
+    const tls = this.#tls.get(endpoint.url);
+    const stated = this.#statedRefusal(fault.cause);
     // A handshake that failed has carried no request.
     if (stated !== undefined) return { ...fault, sent: false, cause: stated };
-    if (connector === undefined || !fault.sent || fault.reason !== "connection") return fault;
+    if (tls === undefined || !fault.sent || fault.reason !== "connection") return fault;
     const over = new AbortController();
     const late = pause(clock, Math.min(explainMsMax, limitMs), over.signal).catch(() => {});
-    const found = untilAborted(Promise.race([connector.refusal(), late]), signal);
+    const found = untilAborted(Promise.race([tls.diagnose(), late]), signal);
     const cause = await found.finally(() => over.abort());
-    return cause === undefined ? fault : { ...fault, sent: connector.wasAccepted, cause };
+    return cause === undefined ? fault : { ...fault, sent: tls.wasAccepted, cause };
   }
 
   /** Lets running requests finish and closes everything. */
@@ -109,48 +121,58 @@ export class Connections {
     await new Promise((resolve) => setImmediate(resolve));
     if (this.#isDestroyed) return;
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
-    await Promise.all([...this.#connectors.values()].map((connector) => connector.settled()));
   }
 
   async destroy(): Promise<void> {
     this.#isDestroyed = true;
     for (const link of this.#links.values()) link.destroy();
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
-    for (const connector of this.#connectors.values()) connector.destroy();
+    this.#destroyed.abort();
+  }
+
+  #statedRefusal(failure: unknown): TlsRefusal | undefined {
+    const { credentials, bundleAdvice } = this.#options;
+    return tlsRefusal(failure, credentials ?? bundleAdvice);
   }
 
   /** Undefined unless the endpoint is reached with mutual TLS. */
-  async #connector(endpoint: Endpoint): Promise<TlsConnector | undefined> {
+  async #tlsTo(endpoint: Endpoint): Promise<MutualTls | undefined> {
     const { credentials, clock } = this.#options;
     const secureContext = this.#secureContext;
     if (!credentials || !secureContext || !endpoint.origin.startsWith("https:")) return undefined;
-    const { TlsConnector } = await import("./tls-connector.ts");
-    const limits = { clock, connectTimeoutMs: this.#connectTimeoutMs };
-    const connector =
-      this.#connectors.get(endpoint.url) ??
-      new TlsConnector({ endpoint, credentials, secureContext, ...limits });
-    this.#connectors.set(endpoint.url, connector);
-    return connector;
+    const { MutualTls } = await import("./mutual-tls.ts");
+    const closed = this.#destroyed.signal;
+    const limits = { clock, closed, connectTimeoutMs: this.#connectTimeoutMs };
+    const tls =
+      this.#tls.get(endpoint.url) ??
+      new MutualTls({ endpoint, credentials, secureContext, ...limits });
+    this.#tls.set(endpoint.url, tls);
+    return tls;
   }
 
   async #node(endpoint: Endpoint): Promise<RequestDispatcher> {
     const { NodeDispatcher } = await import("./node-dispatcher.ts");
     const connectTimeoutMs = this.#connectTimeoutMs;
-    const connector = await this.#connector(endpoint);
-    return NodeDispatcher.make({ endpoint, connector, connectTimeoutMs, idleMs: idleMsDefault });
+    const tls = await this.#tlsTo(endpoint);
+    return NodeDispatcher.make({ endpoint, tls, connectTimeoutMs, idleMs: idleMsDefault });
   }
 
   async #pool(endpoint: Endpoint): Promise<RequestDispatcher> {
-    const { default: PoolClass } = await import("undici/lib/dispatcher/pool.js");
-    const connector = await this.#connector(endpoint);
-    const pool: Pool = new PoolClass(endpoint.origin, {
-      ...(connector === undefined ? {} : { connect: undiciConnect(connector) }),
-      ...(endpoint.socketPath === undefined ? {} : { socketPath: endpoint.socketPath }),
+    const undici = await loadUndici();
+    const tls = await this.#tlsTo(endpoint);
+    const connect = undici.buildConnector({
+      ...tls?.options,
+      socketPath: endpoint.socketPath ?? null,
+      allowH2: false,
+      timeout: this.#connectTimeoutMs,
+      signal: this.#destroyed.signal,
+    } as buildConnector.BuildOptions);
+    const pool: Pool = new undici.Pool(endpoint.origin, {
+      connect: tls === undefined ? connect : watchedConnector(connect, tls),
       // A waiting acquire keeps its connection busy for as long as it waits: never cap them.
       connections: null,
       pipelining: 1,
       allowH2: false,
-      connectTimeout: this.#connectTimeoutMs,
       // lockd applies its own timeouts; undici's are too coarse.
       headersTimeout: 0,
       bodyTimeout: 0,
@@ -163,14 +185,11 @@ export class Connections {
 }
 
 /** A connection without a certificate of our own, which may still be connecting. */
-function plainSocket({ socketPath, origin }: Endpoint): Socket {
+function plainSocket(endpoint: Endpoint): Socket {
   const net = process.getBuiltinModule("node:net");
-  if (socketPath !== undefined) return net.connect(socketPath);
-  const { protocol, hostname, port } = new URL(origin);
-  const host = hostname.replace(/^\[|\]$/g, "");
-  if (protocol === "http:") return net.connect({ host, port: Number(port || 80) });
-  const name = net.isIP(host) === 0 ? { servername: host } : {};
-  return process.getBuiltinModule("node:tls").connect({ host, port: Number(port || 443), ...name });
+  if (endpoint.socketPath !== undefined) return net.connect(endpoint.socketPath);
+  if (endpoint.origin.startsWith("http:")) return net.connect(addressOf(endpoint));
+  return process.getBuiltinModule("node:tls").connect(addressOf(endpoint));
 }
 
 /** Its `ca` replaces the system's CAs. @throws LockdConfigError, as for a key that is too weak */
@@ -184,10 +203,30 @@ function secureContextOf({ tls, source }: Credentials): SecureContext {
   }
 }
 
-function undiciConnect(connector: TlsConnector): buildConnector.connector {
-  return (_options, done) =>
-    void connector.connect().then(
-      (socket) => done(null, socket),
-      (error: Error) => done(error, null),
-    );
+/**
+ * Loading undici replaces the dispatcher behind the global `fetch` of Node.js 22 and 24. That would
+ * take the program's own requests past its proxy, so the former one is put back.
+ */
+async function loadUndici(): Promise<typeof import("undici")> {
+  const key = Symbol.for("undici.globalDispatcher.1");
+  const programs: unknown = Reflect.get(globalThis, key);
+  const undici = await import("undici");
+  if (programs !== undefined) Reflect.set(globalThis, key, programs);
+  return undici;
+}
+
+function watchedConnector(
+  connect: buildConnector.connector,
+  tls: MutualTls,
+): buildConnector.connector {
+  return (target, done) => {
+    const refusal = tls.knownRefusal();
+    if (refusal !== undefined) return queueMicrotask(() => done(refusal, null));
+    connect(target, (...outcome) => {
+      const [error, socket] = outcome;
+      if (error === null) tls.watchSecured(socket as TLSSocket);
+      else tls.noteFailure(error);
+      done(...outcome);
+    });
+  };
 }

@@ -112,3 +112,16 @@ export function socketEndpoint(socketPath: string, basePath = ""): Endpoint {
   const url = basePath === "" ? `unix://${socketPath}` : `unix://${socketPath}?path=${basePath}`;
   return { url, origin: "http://unix", socketPath, basePath };
 }
+
+/** Where a TCP or TLS connection to the endpoint goes. An IP address is no name for TLS. */
+export function addressOf({ origin }: Endpoint): {
+  host: string;
+  port: number;
+  servername?: string;
+} {
+  const { protocol, hostname, port } = new URL(origin);
+  const host = hostname.replace(/^\[|\]$/g, "");
+  const isName = process.getBuiltinModule("node:net").isIP(host) === 0;
+  const portDefault = protocol === "http:" ? 80 : 443;
+  return { host, port: Number(port || portDefault), ...(isName && { servername: host }) };
+}

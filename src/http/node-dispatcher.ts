@@ -5,6 +5,7 @@
 import { type ClientRequest, Agent as HttpAgent, type IncomingMessage, request } from "node:http";
 import type { Socket } from "node:net";
 import { pipeline } from "node:stream";
+import type { TLSSocket } from "node:tls";
 import type { Endpoint } from "./endpoints.ts";
 import type {
   AnswerController,
@@ -12,13 +13,13 @@ import type {
   OutgoingRequest,
   RequestDispatcher,
 } from "./exchange.ts";
+import type { MutualTls } from "./mutual-tls.ts";
 import type { AnswerHeaders } from "./read-answer.ts";
-import type { TlsConnector } from "./tls-connector.ts";
 
 export interface NodeDispatcherOptions {
   readonly endpoint: Endpoint;
-  /** Makes the connections, if they use mutual TLS. */
-  readonly connector: TlsConnector | undefined;
+  /** Undefined unless the connections use mutual TLS. */
+  readonly tls: MutualTls | undefined;
   /** Milliseconds to make a connection. */
   readonly connectTimeoutMs: number;
   /** Milliseconds an idle connection is kept, unless the server hints at less. */
@@ -41,16 +42,18 @@ export class NodeDispatcher implements RequestDispatcher {
 
   /** Opens no connection; loads TLS only for an endpoint that needs it. */
   static async make(options: NodeDispatcherOptions): Promise<NodeDispatcher> {
-    const { connector } = options;
+    const { tls } = options;
     const secure = options.endpoint.origin.startsWith("https:");
     const AgentClass = secure ? (await import("node:https")).Agent : HttpAgent;
-    const agent = new AgentClass({ keepAlive: true, timeout: options.idleMs });
-    if (connector !== undefined) {
-      agent.createConnection = (_options, done) =>
-        void connector.connect().then(
-          (socket) => done?.(null, socket),
-          (error: Error) => done?.(error, undefined as never),
-        );
+    const agent = new AgentClass({ ...tls?.options, keepAlive: true, timeout: options.idleMs });
+    if (tls !== undefined) {
+      const create = agent.createConnection.bind(agent);
+      // The agent must get its socket while it connects: Node.js drops one with unread bytes.
+      agent.createConnection = (target, done) => {
+        const refusal = tls.knownRefusal();
+        if (refusal === undefined) return tls.watch(create(target) as TLSSocket);
+        return void done?.(refusal, undefined as never);
+      };
     }
     return new NodeDispatcher(options, agent);
   }
@@ -115,8 +118,8 @@ class RunningRequest implements AnswerController {
   readonly #handler: AnswerHandler;
   #answer: IncomingMessage | undefined;
   #connecting: NodeJS.Timeout | undefined;
-  /** A streamed body is not read until connected, so that it can still go to another endpoint. */
-  #source: AsyncIterable<Uint8Array> | undefined;
+  /** Is not read until connected, so that it can still go to another endpoint. */
+  #body: OutgoingRequest["body"] = null;
   #settled = false;
 
   constructor(sent: ClientRequest, handler: AnswerHandler) {
@@ -129,9 +132,7 @@ class RunningRequest implements AnswerController {
 
   start(body: OutgoingRequest["body"], connectTimeoutMs: number): void {
     this.#request.once("socket", (socket) => this.#connect(socket, connectTimeoutMs));
-    if (body === null) this.#request.end();
-    else if (body instanceof Uint8Array) this.#request.end(body);
-    else this.#source = body;
+    this.#body = body;
   }
 
   pause(): void {
@@ -163,9 +164,11 @@ class RunningRequest implements AnswerController {
     clearTimeout(this.#connecting);
     if (this.#settled) return;
     this.#handler.onRequestStart(this);
-    if (this.#source === undefined || this.#request.destroyed) return;
+    if (this.#request.destroyed) return;
+    if (this.#body === null) this.#request.end();
+    else if (this.#body instanceof Uint8Array) this.#request.end(this.#body);
     // A source that fails ends the request with its error.
-    pipeline(this.#source, this.#request, () => {});
+    else pipeline(this.#body, this.#request, () => {});
   }
 
   #answered(answer: IncomingMessage): void {

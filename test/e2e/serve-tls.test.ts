@@ -2,6 +2,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { call } from "../server/raw-http.ts";
 import { Http2Client, presenting } from "../server/tls-clients.ts";
 import { TestCa } from "../support/certificates.ts";
@@ -43,6 +45,28 @@ test("SIGHUP applies a revocation and a newly trusted CA", async () => {
   child.kill("SIGTERM");
   const { code, stderr } = await ended;
   expect([code, stderr.includes("force_close")]).toEqual([0, false]);
+});
+
+test.for([
+  { httpLibrary: "node", wire: "never" },
+  { httpLibrary: "undici", wire: "never" },
+  { httpLibrary: "undici", wire: "first" },
+] as const)("a busy client connects although session tickets wait unread: %j", async (how) => {
+  const { url } = await running(["serve"]);
+  const credentials = credentialsIn((await ca.client()).pem, "my.pem");
+  const lockd = new HttpLockd({ endpoints: url, credentials, failureRetries: 0, ...how });
+  // In every turn of the event loop, the server has time to answer before anything else runs.
+  const work = (): void => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    busy = setImmediate(work);
+  };
+  let busy = setImmediate(work);
+  onTestFinished(async () => {
+    clearImmediate(busy);
+    await lockd.close();
+  });
+  const request = { key: "k", owner: "w", ttlSeconds: 600, blockSeconds: -1 };
+  expect(await lockd.acquire(request)).toMatchObject({ fencingToken: 1 });
 });
 
 test("a server without TLS lives through SIGHUP", async () => {

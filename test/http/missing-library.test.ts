@@ -2,7 +2,7 @@
 import { expect, test, vi } from "vitest";
 import { carrier, serve } from "./http-fixture.ts";
 
-vi.mock("undici/lib/dispatcher/pool.js", () => {
+vi.mock("undici", () => {
   throw new Error("no such module");
 });
 

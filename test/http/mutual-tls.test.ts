@@ -1,15 +1,17 @@
 /** Both HTTP libraries with a bundle: whom they trust, and what a refusal costs. */
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
+import tls from "node:tls";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { SystemClock } from "../../src/host/clock.ts";
 import type { HttpLockdOptions } from "../../src/http/http-options.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
+import { TodaysClock } from "../server/tls/tls-story.ts";
 import { type TestBundle, TestCa } from "../support/certificates.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { carrier, failureOf, serve } from "./http-fixture.ts";
-import { tlsFront } from "./tls-front.ts";
+import { stallingLine, tlsFront } from "./tls-front.ts";
 
 const [ca, otherCa] = await Promise.all([TestCa.make(), TestCa.make("other")]);
 const [server, user] = await Promise.all([ca.server({ hosts: ["elsewhere"] }), ca.client()]);
@@ -45,11 +47,36 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     },
   );
 
-  test("further connections resume the session of the first", async () => {
+  test("a further connection resumes the session of the first", async () => {
     const front = await tlsFront(server, backend.url);
     const lockd = client(front.url);
+    await lockd.status(key);
     await Promise.all(Array.from({ length: 5 }, () => lockd.status(key)));
-    expect(front.seen).toEqual({ connections: 5, accepted: 5, resumed: 4, failed: 0 });
+    expect(front.seen.resumed).toBe(front.seen.connections - 1);
+    expect(front.seen.resumed).toBeGreaterThan(0);
+  });
+
+  test("connections of calls that were given up hold up no later call", async () => {
+    const line = await stallingLine((await tlsFront(server, backend.url)).url);
+    const lockd = client(line.url);
+    const stop = new AbortController();
+    const calls = [1, 2, 3].map(() => failureOf(lockd.status(key, { signal: stop.signal })));
+    await until(() => line.stalled.length === 3);
+    stop.abort();
+    await Promise.all(calls);
+    line.isStalled = false;
+    expect(await lockd.status(key)).toMatchObject({ held: false });
+  });
+
+  test("closing the client ends a handshake that gets no answer", async () => {
+    const line = await stallingLine(backend.url);
+    const connect = vi.spyOn(tls, "connect");
+    onTestFinished(() => connect.mockRestore());
+    const lockd = client(line.url);
+    const call = failureOf(lockd.status(key));
+    await until(() => line.stalled.length === 1);
+    await Promise.all([call, lockd.close()]);
+    expect(connect.mock.results.map(({ value }) => value.destroyed)).toEqual([true]);
   });
 
   test("a server of another CA costs one connection, whatever Node is told", async () => {
@@ -81,25 +108,27 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(front.seen.connections).toBe(0);
   });
 
-  test("any number of calls with a revoked certificate cost two handshakes in 30 s", async () => {
+  test("calls with a revoked certificate say so, and try no connection for 30 s", async () => {
     const front = await tlsFront(server, backend.url);
     front.revoke();
     const clock = new SystemClock();
     const lockd = client(front.url, user, { clock });
-    for (const _round of [1, 2]) {
+    const refusedRound = async (): Promise<number> => {
       const calls = Array.from({ length: 10 }, () => failureOf(lockd.acquire(waiting())));
       for (const error of await Promise.all(calls)) {
         expect(error).toMatchObject({ ...refused("it is revoked"), outcomeUnknown: false });
       }
-    }
-    expect(front.seen).toMatchObject({ connections: 2, failed: 2 });
-    front.revoke(false);
+      return front.seen.connections;
+    };
+    const connections = await refusedRound();
+    expect(await refusedRound()).toBe(connections);
+    front.revoke(0);
     const later = clock.monotonicMs() + 30_000;
     vi.spyOn(clock, "monotonicMs").mockReturnValue(later as never);
     expect(await lockd.status(key)).toMatchObject({ held: false });
   });
 
-  test("a revocation ends the calls that wait, with one failed handshake for all", async () => {
+  test("a revocation ends the calls that wait, with two failed handshakes for all", async () => {
     const front = await tlsFront(server, backend.url);
     const lockd = client(front.url);
     const request = waiting();
@@ -110,7 +139,34 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     for (const error of await Promise.all(calls)) {
       expect(error).toMatchObject({ ...refused("it is revoked"), outcomeUnknown: true });
     }
-    expect(front.seen.failed).toBe(1);
+    expect(front.seen.failed).toBe(2);
+  });
+
+  test.each(["never", "first"] as const)(
+    "with wire %s, one call with a revoked certificate costs two handshakes",
+    async (wire) => {
+      const front = await tlsFront(server, backend.url);
+      front.revoke();
+      // On this clock the call waits for the wire, however long that takes.
+      const lockd = client(front.url, user, { wire, clock: new TodaysClock() });
+      expect(await failureOf(lockd.acquire(waiting()))).toMatchObject(refused("it is revoked"));
+      expect(front.seen.failed).toBe(2);
+    },
+  );
+
+  test("a line that breaks twice in a row is not taken for a refusal", async () => {
+    const front = await tlsFront(server, backend.url);
+    const lockd = client(front.url, user, { backoff: { baseMs: 5, failureRetries: -1 } });
+    const request = waiting();
+    const direct = carrier(backend.url);
+    const first = await direct.acquire(request);
+    const second = lockd.acquire(request);
+    await until(async () => (await direct.status(request)).waiters === 1);
+    await lockd.status(key);
+    front.revoke(1);
+    await until(() => front.seen.failed === 1);
+    await direct.release(first);
+    expect((await second).fencingToken).toBeGreaterThan(first.fencingToken);
   });
 
   test.each(["cut", "restart"])("a call that waits survives a %s", async (event) => {
@@ -134,7 +190,7 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(front.seen.failed).toBe(0);
   });
 
-  test("a call that is given up while it connects does not fail the handshake", async () => {
+  test("a call that is given up while it connects is never sent", async () => {
     const stop = new AbortController();
     const ALPNCallback = () => {
       stop.abort();
@@ -142,10 +198,11 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     };
     const front = await tlsFront(server, backend.url, { ALPNCallback });
     const lockd = client(front.url, user, { closeTimeoutMs: 60_000 });
-    await failureOf(lockd.status(key, { signal: stop.signal }));
+    const request = waiting();
+    await failureOf(lockd.acquire(request, { signal: stop.signal }));
     await lockd.close();
     await until(() => front.seen.accepted + front.seen.failed === front.seen.connections);
-    expect(front.seen.failed).toBe(0);
+    expect(await carrier(backend.url).status(request)).toMatchObject({ held: false });
   });
 
   test("without a bundle, an unknown CA is refused with the advice to name one", async () => {

@@ -1,6 +1,6 @@
 /** Mutual TLS in front of a plain server; counts handshakes as a connection guard would. */
 import { once } from "node:events";
-import { type AddressInfo, connect, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
 import { createServer, type TLSSocket, type TlsOptions } from "node:tls";
 import { onTestFinished } from "vitest";
 import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
@@ -10,11 +10,12 @@ import type { TestBundle } from "../support/certificates.ts";
 export async function tlsFront(bundle: TestBundle, backend: string, more: TlsOptions = {}) {
   const seen = { connections: 0, accepted: 0, resumed: 0, failed: 0 };
   const sockets = new Set<Socket>();
-  let isRevoked = false;
+  let refusals = 0;
   const own = tlsOptionsOf(parseServerBundle(bundle.pem, "server"));
   const server = createServer({ ...own, requestCert: true, ...more }, (socket: TLSSocket) => {
     socket.on("error", () => {});
-    if (isRevoked) {
+    if (refusals > 0) {
+      refusals -= 1;
       seen.failed += 1;
       socket.destroy();
       return;
@@ -49,10 +50,30 @@ export async function tlsFront(bundle: TestBundle, backend: string, more: TlsOpt
     cut,
     stop,
     start: () => once(server.listen(port, "127.0.0.1"), "listening"),
-    /** Revokes every certificate and closes the open connections. */
-    revoke(revoked = true): void {
-      isRevoked = revoked;
+    /** Closes the open connections, and hangs up on so many new ones. */
+    revoke(connections = Infinity): void {
+      refusals = connections;
       cut();
     },
   };
+}
+
+/** A line to `url` on which the connections that begin while it `isStalled` never get a byte. */
+export async function stallingLine(url: string) {
+  const line = { url: "", isStalled: true, stalled: [] as Socket[] };
+  const sockets: Socket[] = [];
+  const server = createTcpServer((socket) => {
+    sockets.push(socket.on("error", () => {}));
+    if (line.isStalled) return void line.stalled.push(socket.resume());
+    const onward = connect(Number(new URL(url).port), "127.0.0.1");
+    sockets.push(onward.on("error", () => socket.destroy()));
+    socket.pipe(onward).pipe(socket);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  line.url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return line;
 }

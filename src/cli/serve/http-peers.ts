@@ -3,7 +3,6 @@ import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
-import { pause, untilAborted } from "../../host/pause.ts";
 import { HttpCarrier } from "../../http/http-carrier.ts";
 import { TlsRefusal } from "../../http/tls-refusal.ts";
 
@@ -13,11 +12,8 @@ export interface PeerCredentials {
   readonly coordinator: Credentials;
 }
 
-/** A server blocks an address after five failed handshakes in this time, its clients included. */
+/** How long a server that has refused us is left alone. */
 const refusedMs = 30_000;
-
-/** How long calls wait for a first one, which may be slow for other reasons than its handshake. */
-const trialMsMax = 1_000;
 
 /** Calls that are under way get this long when their connections are closed. */
 const closeTimeoutMs = 1_000;
@@ -81,16 +77,14 @@ export class HttpPeers implements Peers {
 }
 
 /**
- * The connections to one server, for both certificates. Until it has answered, calls go one at a
- * time, and a refusal holds for both: two certificates that fail at once, from two servers on one
- * machine, would get that machine blocked.
+ * The connections to one server, for both certificates. Until it has answered, a refusal holds for
+ * both: they are of one CA, and the server counts each failed handshake against this machine.
  */
 class Link {
   readonly #endpoint: string;
   readonly #credentials: PeerCredentials | undefined;
   readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpCarrier>>;
   #hasAnswered = false;
-  #trial: Promise<void> | undefined;
   #refused: { readonly error: Error; readonly untilMs: number } | undefined;
 
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
@@ -115,27 +109,13 @@ class Link {
   ): Promise<Answer> {
     const carrier = this.#carriers[role];
     const { clock } = carrier.options;
-    const startedMs = clock.monotonicMs();
-    const leftOf = (ms: number): number => Math.ceil(startedMs + ms - clock.monotonicMs());
-    const patienceMs = Math.min(trialMsMax, timeoutMs / 2);
-    while (this.#trial !== undefined && leftOf(patienceMs) > 0) {
-      const over = new AbortController();
-      const late = pause(clock, leftOf(patienceMs), over.signal).catch(() => {});
-      await untilAborted(Promise.race([this.#trial, late]), signal).finally(() => over.abort());
-    }
     if (clock.monotonicMs() < (this.#refused?.untilMs ?? -Infinity)) throw this.#refused?.error;
-    const isTrial = !this.#hasAnswered && this.#trial === undefined;
-    const trial = isTrial ? Promise.withResolvers<void>() : undefined;
-    this.#trial ??= trial?.promise;
     try {
-      const answer = await send(carrier, { timeoutMs: Math.max(1, leftOf(timeoutMs)), signal });
+      const answer = await send(carrier, { timeoutMs: Math.max(1, timeoutMs), signal });
       this.#hasAnswered = true;
       return answer;
     } catch (error) {
       throw this.#failed(error, role);
-    } finally {
-      if (trial !== undefined) this.#trial = undefined;
-      trial?.resolve();
     }
   }
 
@@ -145,7 +125,7 @@ class Link {
   }
 
   #failed(error: unknown, role: keyof PeerCredentials): unknown {
-    const wasTrial = !this.#hasAnswered;
+    const isFirstContact = !this.#hasAnswered;
     if (error instanceof LockdApiError) {
       this.#hasAnswered = true;
       // Passed on to a client, it must not bring the correlation id of this call along.
@@ -160,7 +140,7 @@ class Link {
     const message = `no TLS connection to ${this.#endpoint}: ${inServersWords(refusal, held)}`;
     const explained = new LockdTransportError("tls_fatal", message, { cause: refusal });
     const untilMs = this.#carriers[role].options.clock.monotonicMs() + refusedMs;
-    if (wasTrial && refusal.by !== undefined) this.#refused = { error: explained, untilMs };
+    if (isFirstContact && refusal.by !== undefined) this.#refused = { error: explained, untilMs };
     return explained;
   }
 }

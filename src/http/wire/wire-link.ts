@@ -16,9 +16,10 @@ interface LinkParts {
   readonly isExpected: boolean;
   readonly host: string;
   readonly path: string;
-  readonly connect: () => Promise<Socket>;
+  /** Loads what connecting needs. Its result begins a connection, or throws a refusal by TLS. */
+  readonly connector: () => Promise<() => Socket>;
   /** The refusal by TLS that is behind a failure to connect, if any. */
-  readonly refusalIn: (failure: Error) => Error | undefined;
+  readonly refusalIn: (failure: Error) => Promise<Error | undefined>;
 }
 
 interface Opening {
@@ -51,7 +52,7 @@ export class WireLink {
 
   /**
    * Opens a connection where one is worth trying, and waits a short time for it.
-   * @returns a refusal by TLS, which HTTP need not repeat: servers block after a few of them
+   * @returns a refusal by TLS, which HTTP need not repeat
    */
   async open(isStream: boolean, limits: CallLimits): Promise<Error | undefined> {
     const nowMs = this.#parts.clock.monotonicMs();
@@ -64,7 +65,7 @@ export class WireLink {
 
   /** Resolves when the open calls are over and the connection has ended. */
   async close(): Promise<void> {
-    // Servers also count a connection against us that ends before its first byte.
+    // Older servers count a connection against us that ends before its first byte.
     if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
     this.#isClosed = true;
     this.#connection?.close();
@@ -90,7 +91,7 @@ export class WireLink {
     const opening: Opening = { over: over.signal, untilMs: nowMs + openingMsMax };
     this.#opening = opening;
     const failure = await this.#connect().catch((error: Error) => error);
-    opening.refusal = failure && this.#parts.refusalIn(failure);
+    opening.refusal = failure && (await this.#parts.refusalIn(failure));
     this.#opening = undefined;
     over.abort();
     const ending = (await this.#connection?.ended) ?? "lost";
@@ -102,7 +103,9 @@ export class WireLink {
   /** Resolves as the connection's `greeted`. */
   async #connect(): Promise<Error | undefined> {
     const { WireConnection } = await import("./wire-connection.ts");
-    const socket = await this.#parts.connect();
+    const connect = await this.#parts.connector();
+    // `ws` gets the socket while it connects: Node.js drops one with unread bytes.
+    const socket = connect();
     this.#connection = new WireConnection({ ...this.#parts, socket });
     // Callers who wait for it keep the process alive themselves.
     socket.unref();
