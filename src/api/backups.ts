@@ -16,6 +16,11 @@ export interface BackupCounts {
   readonly bodyBytes: number;
   /** Names of records and bodies that were unreadable, and are missing from the backup. */
   readonly damaged: readonly string[];
+  /**
+   * Ids of transactions over islands whose outcome the store did not know. A restore rolls them
+   * back in its store alone, which splits those that the other islands commit.
+   */
+  readonly undecided: readonly string[];
 }
 
 export interface RestoreResult extends BackupCounts {
@@ -27,7 +32,7 @@ export interface Backups {
   /**
    * Streams a consistent snapshot of the store as a backup file. The store stays in use meanwhile.
    * The backup is valid only if the stream is read to its end. It is encrypted if the store is.
-   * @throws not_found for an empty namespace
+   * @throws not_found for an empty namespace, or a store that does not exist
    */
   save(request: BackupRequest, call?: LockdCall): Promise<BodyOutStream>;
   /**

@@ -1,8 +1,16 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Args, Flags } from "../cli/flags.ts";
 import { jsonText, note, writeOut } from "../cli/output/output.ts";
+import { withoutSecrets } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
-import { countsJson, countsText, refuseIncomplete, saveBackup } from "../cli/store/backup.ts";
+import {
+  backupWarnings,
+  countsJson,
+  countsText,
+  refuseIncomplete,
+  saveBackup,
+} from "../cli/store/backup.ts";
+import { refuseMissingStore, withOwnerAccess } from "../cli/store/backup-place.ts";
 
 export default class Backup extends BaseCommand {
   static override summary = "Copy a store into one file while it is used";
@@ -10,7 +18,8 @@ export default class Backup extends BaseCommand {
     "The copy shows one moment: no half of a transaction, nothing acknowledged is missing. It is " +
     "read back and checked, and the file is there whole or not at all. A server that owns the " +
     "store makes it; others go on working. The backup of an encrypted store is encrypted with " +
-    "the same storage key.";
+    "the same storage key. A store that does not exist is an error. An empty backup gets a " +
+    "warning, and so do transactions over islands that a restore would split.";
   static override examples = [
     "lockd backup /backups/lockd.backup",
     "lockd backup orders.backup -n orders -s http://lockd:9341",
@@ -32,18 +41,21 @@ export default class Backup extends BaseCommand {
       multiple: true,
     }),
     force: Flags.boolean({ description: "replace the file if it exists" }),
+    "fail-if-empty": Flags.boolean({ description: "write no file if there is no key or message" }),
   };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Backup);
     const toFile = args.target !== "-";
     const isTerminal = process.stderr.isTTY && (toFile || !process.stdout.isTTY);
+    await refuseMissingStore(this.input);
     const call = this.interruptibleCall();
-    const { lockd } = await this.connect();
+    const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "read"));
     const { header, end } = await saveBackup(lockd.backups, {
       target: args.target,
       namespaces: flags.namespace ?? [],
       force: flags.force,
+      failIfEmpty: flags["fail-if-empty"],
       progress: progressMode(flags.progress, { isTerminal, json: flags.json }),
       call,
     });
@@ -56,6 +68,9 @@ export default class Backup extends BaseCommand {
       : `${target}: ${countsText(end)}${key}\n`;
     if (toFile) await writeOut(text);
     else note(text);
+    const place = withoutSecrets(mode.kind === "inline" ? mode.storeUrl : mode.endpoints);
+    // Beside a piped backup, the JSON has stderr to itself.
+    if (toFile || !flags.json) for (const line of backupWarnings(end, place)) note(line);
     refuseIncomplete(end);
   }
 }

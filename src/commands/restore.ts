@@ -1,9 +1,9 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Args } from "../cli/flags.ts";
-import { writeResult } from "../cli/output/output.ts";
+import { note, writeResult } from "../cli/output/output.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
-import { countsJson, countsText, restoreFile } from "../cli/store/backup.ts";
-import { newStore } from "../cli/store/restore-place.ts";
+import { countsJson, countsText, restoreFile, restoreWarnings } from "../cli/store/backup.ts";
+import { newStore, withOwnerAccess } from "../cli/store/backup-place.ts";
 
 export default class Restore extends BaseCommand {
   static override summary = "Fill an empty store from a backup";
@@ -11,7 +11,8 @@ export default class Restore extends BaseCommand {
     "Leases are over, transactions that were not committed are rolled back, and fencing tokens " +
     "go on far above all that were handed out since. Nobody can use the store before it is " +
     "whole; a restore that was interrupted can be run again. An encrypted backup needs the " +
-    "server bundle or ca.pem with its storage key, and makes an encrypted store.";
+    "server bundle or ca.pem with its storage key, and makes an encrypted store. " +
+    "Transactions that other islands may still commit are named in a warning.";
   static override examples = [
     "lockd restore lockd.backup --store disk:///var/lib/lockd",
     "lockd restore lockd.backup -s http://lockd:9341",
@@ -30,7 +31,7 @@ export default class Restore extends BaseCommand {
     const { flags, args } = await this.parse(Restore);
     const isTerminal = process.stderr.isTTY;
     const call = this.interruptibleCall();
-    const { lockd, mode } = await this.connect();
+    const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "write"));
     const made = await newStore(this.input, mode);
     const result = await restoreFile(lockd.backups, {
       source: args.source,
@@ -41,6 +42,7 @@ export default class Restore extends BaseCommand {
     const moment = new Date(result.createdAtMs).toISOString();
     const text = `restored ${countsText(result)}, as of ${moment}\n`;
     await writeResult(flags, countsJson(result), text);
+    for (const line of restoreWarnings(result)) note(line);
     await made?.noteIfPlaintext();
   }
 }

@@ -10,6 +10,7 @@ const counts: is.Fields<BackupCounts> = {
   bodies: is.count,
   bodyBytes: is.count,
   damaged: is.texts,
+  undecided: is.texts,
 };
 
 const save: Operation<BackupRequest, Record<never, never>> = {

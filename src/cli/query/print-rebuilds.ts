@@ -4,7 +4,7 @@ import { normalizeNamespace } from "../../api/names.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
-import type { StorePlace } from "../store/store-place.ts";
+import { requireStore, type StorePlace } from "../store/store-place.ts";
 
 interface RebuildPlan extends StorePlace {
   /** Undefined: all namespaces. */
@@ -19,11 +19,8 @@ interface RebuildPlan extends StorePlace {
 /** Rebuilds indexes, printing one line per namespace. @throws not_found, index_unavailable */
 export async function printRebuilds(plan: RebuildPlan): Promise<void> {
   const { store, encryption, log, namespace, dryRun, asJson } = plan;
-  const { storeExists } = await import("../../storage/open.ts");
+  await requireStore(store, log);
   const label = (await import("../../storage/store-url.ts")).storeLabel(store);
-  if (dryRun && !(await storeExists(store, log))) {
-    throw failure("not_found", `${label}: there is no store yet`);
-  }
   const { openInlineEngine } = await import("../../local/inline-engine.ts");
   const { lockd: engine } = await openInlineEngine(store, { encryption, log });
   try {

@@ -11,7 +11,7 @@ import { writeMembers } from "../../api/operations/fields.ts";
 import type { BackupEnd, BackupHeader } from "../../engine/backup/backup-format.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
-import { numbered } from "../output/plain-text.ts";
+import { numbered, plainText } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { openReplacement } from "../output/replace-file.ts";
 
@@ -20,14 +20,18 @@ export interface SaveBackup {
   readonly target: string;
   readonly namespaces: readonly string[];
   readonly force: boolean;
+  readonly failIfEmpty: boolean;
   readonly progress: ProgressMode;
   readonly call: LockdCall;
 }
 
-/** The file appears only after it is synced and verified. @throws already_there, file_unwritable */
+/**
+ * The file appears only after it is synced and verified.
+ * @throws already_there, file_unwritable, not_found
+ */
 export async function saveBackup(
   backups: Backups,
-  { target, namespaces, force, progress: mode, call }: SaveBackup,
+  { target, namespaces, force, failIfEmpty, progress: mode, call }: SaveBackup,
 ): Promise<ReadBackup> {
   const isFile = target !== "-";
   if (isFile && !force) await refuseExisting(target);
@@ -40,6 +44,7 @@ export async function saveBackup(
     const body = await backups.save({ namespaces }, call);
     const write = (chunk: Uint8Array) => file?.write(chunk) ?? writeOut(chunk);
     const written = await readBackup(passedOn(progress.of(body), write), call.signal);
+    if (failIfEmpty && isEmpty(written.end)) throw failure("not_found", emptyText);
     if (file === undefined) return written;
     const copy = await file.sync();
     if (copy !== undefined) await readBackup(createReadStream(copy), call.signal);
@@ -86,11 +91,17 @@ export async function restoreFile(
   const shown = (label: string): AsyncIterable<Uint8Array> =>
     new Progress({ label, total: size }, mode).of(body);
   try {
-    const { header, whole = shown("restoring") } = isReplayable(body)
+    const {
+      header,
+      end,
+      whole = shown("restoring"),
+    } = isReplayable(body)
       ? { ...(await readBackup(shown("checking"), call.signal)), whole: undefined }
       : await peekHeader(untilAborted(shown("restoring"), call.signal));
     await admit?.(header);
-    return await backups.restore({}, whole, call);
+    const result = await backups.restore({}, whole, call);
+    // An earlier version of the server names none.
+    return result.undecided.length > 0 ? result : { ...result, undecided: end?.undecided ?? [] };
   } finally {
     await close();
   }
@@ -108,7 +119,7 @@ async function peekHeader(source: AsyncIterable<Uint8Array>) {
     yield* seen;
     yield* rest;
   }
-  return { header, whole: whole() };
+  return { header, end: undefined, whole: whole() };
 }
 
 export interface ReadBackup {
@@ -155,6 +166,44 @@ export function countsText({
   if (bodies > 0)
     parts.push(`${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`);
   return parts.join(", ");
+}
+
+const emptyText = "the backup is empty: it has no keys and no messages";
+
+function isEmpty({ keys, messages, deadLetters }: BackupCounts): boolean {
+  return keys + messages + deadLetters === 0;
+}
+
+/** What to know about a backup that was just saved from `place`. */
+export function backupWarnings(counts: BackupCounts, place: string): string[] {
+  const split = [
+    "a restore of this backup rolls back these undecided transactions on this island alone, " +
+      "though the other islands may commit them:",
+    "to move the island, back it up when `lockd txn list` shows none of them as pending",
+  ] as const;
+  return warnings(counts, `${emptyText}; check that ${place} is the right place`, split);
+}
+
+/** What to know about a backup that was just restored. */
+export function restoreWarnings(counts: BackupCounts): string[] {
+  const split = [
+    "these undecided transactions were rolled back on this island alone, though the other " +
+      "islands may commit them:",
+    "run `lockd txn rollback ID` for each; if one is committed already, redo its changes here",
+  ] as const;
+  return warnings(counts, emptyText, split);
+}
+
+function warnings(
+  counts: BackupCounts,
+  ifEmpty: string,
+  [ifSplit, advice]: readonly [string, string],
+): string[] {
+  const ids = counts.undecided.map((txnId) => `  ${txnId}`);
+  return [
+    ...(isEmpty(counts) ? [`warning: ${ifEmpty}`] : []),
+    ...(ids.length > 0 ? [`warning: ${ifSplit}`, ...ids, advice] : []),
+  ].map((line) => plainText(line));
 }
 
 /** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */

@@ -1,4 +1,8 @@
 /** The store that a maintenance command opens itself, and where its keys are. */
+import { statSync } from "node:fs";
+import path from "node:path";
+import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import { type LoadedConfig, loadConfig } from "../connection/config-file.ts";
@@ -23,6 +27,26 @@ export async function logOptionsOf(
   if ((await placeOf(store)).kind !== "log") return undefined;
   const { commandBlobSettings } = await import("./blob-settings.ts");
   return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
+}
+
+/** For commands that must not create the store by opening it. @throws not_found, store errors */
+export async function requireStore(store: string, log: LogOptions | undefined): Promise<void> {
+  const { storeExists } = await import("../../storage/open.ts");
+  if (await storeExists(store, log)) return;
+  const { parseStoreUrl, storeLabel } = await import("../../storage/store-url.ts");
+  const url = parseStoreUrl(store);
+  // A directory that this user cannot search may hold a store; opening it reports the real cause.
+  if (url.kind === "disk" && !canSearch(url.directory)) return;
+  const problem =
+    url.kind === "memory"
+      ? "the store exists only in its server's memory; name that server with --server"
+      : "there is no store yet; name an existing one with --store";
+  throw failure("not_found", `${storeLabel(store)}: ${problem}`);
+}
+
+function canSearch(directory: string): boolean {
+  const look = () => statSync(path.join(directory, "lockd.db"), { throwIfNoEntry: false }) ?? true;
+  return orUndefined(look) !== undefined;
 }
 
 type PlaceFlags = Parameters<typeof serverStore>[0] & {

@@ -18,8 +18,9 @@ import { crc32 } from "node:zlib";
 import type { BackupCounts } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { ExactReads } from "../../bytes/exact-reads.ts";
-import type { Cipher } from "../ports/store.ts";
+import { type Cipher, nameBytesMax } from "../ports/store.ts";
 import { isDamage } from "../store-failure.ts";
 
 const magic = "LOCKDBAK";
@@ -43,8 +44,49 @@ interface Frame {
   readonly content: Buffer;
 }
 
-function damaged(detail: string): Error {
+export function damaged(detail: string): Error {
   return failure("backup_damaged", `the backup is damaged or incomplete: ${detail}`);
+}
+
+type MemberChecks<Type> = Readonly<Record<keyof Type, (value: unknown) => boolean>>;
+
+const isText = (value: unknown): boolean => typeof value === "string";
+const isTexts = (value: unknown): boolean => Array.isArray(value) && value.every(isText);
+const isCount = (value: unknown): boolean => Number.isSafeInteger(value) && Number(value) >= 0;
+const optional = (isValid: (value: unknown) => boolean) => (value: unknown) =>
+  value === undefined || isValid(value);
+
+const headerChecks: MemberChecks<BackupHeader> = {
+  createdAtMs: (value) => typeof value === "number" && new Date(value).getTime() >= 0,
+  lockd: optional(isText),
+  encoding: isText,
+  keyId: optional(isText),
+  namespaces: optional(isTexts),
+  island: isText,
+  otherIslands: optional((value) => typeof value === "boolean"),
+  tokenFloor: isCount,
+};
+
+const endChecks: MemberChecks<BackupEnd & { proof?: string }> = {
+  keys: isCount,
+  messages: isCount,
+  deadLetters: isCount,
+  bodies: isCount,
+  bodyBytes: isCount,
+  damaged: isTexts,
+  undecided: optional(isTexts),
+  sha256: isText,
+  proof: optional(isText),
+};
+
+/** A correct checksum does not show that the writer wrote valid content. @throws backup_damaged */
+function checkedJson<Type>(part: string, content: Buffer, checks: MemberChecks<Type>): Type {
+  const json: unknown = orUndefined(() => JSON.parse(content.toString()));
+  if (typeof json !== "object" || json === null) throw damaged(`its ${part} is not a JSON object`);
+  for (const name in checks) {
+    if (!checks[name](Reflect.get(json, name))) throw damaged(`its ${part} has no valid ${name}`);
+  }
+  return json as Type;
 }
 
 /** Encodes frames and buffers them into blocks. */
@@ -163,13 +205,14 @@ export class FrameReader {
 
   /** Checks the content of the end frame, and that nothing follows. @throws backup_damaged */
   async end(content: Buffer): Promise<BackupEnd> {
-    const { proof = "", ...end } = JSON.parse(content.toString()) as BackupEnd & { proof?: string };
+    const { proof = "", ...end } = checkedJson("end", content, endChecks);
     if (end.sha256 !== this.#before) throw damaged("its checksum is wrong");
     if (typeof this.cipher === "object") {
       decrypted(this.cipher, proofContext(end), Buffer.from(proof, "base64"));
     }
     if ((await this.#take(1)) !== undefined) throw damaged("it has data after its end");
-    return end;
+    // Earlier versions wrote no such list.
+    return { ...end, undecided: end.undecided ?? [] };
   }
 
   async close(): Promise<void> {
@@ -222,6 +265,8 @@ export interface BackupHeader {
   readonly namespaces?: readonly string[];
   /** The store's backend hash, by which transaction participants refer to it. */
   readonly island: string;
+  /** False if the store shared no cluster with other islands. Absent: not known. */
+  readonly otherIslands?: boolean;
   /** Keys missing from the backup may have had fencing tokens up to this one. */
   readonly tokenFloor: number;
 }
@@ -255,6 +300,7 @@ export function named(name: string): Uint8Array {
 function parted(content: Buffer): { readonly name: string; readonly rest: Buffer } {
   const end = content.length < 2 ? 2 : 2 + content.readUInt16LE();
   if (end > content.length) throw damaged("a name is longer than its part");
+  if (end - 2 > nameBytesMax) throw damaged(`a name is longer than ${nameBytesMax} bytes`);
   return { name: content.toString("utf8", 2, end), rest: content.subarray(end) };
 }
 
@@ -263,11 +309,11 @@ export async function readHeader(frames: FrameReader): Promise<BackupHeader> {
   await frames.preamble();
   const { kind, content } = await frames.next();
   if (kind !== "H") throw damaged("it has no header");
-  const header = JSON.parse(content.toString()) as BackupHeader;
+  const header = checkedJson("header", content, headerChecks);
   const { encoding, keyId } = header;
   if (encoding === "plain" && keyId === undefined) return header;
   if (encoding !== "encrypted") {
-    throw failure("backup_version_unknown", `the backup is encoded as ${shown(String(encoding))}`);
+    throw failure("backup_version_unknown", `the backup is encoded as ${shown(encoding)}`);
   }
   if (!/^[0-9a-f]{16}$/.test(keyId ?? "")) throw damaged("it does not name its key");
   frames.cipher = "missing";
@@ -287,7 +333,8 @@ export async function* readParts(frames: FrameReader): AsyncGenerator<BackupPart
       yield { kind: "record", name, bytes: rest };
     } else if (kind === "B") {
       const { name, rest } = parted(content);
-      const size = Number(rest.readBigUInt64LE());
+      const size = rest.length < 8 ? -1 : Number(rest.readBigUInt64LE());
+      if (!isCount(size)) throw damaged(`the body ${shown(name)} has no valid size`);
       const chunks = chunksOf(frames, size);
       yield { kind: "body", name, size, chunks };
       // Skip the chunks that the consumer did not read.

@@ -3,8 +3,11 @@ import type { BackupRequest, Backups, RestoreResult } from "../../api/backups.ts
 import { failure } from "../../api/errors.ts";
 import type { BodyIn, BodyOutStream, LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { standingCodec, standingName } from "../island/vote-records.ts";
+import { isAlone } from "../island/voters.ts";
 import type { EngineOptions } from "../options.ts";
-import type { NamedObject, Snapshot } from "../ports/store.ts";
+import type { NamedObject, Snapshot, Store } from "../ports/store.ts";
 import { configName } from "../query/namespace-configs.ts";
 import { deadLetterPrefix, messagePrefix, stateOwnerOf } from "../queue/message.ts";
 import { recordPrefix } from "../record/key-record.ts";
@@ -15,7 +18,7 @@ import { markerPrefix, txnPrefix } from "../txn/txn-record.ts";
 import { type BackupHeader, FrameWriter, named } from "./backup-format.ts";
 import { type BackupSource, readingAhead } from "./read-ahead.ts";
 import { readRestoreMark, unfinished } from "./restore-mark.ts";
-import { kindOf, storedKinds } from "./stored-kinds.ts";
+import { isUndecided, kindOf, storedKinds, txnIn } from "./stored-kinds.ts";
 
 /** Records read at once. Reading blocks other work: 2 ms with the largest inline states. */
 const recordsPerPage = 50;
@@ -50,6 +53,7 @@ export class EngineBackups implements Backups {
         ...(keyId === undefined ? { encoding: "plain" } : { encoding: "encrypted", keyId }),
         ...(chosen.length === 0 ? {} : { namespaces: chosen }),
         island: transactions?.backendHash ?? "",
+        otherIslands: await hasOtherIslands(store),
         tokenFloor: mark?.tokenFloor ?? 0,
       });
       return {
@@ -81,6 +85,14 @@ export class EngineBackups implements Backups {
   }
 }
 
+/** True also while the store waits to be admitted, or cannot tell. @throws store errors */
+async function hasOtherIslands(store: Store): Promise<boolean> {
+  const stored = await callStore(() => store.get(standingName));
+  if (stored === undefined) return false;
+  const read = unlessDamaged(() => standingCodec.decode(standingName, stored.bytes).value.config);
+  return "damage" in read || read.value === undefined || !isAlone(read.value);
+}
+
 function inTurn(snapshot: Snapshot): BackupSource {
   return { records: (all) => all, getStream: (name) => snapshot.getStream(name) };
 }
@@ -92,7 +104,8 @@ async function* writeBackup(
   header: BackupHeader,
 ): AsyncGenerator<Uint8Array> {
   const damaged: string[] = [];
-  const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0, damaged };
+  const undecided: string[] = [];
+  const counts = { keys: 0, messages: 0, deadLetters: 0, bodies: 0, bodyBytes: 0 };
   frames.add("H", Buffer.from(JSON.stringify(header)));
   for await (const object of source.records(chosen(snapshot, header.namespaces))) {
     const { name, bytes } = object;
@@ -101,6 +114,8 @@ async function* writeBackup(
       damaged.push(name);
       continue;
     }
+    const txn = txnIn(object);
+    if (txn !== undefined && isUndecided(txn, header)) undecided.push(txn.txnId);
     if (name.startsWith(messagePrefix)) counts.messages += 1;
     else if (name.startsWith(deadLetterPrefix)) counts.deadLetters += 1;
     else if (name.startsWith(recordPrefix) && stateOwnerOf(name) === undefined) counts.keys += 1;
@@ -119,7 +134,7 @@ async function* writeBackup(
       }
     }
   }
-  frames.end(counts);
+  frames.end({ ...counts, damaged, undecided });
   yield frames.take();
 }
 
@@ -171,8 +186,9 @@ function isWanted(object: NamedObject, namespaces: readonly string[] | undefined
   if (!isTxn && !name.startsWith(markerPrefix)) {
     return namespaces.includes(name.split("/", 2)[1] ?? "");
   }
-  const read = unlessDamaged(() => (isTxn ? decodeTxn : decodeMarker)(name, bytes).participants);
-  return "damage" in read || read.value.some(({ namespace }) => namespaces.includes(namespace));
+  const read = orUndefined(() => (isTxn ? decodeTxn : decodeMarker)(name, bytes).participants);
+  // An unreadable one is wanted, so that the backup names it as damaged.
+  return read?.some(({ namespace }) => namespaces.includes(namespace)) ?? true;
 }
 
 /** A misspelled namespace must not make an empty backup. @throws not_found, store errors */

@@ -5,22 +5,22 @@
 
 import type { RestoreResult } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
+import { shown } from "../../api/names.ts";
 import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import { type Cipher, planStepsMax, type Store } from "../ports/store.ts";
-import { callStore } from "../store-failure.ts";
-import { decodeTxn } from "../txn/txn-codec.ts";
-import { isDecided, txnPrefix } from "../txn/txn-record.ts";
+import { callStore, unlessDamaged } from "../store-failure.ts";
 import {
   type BackupHeader,
+  damaged,
   FrameReader,
   readHeader,
   readParts,
   unlessAbandoned,
 } from "./backup-format.ts";
 import { markStep, type RestoreMark, readRestoreMark } from "./restore-mark.ts";
-import { kindOf, type NamedBytes } from "./stored-kinds.ts";
+import { isUndecided, kindOf, txnIn } from "./stored-kinds.ts";
 
 /** Tokens a key may have issued since the backup: at least this many, more for an old backup. */
 const tokenJumpMin = 1_000_000;
@@ -97,6 +97,8 @@ async function writeParts(
   const ageMs = nowMs - createdAtMs;
   const tokenJump = Math.max(tokenJumpMin, Math.ceil(ageMs / 1000) * tokensPerSecondMax);
   const committing = new Set<string>();
+  // Found in the records, because the end of an older backup does not list them.
+  const undecided: string[] = [];
   const terms = { ...header, nowMs, ageMs, tokenJump, committing };
   const mark = { tokenFloor: header.tokenFloor + tokenJump, createdAtMs, restoredAtMs: nowMs };
   await writeMark(writer, { ...mark, isWhole: false });
@@ -108,7 +110,7 @@ async function writeParts(
     if (part.kind === "end") {
       await writeMark(writer, { ...mark, isWhole: true });
       const { sha256: _sha256, ...counts } = part.end;
-      return { ...counts, createdAtMs };
+      return { ...counts, undecided, createdAtMs };
     }
     if (part.kind === "body") {
       const { name, size, chunks } = part;
@@ -116,26 +118,23 @@ async function writeParts(
       await unlessAbandoned(() => writer.addBody(name, size, chunks));
       continue;
     }
-    const txnId = committingTxn(part);
-    if (txnId !== undefined) committing.add(txnId);
     const kind = kindOf(part.name);
     if (kind === undefined) {
-      throw failure("backup_version_unknown", `the backup has ${part.name}, of a newer lockd`);
+      const detail = `the backup has ${shown(part.name)}, of a newer lockd`;
+      throw failure("backup_version_unknown", detail);
     }
-    const restored = kind.restored(part, terms, random.uuid());
+    const read = unlessDamaged(() => kind.restored(part, terms, random.uuid()));
+    if ("damage" in read) throw damaged(read.damage);
+    const txn = txnIn(part);
+    if (txn?.state === "commit") committing.add(txn.txnId);
+    if (txn !== undefined && isUndecided(txn, header)) undecided.push(txn.txnId);
+    const restored = read.value;
     bodies = restored?.bodies ?? [];
     if (restored === undefined) continue;
     const { name, bytes } = restored;
     await writer.add({ kind: "put", name, bytes, when: { kind: "any" } });
   }
   throw new Error("a backup without an end was read to its end");
-}
-
-/** The transaction's id, if this is the record of a commit. @throws StoreFailure "corrupt" */
-function committingTxn({ name, bytes }: NamedBytes): string | undefined {
-  if (!name.startsWith(txnPrefix)) return undefined;
-  const record = decodeTxn(name, bytes);
-  return isDecided(record) && record.state === "commit" ? record.txnId : undefined;
 }
 
 /** @throws store_not_empty */

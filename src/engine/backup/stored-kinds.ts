@@ -4,10 +4,12 @@
  *
  * A restore ends all leases and rolls back what was staged under them. Timestamps are shifted by
  * the age of the backup. The exception is a commit that was decided but not yet applied: its leases
- * and staged changes are kept, and the engine finishes it.
+ * and staged changes are kept, and the engine finishes it. A transaction over islands stays one, so
+ * that whoever asks for its outcome hears the voters' and not this store's.
  */
 
 import { rolledBack } from "../lease/lease-rules.ts";
+import { StoreFailure } from "../ports/store.ts";
 import { configCodec } from "../query/namespace-configs.ts";
 import { type DedupeRecord, dedupeCodec, groupCodec } from "../queue/groups-and-keys.ts";
 import {
@@ -34,13 +36,12 @@ import {
   markerName,
   markerOf,
   markerPrefix,
-  type Participant,
   type TxnRecord,
   txnPrefix,
 } from "../txn/txn-record.ts";
 import type { BackupHeader } from "./backup-format.ts";
 
-interface RestoreTerms extends Pick<BackupHeader, "island" | "namespaces"> {
+interface RestoreTerms extends Pick<BackupHeader, "island" | "otherIslands" | "namespaces"> {
   readonly nowMs: number;
   /** Milliseconds since the backup. */
   readonly ageMs: number;
@@ -101,9 +102,7 @@ function restoredDedupeKey(key: DedupeRecord, terms: RestoreTerms): DedupeRecord
 
 /** Keeps a decided commit; all else becomes a rollback marker, so late callers cannot commit it. */
 function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | DecisionMarker {
-  // The restored store has no place among the voters, so for it every transaction is a local one.
-  const { shared: _shared, ...local } = record;
-  const own = { ...local, participants: ownParticipants(record.participants, terms) };
+  const own = inNewStore(record, terms);
   if (isDecided(record) && record.state === "commit") {
     return {
       ...own,
@@ -113,31 +112,49 @@ function restoredTxn(record: TxnRecord, terms: RestoreTerms): TxnRecord | Decisi
   }
   const { retentionSeconds } = txnSettings();
   const nowUnix = Math.floor(terms.nowMs / 1000);
-  const decided = { ...own, state: "rollback" as const, decidedAtMs: terms.nowMs };
+  // The marker calls all its participants applied, which is not known of those on other islands.
+  const participants = own.participants.filter((one) => one.applied || one.backendHash === "");
+  const decided = { ...own, participants, state: "rollback" as const, decidedAtMs: terms.nowMs };
   return markerOf({ ...decided, expiresAtUnix: 0 }, { nowUnix, retentionSeconds });
 }
 
-function restoredMarker(
-  { shared: _shared, ...marker }: DecisionMarker,
-  terms: RestoreTerms,
-): DecisionMarker {
-  const participants = ownParticipants(marker.participants, terms);
-  return { ...marker, participants, expiresAtUnix: laterUnix(marker.expiresAtUnix, terms) };
+function restoredMarker(marker: DecisionMarker, terms: RestoreTerms): DecisionMarker {
+  return { ...inNewStore(marker, terms), expiresAtUnix: laterUnix(marker.expiresAtUnix, terms) };
 }
 
-/** Participants in the saved namespaces. Local ones lose their hash: the new store's may differ. */
-function ownParticipants(
-  participants: readonly Participant[],
-  { island, namespaces }: RestoreTerms,
-): readonly Participant[] {
-  return participants
+/** Keeps the participants in saved namespaces. Local ones lose their hash, which may change. */
+function inNewStore<Txn extends TxnRecord | DecisionMarker>(txn: Txn, terms: RestoreTerms): Txn {
+  const { island, otherIslands, namespaces } = terms;
+  const participants = txn.participants
     .filter(({ namespace }) => namespaces?.includes(namespace) ?? true)
     .map((one) => (one.backendHash === island ? { ...one, backendHash: "" } : one));
+  // An island that was alone had the only votes, and a backup holds none.
+  return { ...txn, participants, shared: otherIslands === false ? undefined : txn.shared };
 }
 
 export interface NamedBytes {
   readonly name: string;
   readonly bytes: Uint8Array;
+}
+
+/** Undefined for the records of other kinds. @throws StoreFailure "corrupt" */
+export function txnIn({ name, bytes }: NamedBytes): TxnRecord | undefined {
+  return name.startsWith(txnPrefix) ? decodeTxn(name, bytes) : undefined;
+}
+
+/** True if other islands may commit the transaction that a restore rolls back. */
+export function isUndecided(txn: TxnRecord, { otherIslands }: BackupHeader): boolean {
+  return txn.shared === true && txn.state === "pending" && otherIslands !== false;
+}
+
+/** A codec trusts content with a correct checksum, and throws anything if it is malformed. */
+function unlessMalformed<Value>(name: string, read: () => Value): Value {
+  try {
+    return read();
+  } catch (cause) {
+    if (cause instanceof StoreFailure) throw cause;
+    throw new StoreFailure("corrupt", `${name}: the record is malformed`, { cause });
+  }
 }
 
 interface StoredKind {
@@ -162,12 +179,15 @@ function kind<T>(
   const read = ({ name, bytes }: NamedBytes): T => codec.decode(name, bytes).value;
   return {
     prefix,
-    bodies: (record) => bodies(read(record)),
-    restored(record, terms, writeId) {
-      const next = restored(read(record), terms);
-      if (next === undefined) return undefined;
-      return { name: record.name, bytes: codec.encode(next, writeId), bodies: bodies(next) };
-    },
+    bodies: (record) => unlessMalformed(record.name, () => bodies(read(record))),
+    restored: (record, terms, writeId) =>
+      unlessMalformed(record.name, () => {
+        const next = restored(read(record), terms);
+        if (next === undefined) return undefined;
+        const written = { name: record.name, bytes: codec.encode(next, writeId) };
+        // Read back: a member of the wrong type must not reach the store as an unreadable record.
+        return { ...written, bodies: bodies(read(written)) };
+      }),
   };
 }
 
@@ -183,11 +203,12 @@ export const storedKinds: readonly StoredKind[] = [
   // Transactions first: restoring the other records depends on which ones are committing.
   {
     ...kind(txnPrefix, txnCodec),
-    restored({ name, bytes }, terms, writeId) {
-      const next = restoredTxn(decodeTxn(name, bytes), terms);
-      if ("updatedAtUnix" in next) return { name, bytes: encodeTxn(next, writeId), bodies: [] };
-      return { name: markerName(next.txnId), bytes: encodeMarker(next, writeId), bodies: [] };
-    },
+    restored: ({ name, bytes }, terms, writeId) =>
+      unlessMalformed(name, () => {
+        const next = restoredTxn(decodeTxn(name, bytes), terms);
+        if ("updatedAtUnix" in next) return { name, bytes: encodeTxn(next, writeId), bodies: [] };
+        return { name: markerName(next.txnId), bytes: encodeMarker(next, writeId), bodies: [] };
+      }),
   },
   kind(markerPrefix, markerCodec, restoredMarker),
   kind("n/", configCodec),
