@@ -1,7 +1,7 @@
 import { randomBytes, randomFillSync } from "node:crypto";
 import { v7 } from "uuid";
 import type { Random } from "../engine/ports/random.ts";
-import { XidSource } from "../ids/xid.ts";
+import { randomXid, XidSource } from "../ids/xid.ts";
 
 /**
  * Each call gives a source of ids of its own. An xid's fields for machine and process are drawn at
@@ -10,6 +10,8 @@ import { XidSource } from "../ids/xid.ts";
  */
 export function systemRandom(): Random {
   const drawn = randomBytes(8);
+  // This bit is set in the ids that islands mint, so none of these is taken for one of those.
+  drawn[0] = drawn.readUInt8(0) & ~0x10;
   const source = new XidSource({
     nowMs: Date.now,
     origin: drawn.subarray(0, 5),
@@ -19,6 +21,7 @@ export function systemRandom(): Random {
   return {
     fraction: Math.random,
     xid: () => source.next(),
+    secretXid: () => randomXid(Date.now(), rng()),
     uuid: () => v7({ rng }),
   };
 }

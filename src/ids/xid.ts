@@ -30,6 +30,16 @@ export function encodeXid(bytes: Uint8Array): string {
   return String.fromCharCode(...codes);
 }
 
+/** An xid of that time. `drawn` holds 12 or more random bytes, and is overwritten. */
+export function randomXid(nowMs: number, drawn: Uint8Array): string {
+  return encodeXid(withSecond(drawn.subarray(0, 12), Math.floor(nowMs / 1000)));
+}
+
+function withSecond(bytes: Uint8Array, second: number): Uint8Array {
+  for (let at = 0; at < 4; at += 1) bytes[at] = second >>> (24 - 8 * at);
+  return bytes;
+}
+
 /** Mints xids that never repeat and always rise, whatever the clock does. */
 export class XidSource {
   readonly #nowMs: () => number;
@@ -50,11 +60,7 @@ export class XidSource {
     this.#counter = (this.#counter + 1) & counterMask;
     // A counter that wraps inside one second borrows the next one.
     if (this.#counter === 0 && !clockMoved) this.#second += 1;
-    const bytes = this.#bytes;
-    bytes[0] = this.#second >>> 24;
-    bytes[1] = this.#second >>> 16;
-    bytes[2] = this.#second >>> 8;
-    bytes[3] = this.#second;
+    const bytes = withSecond(this.#bytes, this.#second);
     bytes[9] = this.#counter >>> 16;
     bytes[10] = this.#counter >>> 8;
     bytes[11] = this.#counter;

@@ -15,6 +15,9 @@ export function simRandom(rng: Rng, prefix: number): Random {
       for (let i = 0; i < 6; i += 1) salt += digits.charAt(rng.below(32));
       return `${head}${count.toString(32).padStart(8, "0")}${salt}g`;
     },
+    secretXid() {
+      return this.xid();
+    },
     uuid: () => {
       count += 1;
       const node = prefix.toString(16).padStart(4, "0").slice(-4);

@@ -14,6 +14,9 @@ export function countingRandom(): Random {
       count += 1;
       return `${count.toString(32).padStart(19, "0")}g`;
     },
+    secretXid() {
+      return this.xid();
+    },
     uuid: () => {
       count += 1;
       return `00000000-0000-7000-8000-${count.toString(16).padStart(12, "0")}`;

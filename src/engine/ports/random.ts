@@ -4,6 +4,8 @@ export interface Random {
   fraction(): number;
   /** A fresh xid: 20 characters of lower-case base32hex, unique in this process for ever. */
   xid(): string;
+  /** A fresh xid that cannot be guessed from others: all of it but the time is random. */
+  secretXid(): string;
   /** A fresh UUIDv7 in canonical lower-case text. */
   uuid(): string;
 }

@@ -20,7 +20,7 @@ const keysIn = (store: ScriptedStore): number =>
 
 /** A fixed xid and uuid, different for each process. */
 const onlyIdsOf = (run: number) => ({
-  fraction: () => 0.5,
+  ...countingRandom(),
   xid: () => `${(run * 1_000).toString(32).padStart(19, "0")}g`,
   uuid: () =>
     `${run.toString(16).padStart(8, "0")}-0000-7000-8000-${String(run).padStart(12, "0")}`,
