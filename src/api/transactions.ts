@@ -13,6 +13,14 @@ export interface TxnParticipant {
   readonly key?: string | undefined;
   /** Identifies the participant's store; absent: this store. */
   readonly backendHash?: string | undefined;
+  /** Between servers: it is a message that was enqueued in the transaction, not delivered in it. */
+  readonly staged?: boolean | undefined;
+}
+
+/** Who a certificate is, and its claims in the form `lockd://ns/<namespace>?perm=r|w|rw`. */
+export interface CallerRights {
+  readonly identity: string;
+  readonly claims: readonly string[];
 }
 
 export interface DecideRequest {
@@ -33,6 +41,8 @@ export interface DecideRequest {
   readonly txnLocal?: boolean | undefined;
   /** "1" from a server to its leader, which does not pass the request on. */
   readonly forwarded?: string | undefined;
+  /** With `forwarded`: the client whose rights the leader checks against all participants. */
+  readonly onBehalfOf?: CallerRights | undefined;
   /** The request is refused by any store but an island of this cluster. */
   readonly clusterId?: string | undefined;
 }

@@ -121,7 +121,7 @@ export class Engine implements api.ServedLockd {
       resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),
       erased: (name, last) => {
         this.#leases.made?.erased(name);
-        this.#leased.made?.note(name, last, { lease: undefined });
+        this.#leased.made?.note(name, last, {});
         if (last !== undefined) discard(referencedObjects(last));
       },
     });
@@ -228,17 +228,21 @@ export class Engine implements api.ServedLockd {
     };
   }
 
-  async release(request: api.ReleaseRequest): Promise<api.ReleaseResult> {
+  async release(request: api.ReleaseRequest, { caller } = noCall): Promise<api.ReleaseResult> {
     const claim = checkRelease(request, this.#options.defaultNamespace);
     const { rollback = false } = request;
     const isJoined = this.#transactions.made?.isJoined(claim.txnId ?? "") ?? false;
     const name = recordName(claim.namespace, claim.key);
-    const ended = await this.#shell.transact(name, (record, nowUnix) =>
-      releaseLease(record, { claim, rollback, isJoined }, nowUnix),
-    );
+    const ended = await this.#shell.transact(name, (record, nowUnix) => {
+      // Readers see the ids of a lease, but must not commit or discard what a writer has staged.
+      if (record.staged !== undefined && record.lease?.id === claim.leaseId) {
+        caller?.require([{ access: "write", namespace: claim.namespace }]);
+      }
+      return releaseLease(record, { claim, rollback, isJoined }, nowUnix);
+    });
     if (ended.released) return ended;
     const outcome = rollback ? "rollback" : "commit";
-    const state = await this.transactions.release(claim, outcome, ended.lease);
+    const state = await this.transactions.release(claim, outcome, ended.lease, caller);
     // Somebody else had rolled it back.
     return state === "rollback" && !rollback ? { released: true, lost: true } : { released: true };
   }
@@ -260,11 +264,13 @@ export class Engine implements api.ServedLockd {
     return this.#writer.get().mutate(request, call);
   }
 
-  async remove(request: api.RemoveRequest): Promise<api.RemoveResult> {
+  async remove(request: api.RemoveRequest, { caller } = noCall): Promise<api.RemoveResult> {
     const claim = checkWriteClaim(request, this.#options.defaultNamespace);
     const cas = checkCas(request);
-    const staged = await this.transactions.joining.transact(claim, (record, nowUnix) =>
-      stageRemoval(record, claim, cas, nowUnix),
+    const staged = await this.transactions.joining.transact(
+      claim,
+      (record, nowUnix) => stageRemoval(record, claim, cas, nowUnix),
+      { caller },
     );
     return {
       removed: staged.removed,
@@ -273,11 +279,16 @@ export class Engine implements api.ServedLockd {
     };
   }
 
-  async updateMetadata(request: api.UpdateMetadataRequest): Promise<api.UpdateMetadataResult> {
+  async updateMetadata(
+    request: api.UpdateMetadataRequest,
+    { caller } = noCall,
+  ): Promise<api.UpdateMetadataResult> {
     const checked = checkUpdateMetadata(request, this.#options.defaultNamespace);
     const { claim } = checked;
-    const staged = await this.transactions.joining.transact(claim, (record, nowUnix) =>
-      stageMetadata(record, checked, nowUnix),
+    const staged = await this.transactions.joining.transact(
+      claim,
+      (record, nowUnix) => stageMetadata(record, checked, nowUnix),
+      { caller },
     );
     return {
       namespace: claim.namespace,
@@ -304,6 +315,10 @@ export class Engine implements api.ServedLockd {
     this.#room.made?.failAll(() => this.#drainingError());
     this.#queues.made?.drain(() => this.#drainingError());
     this.#observation.made?.drain();
+  }
+
+  get jsonBytesMax(): number {
+    return this.#options.jsonBytesMax;
   }
 
   liveLeases(): number {

@@ -10,6 +10,7 @@ import {
   type Permission,
   somewhere,
 } from "../api/operations/operation.ts";
+import type { CallerRights } from "../api/transactions.ts";
 import {
   altNamesOf,
   identityOf,
@@ -17,7 +18,14 @@ import {
   nodeIdIn,
   rolesOf,
 } from "../security/certificate.ts";
-import { type Claims, grants, permIn, readClaims, wildcard } from "../security/claims.ts";
+import {
+  type Claims,
+  claimUris,
+  grants,
+  permIn,
+  readClaims,
+  wildcard,
+} from "../security/claims.ts";
 
 /** Where a certificate's chain ends; it may be in both. */
 export interface Trust {
@@ -40,16 +48,36 @@ export interface AccessRules {
 
 /** The caller behind a certificate that TLS has accepted; made once for a connection. */
 export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules): Caller {
-  const identity = identityOf(leaf);
   const { uris } = altNamesOf(leaf);
   const isUser = uris.some((uri) => /^spiffe:/i.test(uri));
+  const lacksRole = (role: PeerRole) => lackOfRole(role, { leaf, uris }, trust, rules);
+  return callerWith({ identity: identityOf(leaf), uris, isUser, lacksRole }, rules);
+}
+
+/** The client for whom another island's server passes a request on. */
+export function forwardedCaller({ identity, claims }: CallerRights, rules: NamespaceRules): Caller {
+  const lacksRole = (): string => "has no role in a request that a server passes on";
+  return callerWith({ identity, uris: claims, isUser: true, lacksRole }, rules);
+}
+
+type NamespaceRules = Pick<AccessRules, "defaultNamespace">;
+
+interface Holder {
+  readonly identity: string;
+  readonly uris: readonly string[];
+  /** Only a certificate with a SPIFFE id has rights in namespaces. */
+  readonly isUser: boolean;
+  readonly lacksRole: (role: PeerRole) => string | undefined;
+}
+
+function callerWith({ identity, uris, isUser, lacksRole }: Holder, rules: NamespaceRules): Caller {
   let claims: Claims | undefined;
   const refuse = (lack: string): never => {
     throw failure("namespace_forbidden", `the certificate ${identity} ${lack}`);
   };
   const check = (permission: Permission): void => {
     if ("role" in permission) {
-      const lack = lackOfRole(permission.role, { leaf, uris }, trust, rules);
+      const lack = lacksRole(permission.role);
       if (lack === undefined) return;
       throw failure("tc_forbidden", `the certificate ${identity} ${lack}`);
     }
@@ -62,7 +90,13 @@ export function callerOf(leaf: X509Certificate, trust: Trust, rules: AccessRules
     const lack = lackOfAccess(claims, access, namespace);
     if (lack !== undefined) refuse(lack);
   };
-  return { identity, nodeId: nodeIdIn(uris), require: (needed) => needed.forEach(check) };
+  return {
+    identity,
+    nodeId: nodeIdIn(uris),
+    require: (needed) => needed.forEach(check),
+    rights: () => ({ identity, claims: claimUris(claims ?? readClaims(uris)) }),
+    actingFor: (other) => forwardedCaller(other, rules),
+  };
 }
 
 function lackOfAccess(

@@ -3,9 +3,11 @@
 import { describe, expect, test } from "vitest";
 // @ts-expect-error the library has no types
 import Xid from "xid-js";
+import { mayBeMinted } from "../../src/engine/txn/minted-ids.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { encodeXid, XidSource } from "../../src/ids/xid.ts";
 import { fc } from "../support/seeded-fc.ts";
+import { testEngine } from "../support/test-engine.ts";
 
 const alphabet = "0123456789abcdefghijklmnopqrstuv";
 
@@ -99,4 +101,37 @@ describe("the library, kept only for comparison", () => {
     const seconds = bytesOf(`${right.slice(0, 19)}0`).readUInt32BE(0);
     expect(Math.abs(seconds - now)).toBeLessThan(120);
   });
+});
+
+describe("a secret xid", () => {
+  test("is a valid one of the present time, in which each other bit is set about half the time", () => {
+    const random = systemRandom();
+    const before = Math.floor(Date.now() / 1000);
+    const ids = Array.from({ length: 1_000 }, () => random.secretXid());
+    const all = ids.map(bytesOf);
+    expect(ids.every(isXid)).toBe(true);
+    expect(all.every((bytes) => bytes.readUInt32BE(0) >= before)).toBe(true);
+    expect(all.every((bytes) => bytes.readUInt32BE(0) <= Date.now() / 1000)).toBe(true);
+    for (let bit = 0n; bit < 64n; bit += 1n) {
+      const set = all.filter((bytes) => (bytes.readBigUInt64BE(4) >> bit) & 1n).length;
+      // More than twelve standard deviations.
+      expect(Math.abs(set - 500)).toBeLessThan(200);
+    }
+  });
+
+  test("is what an engine gives its leases, deliveries and their transactions", async () => {
+    const secret = new Set<string>();
+    const random = systemRandom();
+    const secretXid = (): string => [...secret.add(random.secretXid())].at(-1) ?? "";
+    const { engine } = testEngine({ random: { ...random, secretXid } });
+    const lease = await engine.acquire({ key: "k", owner: "o" });
+    await engine.queues.enqueue({ queue: "q" }, Buffer.from("x"));
+    const [delivery] = await engine.queues.dequeue({ queue: "q", owner: "o", withState: true });
+    const ids = [lease, delivery, delivery?.state].flatMap((one) => [one?.leaseId, one?.txnId]);
+    expect(new Set(ids)).toEqual(secret);
+  });
+});
+
+test("no id that a client chooses looks like one that an island has minted", () => {
+  expect(Array.from({ length: 200 }, () => systemRandom().xid()).filter(mayBeMinted)).toEqual([]);
 });

@@ -68,7 +68,7 @@ const allowed: Readonly<Record<string, readonly Holder[]>> = {
   "read and write somewhere": [...unlimited, "member", "neighbour", "narrowedAdmin"],
   "any somewhere": [...unlimited, ...readers, "writer", "member", "neighbour", "narrowedAdmin"],
   coordinator: ["trustedCoordinator", "trustedReader", "trustedServer"],
-  server: ["trustedServer"],
+  "server, coordinator, read and write in all": ["trustedServer"],
   "coordinator, read and write somewhere": ["trustedCoordinator", "trustedServer"],
   "coordinator, read and write in all": ["trustedCoordinator", "trustedServer"],
 };

@@ -3,9 +3,11 @@ import type { Cluster } from "../../src/api/cluster.ts";
 import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
 import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
+import type { CallerRights } from "../../src/api/transactions.ts";
 import { pause } from "../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
 import { readMembers } from "../../src/http/read-answer.ts";
+import { forwardedCaller } from "../../src/server/access.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 export interface SentCall {
@@ -29,7 +31,11 @@ export const nameOf = (endpoint: string): string => new URL(endpoint).hostname.r
 
 /** A call that is made with the server's certificate. */
 export function asServer(name: string): LockdCall {
-  return { caller: { identity: `CN=${name}`, nodeId: `node-${name}`, require: () => {} } };
+  const actingFor = (rights: CallerRights) =>
+    forwardedCaller(rights, { defaultNamespace: "default" });
+  return {
+    caller: { identity: `CN=${name}`, nodeId: `node-${name}`, require: () => {}, actingFor },
+  };
 }
 
 export abstract class IslandNetwork {

@@ -3,9 +3,9 @@ import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
 import { config, sightings } from "./islands.ts";
 import { type AnyPlainOperation, carried, type Permission, plain } from "./operation.ts";
-import { betweenServers, toCoordinate } from "./transactions.ts";
+import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
-const asServer = (): readonly Permission[] => [{ role: "server" }];
+const asServer = (): readonly Permission[] => [{ role: "server" }, ...toOperate()];
 
 const writing = { ...betweenServers, standby: true } as const;
 const reading = {
@@ -96,7 +96,7 @@ export const clusterCalls = {
     ...writing,
     name: "tc.lease.acquire",
     path: "/v1/tc/lease/acquire",
-    access: toCoordinate,
+    access: toOperate,
     request: {
       candidateId: is.optionalText,
       candidateEndpoint: is.optionalText,
@@ -111,7 +111,7 @@ export const clusterCalls = {
     ...writing,
     name: "tc.lease.renew",
     path: "/v1/tc/lease/renew",
-    access: toCoordinate,
+    access: toOperate,
     request: { ...holder, ttlMs: is.optionalInteger },
     answer: grant,
     run: ({ cluster }, request, call) => cluster.renewLead(request, call),
@@ -121,7 +121,7 @@ export const clusterCalls = {
     ...writing,
     name: "tc.lease.release",
     path: "/v1/tc/lease/release",
-    access: toCoordinate,
+    access: toOperate,
     request: holder,
     answer: { released: is.yes },
     run: ({ cluster }, request, call) => cluster.releaseLead(request, call),

@@ -3,7 +3,7 @@ import type { NoRequest } from "../cluster.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
 import { type AnyPlainOperation, carried, plain, somewhere } from "./operation.ts";
-import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
+import { betweenServers, toOperate } from "./transactions.ts";
 
 const outcomes = ["commit", "rollback"] as const;
 const outcome = is.oneOf<api.Outcome>(outcomes);
@@ -109,7 +109,7 @@ export const islandCalls = {
     ...betweenServers,
     name: "tc.vote",
     path: "/v1/tc/vote",
-    access: toCoordinate,
+    access: toOperate,
     request: {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
@@ -131,7 +131,7 @@ export const islandCalls = {
     ...betweenServers,
     name: "tc.book",
     path: "/v1/tc/book",
-    access: toCoordinate,
+    access: toOperate,
     request: {
       storeId: is.optionalText,
       after: is.optionalText,
@@ -157,7 +157,7 @@ export const islandCalls = {
     ...betweenServers,
     name: "tc.standing",
     path: "/v1/tc/standing",
-    access: toCoordinate,
+    access: toOperate,
     changes: false,
     request: { withHeld: is.optionalFlag },
     answer: standing,
@@ -168,7 +168,7 @@ export const islandCalls = {
     ...betweenServers,
     name: "tc.admit",
     path: "/v1/tc/admit",
-    access: toCoordinate,
+    access: toOperate,
     request: {
       storeId: is.optionalText,
       epoch: is.optionalInteger,
@@ -184,7 +184,7 @@ export const islandCalls = {
     ...betweenServers,
     name: "txn.close",
     path: "/v1/txn/close",
-    access: toCoordinate,
+    access: toOperate,
     request: { joinsFrom: is.optionalInteger },
     answer: { open: is.count },
     run: ({ islands }, request, call) => islands.close(request, call),

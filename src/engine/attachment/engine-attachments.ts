@@ -74,7 +74,7 @@ export class EngineAttachments implements api.Attachments {
     const staged = await recording(
       this.#parts,
       object,
-      () => transactions().joining.transact(claim, decide, { object }),
+      () => transactions().joining.transact(claim, decide, { object, caller: call.caller }),
       ({ noop }) => !noop,
     );
     return answerOf(staged, claim);
@@ -130,22 +130,32 @@ export class EngineAttachments implements api.Attachments {
     throw failure("attachment_not_found", `${request.key} has no attachment "${wanted}" here`);
   }
 
-  async delete(request: api.DeleteAttachmentRequest): Promise<api.DeleteAttachmentResult> {
+  async delete(
+    request: api.DeleteAttachmentRequest,
+    { caller } = noCall,
+  ): Promise<api.DeleteAttachmentResult> {
     const { transactions, options } = this.#parts;
     const claim = checkWriteClaim(request, options.defaultNamespace);
     const selector = checkSelector(request);
-    const staged = await transactions().joining.transact(claim, (record, nowUnix) =>
-      stageDeletion(record, claim, selector, nowUnix),
+    const staged = await transactions().joining.transact(
+      claim,
+      (record, nowUnix) => stageDeletion(record, claim, selector, nowUnix),
+      { caller },
     );
     const { deleted, version } = staged;
     return { deleted: deleted > 0, version, fencingToken: claim.fencingToken };
   }
 
-  async deleteAll(request: LeaseAddress): Promise<api.DeleteAllAttachmentsResult> {
+  async deleteAll(
+    request: LeaseAddress,
+    { caller } = noCall,
+  ): Promise<api.DeleteAllAttachmentsResult> {
     const { transactions, options } = this.#parts;
     const claim = checkWriteClaim(request, options.defaultNamespace);
-    const staged = await transactions().joining.transact(claim, (record, nowUnix) =>
-      stageClearing(record, claim, nowUnix),
+    const staged = await transactions().joining.transact(
+      claim,
+      (record, nowUnix) => stageClearing(record, claim, nowUnix),
+      { caller },
     );
     return { ...staged, fencingToken: claim.fencingToken };
   }

@@ -11,6 +11,7 @@ import { InDoubt } from "../record/record-shell.ts";
 import { checkOwner, chosenTxnId, saysShared } from "../requests/checked.ts";
 import { inlineState } from "../state/read-state.ts";
 import { keep } from "../transition.ts";
+import { mintTxnId } from "../txn/minted-ids.ts";
 import { type Granted, grantLease, type Held, withdrawGrant } from "./grant.ts";
 import { bindingOf, derivedKey, earlierAttempt } from "./idempotency.ts";
 import { committedOf, heldUntilUnix, type LeaseEnd, leaseEnd, leaseEndMs } from "./lease-rules.ts";
@@ -32,7 +33,7 @@ export async function acquireLease(
   const seen = await (hasLine ? behindOthers(parts, request) : attempt(parts, request));
   const { lease, record, isReplay } =
     seen.kind === "granted" ? seen : await wait(parts, request, call, seen);
-  if (request.explicit) await parts.transactions().join(lease, request.name);
+  if (request.explicit) await parts.transactions().join(lease, request.name, call.caller);
   return {
     namespace: request.namespace,
     key: request.keyText,
@@ -90,10 +91,11 @@ function checked(parts: EngineParts, raw: AcquireRequest, { caller }: LockdCall)
     /** undefined: for ever; 0: do not wait. */
     waitSeconds: waitSecondsOf(raw.blockSeconds ?? 0, options),
     ifNotExists: raw.ifNotExists ?? false,
-    txnId: chosen ?? options.random.xid(),
+    txnId: chosen ?? mintTxnId(options),
     explicit: chosen !== undefined,
     saysShared: saysShared(raw),
     binding,
+    caller,
   };
 }
 
@@ -128,7 +130,7 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
   const { shell, options, transactions, tokenFloor } = parts;
   const { name, txnId, explicit, ttlSeconds } = request;
   for (let count = 0; count < grantRetriesMax; count += 1) {
-    const leaseId = options.random.xid();
+    const leaseId = options.random.secretXid();
     const floor = tokenFloor.known ?? (await tokenFloor.read());
     const result = await shell
       .transact<Granted | Held | { readonly kind: "overdue" }>(name, (record, nowUnix, view) => {
@@ -149,16 +151,14 @@ async function attempt(parts: EngineParts, request: CheckedAcquire): Promise<Gra
         };
         const granted = grantLease(record, asked, nowUnix);
         if (granted.kind !== "write" || !explicit) return granted;
-        const { openness, shared } = transactions().joining.openness(
-          view,
-          txnId,
-          request.saysShared,
-        );
-        if (openness === "open") return grantLease(record, { ...asked, shared }, nowUnix);
+        const { joining } = transactions();
+        const { openness, shared } = joining.openness(view, txnId, request.saysShared);
         // The transaction is past its deadline and must be rolled back first.
         if (openness === "overdue") return keep({ kind: "overdue" });
-        // The requested transaction has ended: grant the lease under a new one.
-        return grantLease(record, { ...asked, shared, txnId: options.random.xid() }, nowUnix);
+        if (openness === "open") joining.admit(view, txnId, request.caller);
+        // If the requested transaction has ended, the lease is granted under a new one.
+        const under = openness === "open" ? txnId : options.random.secretXid();
+        return grantLease(record, { ...asked, shared, txnId: under }, nowUnix);
       })
       .catch(heldInDoubt);
     if (result.kind === "overdue") await transactions().expire(txnId);

@@ -226,10 +226,11 @@ async function tried(
     return undefined;
   } catch (error) {
     const code = error instanceof LockdError ? error.code : undefined;
-    // txn_conflict is no fault of the message, so other consumers may have it at once.
-    const retryMs = code === "txn_conflict" ? 0 : candidateRetryMs;
+    // A refusal to join is no fault of the message, so other consumers may have it at once.
+    const isRefused = code === "txn_conflict" || code === "namespace_forbidden";
+    const retryMs = isRefused ? 0 : candidateRetryMs;
     queue.retryLater(messageId, code === "store_corrupt" ? damagedHideMs : retryMs);
-    if (!(error instanceof LockdError) || code === "txn_conflict") throw error;
+    if (!(error instanceof LockdError) || isRefused) throw error;
     // The transaction may now hold a message that its consumer never got: deliver no more in it.
     if (error.outcomeUnknown && request.txnId !== undefined) throw error;
     parts.options.telemetry.debug("queue.dispatcher.core", "queue.delivery_failed", {

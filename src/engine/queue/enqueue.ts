@@ -13,6 +13,7 @@ import type { Store } from "../ports/store.ts";
 import type { Decide } from "../records/decision.ts";
 import { oneChunk } from "../state/body-intake.ts";
 import { callStore } from "../store-failure.ts";
+import type { JoiningTerms } from "../txn/joining.ts";
 import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
 import {
   appeared,
@@ -60,7 +61,7 @@ export async function enqueue(
   const record = (): Promise<Enqueued> =>
     txnId === undefined
       ? records.change((view) => records.enqueued(view, at, message))
-      : stage(parts, at, message, { txnId, members, shared: request.shared });
+      : stage(parts, at, message, { txnId, members, shared: request.shared, caller: call.caller });
   const enqueued = await recording(parts, object, record, ({ kind }) => kind === "new");
   const isDuplicate = enqueued.kind === "duplicate";
   if (!isDuplicate && txnId === undefined) {
@@ -192,7 +193,7 @@ async function stage(
   parts: QueueParts,
   at: MessageAt,
   message: Message,
-  { txnId, members, shared }: Staging & Pick<CheckedEnqueue, "shared">,
+  { txnId, members, shared, caller }: Staging & Pick<JoiningTerms, "shared" | "caller">,
 ): Promise<Enqueued> {
   const { transactions, records, options } = parts;
   const { dedupe } = message;
@@ -202,8 +203,9 @@ async function stage(
   const staged: Decide<Enqueued> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
     const expiresAtUnix = Math.floor(view.nowMs / 1000) + options.defaultTtlSeconds;
-    const places = [{ namespace: at.namespace, key: messageKeyOf(at) }];
-    const terms = { places, expiresAtUnix, shared, sends: true } as const;
+    const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
+    const terms = { places, expiresAtUnix, shared, caller, sends: true } as const;
+    joining.admit(view, txnId, caller);
     const enlisted = joining.joined(view, txnId, terms);
     const writes = [records.created(view, at, message), ...enlisted];
     return { kind: "write", writes, answer: { kind: "new", message } };

@@ -8,6 +8,7 @@
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { isAllowed } from "../../api/operations/operation.ts";
 import type * as api from "../../api/queues.ts";
 import type { EngineOptions } from "../options.ts";
 import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
@@ -118,10 +119,11 @@ async function* changesOf(
   }
 }
 
-/** Lists non-empty queues in the store's name order. */
+/** Lists the non-empty queues that the caller may read, in the store's name order. */
 export async function listQueues(
   parts: QueueParts,
   request: api.QueueListRequest,
+  { caller }: LockdCall,
 ): Promise<api.QueueListResult> {
   const { store, defaultNamespace } = parts.options;
   const limit = rowLimit(request.limit);
@@ -143,8 +145,10 @@ export async function listQueues(
   while (queues.length < limit) {
     const target = await nextQueue(store, namespace, after);
     if (target === undefined) return { queues, cursor: undefined };
-    await add(target);
-    after = `${target.namespace}/${target.queue}`;
+    const isReadable = isAllowed(caller, [{ access: "read", namespace: target.namespace }]);
+    if (isReadable) await add(target);
+    // A namespace alone skips all its queues. It never becomes the cursor, which would show it.
+    after = isReadable ? `${target.namespace}/${target.queue}` : target.namespace;
   }
   return { queues, cursor: after };
 }

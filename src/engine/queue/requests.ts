@@ -95,6 +95,7 @@ export function checkDequeue(
   return {
     target,
     owner,
+    caller,
     txnId,
     shared: saysShared(request),
     /** If the delivery is lost, its transaction must roll back. */

@@ -3,6 +3,7 @@
  * transaction that the delivery belongs to.
  */
 import { failure } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type * as api from "../../api/queues.ts";
 import { claimError, endingAt, type LeaseClaim } from "../lease/lease-rules.ts";
@@ -30,12 +31,13 @@ const nothing: readonly Write[] = [];
 export async function ackMessage(
   parts: QueueParts,
   request: api.AckRequest,
+  { caller }: LockdCall,
 ): Promise<api.AckResult> {
   const checked = checkAck(request, parts.options.defaultNamespace);
   const { message, lease } = await parts.records.transact(checked.claim, (current, { nowMs }) =>
     ack(current, checked, nowMs),
   );
-  if (lease.explicit) await decideJointly(parts, checked, lease, "commit");
+  if (lease.explicit) await decideJointly(parts, { ...checked, caller }, lease, "commit");
   return { acked: true, correlationId: message.correlationId };
 }
 
@@ -43,6 +45,7 @@ export async function ackMessage(
 export async function nackMessage(
   parts: QueueParts,
   request: api.NackRequest,
+  { caller }: LockdCall,
 ): Promise<api.NackResult> {
   const { records, options } = parts;
   const checked = checkNack(request, options.defaultNamespace);
@@ -54,7 +57,7 @@ export async function nackMessage(
   );
   let settled: Partial<typeof held> | undefined = held;
   if (held.lease.explicit) {
-    await decideJointly(parts, checked, held.lease, "rollback");
+    await decideJointly(parts, { ...checked, caller }, held.lease, "rollback");
     settled = await records.transact(claim, (current, view) =>
       judgeRolledBack(current, checked, view),
     );
@@ -106,14 +109,14 @@ export async function extendDelivery(
 /** Decides the delivery's whole transaction; the message is settled like any participant. */
 function decideJointly(
   { transactions }: QueueParts,
-  { claim, state }: CheckedSettle,
+  { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
   { txnId, expiresAtUnix }: MessageLease,
   outcome: "commit" | "rollback",
 ): Promise<void> {
   const { namespace } = claim;
   const places = [{ namespace, key: messageKeyOf(claim) }];
   if (state !== undefined) places.push({ namespace, key: stateKeyOf(claim) });
-  return transactions().settleDelivery(txnId, outcome, { places, expiresAtUnix });
+  return transactions().settleDelivery(txnId, outcome, { places, expiresAtUnix, caller });
 }
 
 /** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */

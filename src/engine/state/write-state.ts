@@ -58,7 +58,7 @@ export class StateWriter {
       ? takeInSmall(body, options.jsonBytesMax, checked)
       : await takeIn(options, checked.claim, body, { ...checked, signal: signalFor(body, call) });
     const stage = { ...checked, state };
-    const staged = await this.#stage(stage, (record, nowUnix) =>
+    const staged = await this.#stage(stage, call, (record, nowUnix) =>
       stageState(record, stage, nowUnix),
     );
     return answerOf(checked.claim, staged);
@@ -109,7 +109,7 @@ export class StateWriter {
     const changed = failure("cas_mismatch", `${claim.namespace}/${claim.key} changed meanwhile`);
     const stage = { ...checked, state, seen, changed };
     try {
-      return await this.#stage(stage, (record, nowUnix) => stageOn(record, stage, nowUnix));
+      return await this.#stage(stage, call, (record, nowUnix) => stageOn(record, stage, nowUnix));
     } catch (error) {
       if (error === changed) return undefined;
       throw error;
@@ -119,6 +119,7 @@ export class StateWriter {
   /** Stages a stored state; with `release`, also commits its joint transaction if it has one. */
   #stage(
     { claim, state, release }: StageStateRequest,
+    { caller }: api.LockdCall,
     decide: Transition<StateStaged>,
   ): Promise<StateStaged> {
     const { transactions } = this.#parts;
@@ -127,10 +128,10 @@ export class StateWriter {
       recording(
         this.#parts,
         object,
-        () => transactions().joining.transact(claim, decide, { object, sequel }),
+        () => transactions().joining.transact(claim, decide, { object, sequel, caller }),
         ({ usesBytes }) => usesBytes,
       );
-    return release ? transactions().stageLast(claim, staged) : staged();
+    return release ? transactions().stageLast(claim, staged, caller) : staged();
   }
 
   /** Applies the mutations and stores the result like the body of an update. */

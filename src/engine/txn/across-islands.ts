@@ -96,10 +96,16 @@ export class AcrossIslands {
     return clusterId !== undefined || (await this.#isShared(txnId));
   }
 
-  /** Follows what the leader says is decided. */
-  async told(request: DecisionRequest & { readonly state: Outcome }): Promise<api.TxnResult> {
-    const { txnId, state, permit } = request;
-    permit?.((await this.#parts.log.find(txnId))?.participants ?? [], true);
+  /**
+   * Follows what the leader says is decided. Other islands learn the outcome from this one's votes,
+   * so the caller needs rights in all namespaces, not only in those that take part here.
+   */
+  async told(
+    request: DecisionRequest & { readonly state: Outcome },
+    call?: LockdCall,
+  ): Promise<api.TxnResult> {
+    const { txnId, state } = request;
+    call?.caller?.require(toOperate());
     return resultOf(txnId, await this.shared.follow(request, state, { localOnly: true }));
   }
 

@@ -148,7 +148,7 @@ export class Chaser implements IslandTxns {
   }
 
   #jobs(records: readonly TxnRecord[], inquires: boolean): readonly Job[] {
-    const { shell, shared, options } = this.#parts;
+    const { shell, shared, joins, options } = this.#parts;
     const jobs = new Map<string, Job>();
     for (const record of records) {
       const { txnId, participants, decidedAtMs, expiresAtUnix } = record;
@@ -165,7 +165,8 @@ export class Chaser implements IslandTxns {
       } else if (inquires) {
         const run = async (): Promise<void> => {
           const state = await shared().inquire(txnId);
-          if (state !== undefined) await this.#follow(txnId, state);
+          // A new leader must know every part, to check the rights of whoever joins or decides.
+          await (state === undefined ? joins.announce(record) : this.#follow(txnId, state));
         };
         jobs.set(txnId, { txnId, waitsFor: "voters", run });
       }

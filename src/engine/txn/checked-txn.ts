@@ -1,6 +1,6 @@
 /** Validates transaction requests. The order of the checks decides which error a caller sees. */
 import { failure } from "../../api/errors.ts";
-import { isXidText, normalizeNamespace } from "../../api/names.ts";
+import { isXidText, normalizeKey, normalizeNamespace, shown } from "../../api/names.ts";
 import type {
   ApplyRequest,
   DecideRequest,
@@ -8,19 +8,24 @@ import type {
   TxnParticipant,
 } from "../../api/transactions.ts";
 import { saysShared } from "../requests/checked.ts";
-import type { DecisionRequest } from "./decide-txn.ts";
-import type { Participant, TxnRecord } from "./txn-record.ts";
+import { type DecisionRequest, tooManyParticipants, txnParticipantsMax } from "./decide-txn.ts";
+import { messagePart, type Participant, type TxnRecord } from "./txn-record.ts";
 
 /** Transactions per page of a listing: default and maximum. */
 const txnListDefault = 100;
 const txnListMax = 1_000;
 
-const stateOfWord: Readonly<Record<string, TxnRecord["state"]>> = {
-  pending: "pending",
-  prepare: "pending",
-  commit: "commit",
-  rollback: "rollback",
-};
+/** Characters of a participant's backend hash; ours have 64. */
+export const backendHashLengthMax = 256;
+
+const backendHashPattern = new RegExp(`^[!-~]{1,${backendHashLengthMax}}$`);
+
+const stateOfWord = new Map<string, TxnRecord["state"]>([
+  ["pending", "pending"],
+  ["prepare", "pending"],
+  ["commit", "commit"],
+  ["rollback", "rollback"],
+]);
 
 /** @throws missing_txn_id, invalid_txn_id */
 export function checkTxnId(raw: string | undefined): string {
@@ -35,7 +40,7 @@ export function checkTxnId(raw: string | undefined): string {
 /** @throws invalid_state, invalid_namespace, invalid_key, invalid_backend_hash, invalid_body */
 export function checkDecide(request: DecideRequest): DecisionRequest {
   const txnId = checkTxnId(request.txnId);
-  const state = stateOfWord[request.state?.trim().toLowerCase() ?? ""];
+  const state = stateOfWord.get(request.state?.trim().toLowerCase() ?? "");
   if (state === undefined) {
     const shown = request.state?.slice(0, 40) ?? "";
     throw failure(
@@ -56,7 +61,9 @@ export function checkApply(
 function checkedRest(request: DecideRequest) {
   const tcTerm = positive(request.tcTerm, "the term");
   const expiresAtUnix = positive(request.expiresAtUnix, "the expiry");
-  const participants = request.participants?.map(checkParticipant) ?? [];
+  const { participants: named = [] } = request;
+  if (named.length > txnParticipantsMax) throw tooManyParticipants(checkTxnId(request.txnId));
+  const participants = named.map(checkParticipant);
   return { participants, expiresAtUnix, tcTerm, shared: saysShared(request) };
 }
 
@@ -70,24 +77,32 @@ function positive(raw: number | string | undefined, what: string): number {
   return value;
 }
 
-/** Keys are taken verbatim: they are names that were normalised before. */
+/** A key must be a valid one, but is kept verbatim: it is a name that was normalised before. */
 function checkParticipant(raw: TxnParticipant): Participant {
   const given = raw.namespace?.trim() ?? "";
   if (given === "") throw failure("invalid_namespace", "a participant without a namespace");
   const namespace = normalizeNamespace(given, given);
-  const key = raw.key ?? "";
-  if (key.trim() === "") throw failure("invalid_key", "a participant without a key");
-  const backendHash = raw.backendHash ?? "";
-  if (backendHash !== "" && backendHash.trim() === "") {
-    throw failure("invalid_backend_hash", `the backend hash of ${namespace}/${key} is blank`);
+  const key = raw.key?.trim() ?? "";
+  if (key === "") throw failure("invalid_key", "a participant without a key");
+  if (/\s/.test(key)) throw failure("invalid_key", `key "${shown(key)}" contains white space`);
+  // A message's key contains a queue name and an id, so it may be as long as that of its state.
+  normalizeKey(key.replace(messagePart, "$1state$2"));
+  const backendHash = raw.backendHash?.trim() ?? "";
+  if ((raw.backendHash ?? "") !== "" && !backendHashPattern.test(backendHash)) {
+    const form = `1 to ${backendHashLengthMax} visible ASCII characters`;
+    throw failure(
+      "invalid_backend_hash",
+      `the backend hash of ${namespace}/${key} must be ${form}`,
+    );
   }
-  return { backendHash: backendHash.trim(), namespace, key, applied: false };
+  const staged = raw.staged === true ? { staged: true as const } : {};
+  return { backendHash, namespace, key, applied: false, ...staged };
 }
 
 /** @throws invalid_state, invalid_body */
 export function checkList(request: TxnListRequest) {
   const word = request.state?.trim().toLowerCase() ?? "";
-  const state = word === "" ? undefined : stateOfWord[word];
+  const state = stateOfWord.get(word);
   if (word !== "" && state === undefined) {
     throw failure("invalid_state", `"${word.slice(0, 40)}" is not a transaction state`);
   }

@@ -1,5 +1,6 @@
 /** Computes a transaction's next record from a request and its current record or marker. Pure. */
 import { failure, type LockdApiError } from "../../api/errors.ts";
+import type { Caller } from "../../api/operations/operation.ts";
 import type { View, Write } from "../records/decision.ts";
 import {
   type DecisionMarker,
@@ -12,7 +13,7 @@ import {
 } from "./txn-record.ts";
 
 /** Participants of one transaction: its record stays small enough to be written often. */
-const txnParticipantsMax = 1_000;
+export const txnParticipantsMax = 1_000;
 
 export interface DecisionRequest {
   readonly txnId: string;
@@ -30,6 +31,8 @@ export interface DecisionRequest {
   readonly only?: "expired" | "decided" | undefined;
   /** Throws unless the caller may decide for the recorded participants; asked at the write. */
   readonly permit?: Permit | undefined;
+  /** Who asks, if a certificate does; `txn-rights.ts` says which rights it needs. */
+  readonly caller?: Caller | undefined;
   /** What the caller says: whether the transaction may span islands. */
   readonly shared?: boolean | undefined;
   /** What its lease says, which counts only if nothing else is known. */
@@ -174,6 +177,11 @@ export function conflict(txnId: string, state: string): LockdApiError {
   return failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
 }
 
+export function tooManyParticipants(txnId: string): LockdApiError {
+  const detail = `transaction ${txnId} may have ${txnParticipantsMax} participants at most`;
+  return failure("invalid_body", detail);
+}
+
 /** Merges the request into the record. */
 function recorded(
   base: TxnRecord,
@@ -183,9 +191,10 @@ function recorded(
 ): TxnDecision {
   const { nowUnix, retentionSeconds, defaultTtlSeconds } = times;
   const participants = mergedParticipants(base.participants, request.participants ?? []);
-  if (participants.length > txnParticipantsMax) {
-    const detail = `transaction ${base.txnId} has ${txnParticipantsMax} participants already`;
-    return { kind: "refuse", error: failure("invalid_body", detail) };
+  // What the voters have decided must be recorded, even if the parts of all islands are too many.
+  const isVoted = request.outcome !== undefined && !isDecided(base);
+  if (!isVoted && participants.length > Math.max(txnParticipantsMax, base.participants.length)) {
+    return { kind: "refuse", error: tooManyParticipants(base.txnId) };
   }
   const given = Math.max(base.expiresAtUnix, request.expiresAtUnix ?? 0);
   const deadline = given === 0 ? nowUnix + defaultTtlSeconds : given;

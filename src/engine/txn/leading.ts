@@ -8,7 +8,12 @@ import { forgotten, notAnIsland } from "../island/refusals.ts";
 import { isOlder } from "../island/standing.ts";
 import { nameOf } from "../island/voters.ts";
 import type { Coordinator, Settled, SettleOptions } from "./coordinator.ts";
-import type { DecisionRequest, KnownOutcome } from "./decide-txn.ts";
+import {
+  type DecisionRequest,
+  type KnownOutcome,
+  tooManyParticipants,
+  txnParticipantsMax,
+} from "./decide-txn.ts";
 import { isLocal, type TxnParts } from "./txn-parts.ts";
 import {
   isDecided,
@@ -17,6 +22,7 @@ import {
   type Participant,
   type TxnRecord,
 } from "./txn-record.ts";
+import { requireStakes, stakesOf } from "./txn-rights.ts";
 
 /** Transactions for which the leader remembers who takes part. The others ask by themselves. */
 const enlistedMax = 100_000;
@@ -56,6 +62,10 @@ export class Leading {
       const detail = `${nameOf(stranger)} has not joined this cluster; see \`lockd tc list\``;
       throw failure("tc_unavailable", detail, { retryAfterMs: 1_000 });
     }
+    if (request.caller !== undefined) {
+      const own = (await pendingPart(this.#parts, txnId))?.participants ?? [];
+      requireStakes(request.caller, txnId, stakesOf([...own, ...this.enlisted(txnId)]));
+    }
     if (asked === "pending") return this.#enlist(request, options);
     const deadline = await this.deadline(request);
     const wanted = deadline > 0 && deadline <= this.#parts.shell.nowUnix() ? "rollback" : asked;
@@ -64,6 +74,11 @@ export class Leading {
       (await this.#decidedByVotes(request, wanted, options));
     this.#enlisted.delete(txnId);
     return settled;
+  }
+
+  /** The participants that other islands have announced to this server. */
+  enlisted(txnId: string): readonly Participant[] {
+    return this.#enlisted.get(txnId)?.participants ?? [];
   }
 
   /** The latest that any part is known to have; 0 if none is. */
@@ -111,7 +126,7 @@ export class Leading {
 
   #carryOut(request: DecisionRequest, options: SettleOptions): Promise<Settled> {
     const { txnId, participants: named = [] } = request;
-    const participants = mergedParticipants(named, this.#enlisted.get(txnId)?.participants ?? []);
+    const participants = mergedParticipants(named, this.enlisted(txnId));
     // Before the participants are told one by one, which takes long if one is away.
     const onKnown = (state: Outcome): void =>
       this.#parts.island()?.proposer.spread({ txnId, state });
@@ -130,8 +145,10 @@ export class Leading {
     const before = this.#enlisted.get(txnId);
     if (others.length > 0 && (before !== undefined || this.#enlisted.size < enlistedMax)) {
       const until = request.expiresAtUnix || shell.nowUnix() + options.defaultTtlSeconds;
+      const all = mergedParticipants(before?.participants ?? [], others);
+      if (all.length > txnParticipantsMax) throw tooManyParticipants(txnId);
       this.#enlisted.set(txnId, {
-        participants: mergedParticipants(before?.participants ?? [], others),
+        participants: all,
         expiresAtUnix: Math.max(before?.expiresAtUnix ?? 0, until),
         term,
       });

@@ -1,16 +1,20 @@
 /**
  * Which transactions are shared with other islands, and what it takes to join one: it is neither
  * decided nor too old, and the leader knows that this island takes part. The leader is told before
- * anything is staged, so a call that fails there leaves nothing behind.
+ * anything is staged, so a call that fails there leaves nothing behind. Only the leader knows the
+ * parts of all islands, so it also checks the caller's rights.
  */
 import { failure } from "../../api/errors.ts";
+import type { Caller } from "../../api/operations/operation.ts";
 import { isOlder } from "../island/standing.ts";
-import { isAlone } from "../island/voters.ts";
+import { isAlone, nameOf } from "../island/voters.ts";
 import type { View } from "../records/decision.ts";
 import { conflict } from "./decide-txn.ts";
+import { isMintedBy, mayBeMinted } from "./minted-ids.ts";
 import { forward, routeOf } from "./to-leader.ts";
 import type { TxnParts } from "./txn-parts.ts";
 import type { Participant, TxnView } from "./txn-record.ts";
+import { stakesOf } from "./txn-rights.ts";
 
 /** Transactions of which this island remembers what it has told the leader. */
 const announcedMax = 100_000;
@@ -19,6 +23,19 @@ interface Announcement {
   readonly txnId: string;
   readonly participants: readonly Participant[];
   readonly expiresAtUnix: number;
+  readonly caller?: Caller | undefined;
+}
+
+interface Announced {
+  readonly term: number;
+  readonly expiresAtUnix: number;
+  /** The announcements that the leader has allowed, as `subjectOf` names them. */
+  readonly allowed: Set<string>;
+}
+
+/** The leader is asked again for each further certificate, and for each further namespace. */
+function subjectOf({ caller, participants }: Announcement): string {
+  return caller === undefined ? "" : JSON.stringify([caller.identity, stakesOf(participants)]);
 }
 
 /** Ends a plan that must wait until the leader has been told. */
@@ -32,10 +49,7 @@ class Unannounced {
 
 export class SharedJoins {
   readonly #parts: () => TxnParts;
-  readonly #announced = new Map<
-    string,
-    { readonly term: number; readonly expiresAtUnix: number }
-  >();
+  readonly #announced = new Map<string, Announced>();
 
   constructor(parts: () => TxnParts) {
     this.#parts = parts;
@@ -60,6 +74,21 @@ export class SharedJoins {
     throw failure(
       "txn_conflict",
       `transaction ${txnId} is ${kind} here, and the call says otherwise`,
+    );
+  }
+
+  /** @throws txn_conflict if another island has minted the id, and so commits its lease alone */
+  refuseForeign(view: View, txnId: string): void {
+    if (!mayBeMinted(txnId)) return;
+    const { votes, settings } = this.#parts();
+    if (isMintedBy(txnId, settings.backendHash)) return;
+    const backendHash = votes.standing(view)?.config?.islands.find((one) => isMintedBy(txnId, one));
+    if (backendHash === undefined) return;
+    throw failure(
+      "txn_conflict",
+      `the id of transaction ${txnId} was made by ${nameOf({ backendHash })} and is valid only ` +
+        "there; to span islands, choose the id yourself (`lockd txn begin --islands`) and name " +
+        "it in every call, also the first",
     );
   }
 
@@ -98,11 +127,13 @@ export class SharedJoins {
     const said = this.#announced.get(txnId);
     if (!isRenewal) {
       const { term, leader } = routeOf(here);
-      if (leader !== undefined && said?.term !== term) throw new Unannounced(announcement);
+      const isAllowed = (): boolean =>
+        said?.term === term && said.allowed.has(subjectOf(announcement));
+      if (leader !== undefined && !isAllowed()) throw new Unannounced(announcement);
     }
     return () => {
       if (said !== undefined && said.expiresAtUnix >= expiresAtUnix) return;
-      this.#announce(announcement).catch((error: unknown) => {
+      this.announce({ ...announcement, caller: undefined }).catch((error: unknown) => {
         meter.log("warn", "txn.enlist.failed", { txn_id: txnId, error: String(error) });
       });
     };
@@ -113,7 +144,7 @@ export class SharedJoins {
     if (this.#parts().options.island === undefined) return change();
     return change().catch(async (error: unknown) => {
       if (!(error instanceof Unannounced)) throw error;
-      await this.#announce(error.announcement);
+      await this.announce(error.announcement);
       return this.announcing(change);
     });
   }
@@ -123,14 +154,21 @@ export class SharedJoins {
     this.#parts().chaser()?.heard(txnId);
   }
 
-  async #announce(announcement: Announcement): Promise<void> {
-    const { txnId, participants, expiresAtUnix } = announcement;
+  /** Tells the leader of this island's part. @throws as `forward`, namespace_forbidden */
+  async announce(announcement: Announcement): Promise<void> {
+    const { txnId, participants, expiresAtUnix, caller } = announcement;
     const here = this.#parts().island();
     if (here === undefined) return;
     const { term, leader } = routeOf(here);
     if (leader === undefined) return;
-    await forward(here, leader, { txnId, participants, expiresAtUnix, state: "pending" });
+    await forward(here, leader, { txnId, participants, expiresAtUnix, caller, state: "pending" });
     if (this.#announced.size >= announcedMax) this.#announced.clear();
-    this.#announced.set(txnId, { term, expiresAtUnix });
+    const before = this.#announced.get(txnId);
+    const allowed = before?.term === term ? before.allowed : new Set<string>();
+    this.#announced.set(txnId, {
+      term,
+      expiresAtUnix,
+      allowed: allowed.add(subjectOf(announcement)),
+    });
   }
 }

@@ -94,6 +94,11 @@ export class SharedTxns {
     return state;
   }
 
+  /** See `Leading.enlisted`. */
+  enlisted(txnId: string): readonly Participant[] {
+    return this.#leading.enlisted(txnId);
+  }
+
   /** Drops what is remembered of transactions that are long overdue. */
   tidy(): void {
     this.#leading.tidy();

@@ -33,15 +33,16 @@ const leadersOwnCodes = new Set(["node_passive", "shutdown_draining"]);
 export async function forward(
   { parts }: Island,
   leader: string,
-  { txnId, state, expiresAtUnix = 0, participants: named = [] }: DecisionRequest,
+  { txnId, state, expiresAtUnix = 0, participants: named = [], caller }: DecisionRequest,
 ): Promise<Settled> {
   const { peers, fanOut, ended } = parts;
   // At the leader, "here" is another island.
-  const participants = named.map(({ namespace, key, backendHash }) => {
-    return { namespace, key, backendHash: backendHash || parts.backendHash };
+  const participants = named.map(({ namespace, key, backendHash, staged }) => {
+    return { namespace, key, backendHash: backendHash || parts.backendHash, staged };
   });
   const clusterId = parts.standing().config?.clusterId;
-  const sent = { txnId, state, participants, expiresAtUnix, clusterId, forwarded: "1" };
+  const onBehalfOf = caller?.rights?.();
+  const sent = { txnId, state, participants, expiresAtUnix, clusterId, onBehalfOf, forwarded: "1" };
   const timeoutMs = fanOut.timeoutMs + (state === "pending" ? 0 : fanOutMsMax(fanOut));
   try {
     const answer = await peers.call(leader, txnCalls.decide, sent, { timeoutMs, signal: ended });

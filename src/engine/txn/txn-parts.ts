@@ -96,10 +96,14 @@ export function timesOf({ options, settings, shell }: TxnParts): DecisionTimes {
 export interface Place {
   readonly namespace: string;
   readonly key: string;
+  /** See `Participant.staged`. */
+  readonly staged?: true;
 }
 
-export function localParticipant({ settings }: TxnParts, { namespace, key }: Place): Participant {
-  return { backendHash: settings.backendHash, namespace, key, applied: false };
+export function localParticipant({ settings }: TxnParts, place: Place): Participant {
+  const { namespace, key, staged } = place;
+  const { backendHash } = settings;
+  return { backendHash, namespace, key, applied: false, ...(staged && { staged }) };
 }
 
 /** True for participants this island applies decisions to. */

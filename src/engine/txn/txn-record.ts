@@ -17,6 +17,8 @@ export interface Participant {
   readonly key: string;
   /** True once the decision has been applied to it, or no longer needs to be. */
   readonly applied: boolean;
+  /** Set for a message that was enqueued in the transaction, as opposed to delivered in it. */
+  readonly staged?: true;
 }
 
 export interface TxnRecord {
@@ -36,9 +38,9 @@ export interface TxnRecord {
    */
   readonly decidedAtMs: number;
   /**
-   * True if it has staged messages or a consumer set `txn_bound`. Losing a delivery then rolls the
-   * transaction back: the results of processing a message must not appear while the message itself
-   * goes to another consumer.
+   * True if it has staged messages or a bound delivery: one with `txn_bound`, or any delivery of a
+   * shared transaction. Losing a delivery then rolls the transaction back: the results of
+   * processing a message must not appear while the message itself goes to another consumer.
    */
   readonly sends?: true;
   /** True if votes decide it, because it may span islands. */
@@ -83,6 +85,13 @@ export function markerName(txnId: string): string {
   return `${markerPrefix}${txnId}`;
 }
 
+export const messagePart = /^(q\/[^/]+\/)(?:msg|state)(\/[^/]+)$/;
+
+/** True for an ordinary key, false for a message or its state. */
+export function isKey({ key }: Pick<Participant, "key">): boolean {
+  return !(key.startsWith("q/") && messagePart.test(key));
+}
+
 /** True when both name one participant: an empty hash stands for any. */
 export function isSameParticipant(one: Participant, other: Participant): boolean {
   return (
@@ -92,25 +101,28 @@ export function isSameParticipant(one: Participant, other: Participant): boolean
   );
 }
 
-/** Both lists in one: sorted, each participant once, `applied` if either says so. */
+/** Both lists in one: sorted, each participant once, `applied` or `staged` if either is. */
 export function mergedParticipants(
   known: readonly Participant[],
   added: readonly Participant[],
 ): readonly Participant[] {
-  const merged = [...known];
+  const byKey = Map.groupBy(known, ({ key }) => key);
   for (const participant of added) {
+    const merged = byKey.get(participant.key) ?? [];
+    byKey.set(participant.key, merged);
     const at = merged.findIndex((other) => isSameParticipant(other, participant));
     const before = merged[at];
     if (before === undefined) merged.push(participant);
     else {
       merged[at] = {
+        ...participant,
         ...before,
         backendHash: before.backendHash === "" ? participant.backendHash : before.backendHash,
         applied: before.applied || participant.applied,
       };
     }
   }
-  return merged.sort(byOrder);
+  return [...byKey.values()].flat().sort(byOrder);
 }
 
 function byOrder(one: Participant, other: Participant): number {

@@ -2,6 +2,7 @@
 import { failure } from "../../api/errors.ts";
 import { islandTroubles, voterName } from "../../api/island-health.ts";
 import type { LockdCall } from "../../api/lockd.ts";
+import { isAllowed } from "../../api/operations/operation.ts";
 import { toCoordinate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
 import { birthOf } from "../island/standing.ts";
@@ -72,7 +73,8 @@ export class TxnViews {
   }
 
   #summary(record: TxnRecord, votedAtUnix: number | undefined): api.TxnSummary {
-    const summary = summaryOf(record, this.#parts.shell.nowUnix());
+    const participants = record.participants.map(shown);
+    const summary = summaryOf({ ...record, participants }, this.#parts.shell.nowUnix());
     if (record.shared !== true || !(summary.inDoubt || votedAtUnix !== undefined)) return summary;
     const inDoubtSinceUnix = isDecided(record)
       ? Math.floor(record.decidedAtMs / 1000)
@@ -120,7 +122,7 @@ export class TxnViews {
       ? await code.askAround(island, config, txnId, own)
       : { islands: [{ backendHash: settings.backendHash, found: own }], voters: [] };
     const story = explainShared({ txnId, status, islands, voters, nowUnix: shell.nowUnix() });
-    if (mayCoordinate(call)) return story;
+    if (isAllowed(call?.caller, toCoordinate())) return story;
     // The caller's rights end at this island, and the server's own have fetched the rest.
     const participants = story.participants.map((one) =>
       isLocal(this.#parts, one) ? one : { ...one, owner: undefined, fencingToken: undefined },
@@ -133,7 +135,9 @@ export class TxnViews {
     const { log, shell } = this.#parts;
     const known = (await log.find(txnId)) ?? (await log.findMarker(txnId));
     if (known === undefined) return undefined;
-    const stories = await Promise.all(known.participants.map((one) => this.#story(txnId, one)));
+    const stories = await Promise.all(
+      known.participants.map((one) => this.#story(txnId, shown(one))),
+    );
     return "decidedAtUnix" in known
       ? explainMarker(known, stories)
       : explainRecord(known, stories, shell.nowUnix());
@@ -164,11 +168,7 @@ function onlyVoted(txnId: string, votedAtUnix: number): api.TxnSummary {
   };
 }
 
-function mayCoordinate({ caller }: LockdCall = {}): boolean {
-  try {
-    caller?.require(toCoordinate());
-    return true;
-  } catch {
-    return false;
-  }
+/** `staged` serves the check of rights, and is no part of an answer. */
+function shown({ staged: _staged, ...participant }: Participant): Participant {
+  return participant;
 }
