@@ -187,6 +187,7 @@ async function wait(
   const room = parts.room();
   const signal = call.waitSignal ?? call.signal;
   signal?.throwIfAborted();
+  const leavePool = room.places.take({ caller: call.caller });
   const { promise, resolve, reject } = Promise.withResolvers<Granted>();
   let isTrying = false;
   let isLate = false;
@@ -227,6 +228,7 @@ async function wait(
     room.join(request.name, waiter, seen);
     return await promise;
   } finally {
+    leavePool();
     deadline?.cancel();
     signal?.removeEventListener("abort", onAbort);
   }

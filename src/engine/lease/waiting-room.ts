@@ -10,6 +10,7 @@
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { KeyWaiter } from "../../api/lockd.ts";
 import type { EngineOptions } from "../options.ts";
+import { Pool } from "../pool.ts";
 import type { ScheduledCall } from "../ports/clock.ts";
 import { type PostedWaiter, repostMs, type WaitBoard } from "../ports/wait-board.ts";
 import type { Granted, Held } from "./grant.ts";
@@ -79,6 +80,13 @@ export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;
 export class WaitingRoom {
   /** Callers waiting for any key. */
   total = 0;
+  /** A caller holds a place for as long as it waits. */
+  readonly places = new Pool({
+    size: waitersMax,
+    what: "waiting acquires",
+    code: "overloaded",
+    details: { retryAfterMs: 1000 },
+  });
   readonly #ports: RoomPorts;
   readonly #lines = new Map<string, Line>();
   #tickets = 0;
@@ -141,7 +149,7 @@ export class WaitingRoom {
    */
   join(name: string, waiter: Waiter, seen: Held): void {
     const line = this.#lines.get(name);
-    if ((line?.waiters.length ?? 0) >= waitersPerKeyMax || this.total >= waitersMax) {
+    if ((line?.waiters.length ?? 0) >= waitersPerKeyMax) {
       throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
     }
     this.#count(1);
