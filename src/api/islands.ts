@@ -132,6 +132,8 @@ export interface StoreStanding extends Marks {
   readonly config: VoterConfig | undefined;
   /** The last epoch in which it began to vote; 0 if there is none. */
   readonly votedEpoch: number;
+  /** Its vote on the successor of `config`, if it has cast one. Earlier releases never say. */
+  readonly next?: Vote<VoterConfig> | undefined;
   /** Undecided transactions older than `joinsFrom`; they keep all from forgetting. */
   readonly open: number;
   /** Transactions over islands that need attention there. */

@@ -36,6 +36,7 @@ const txnVotes = is.listOf<api.TxnVote>({
   told: optionalOutcome,
 });
 const txnOutcomes = is.listOf<api.TxnOutcome>({ txnId: is.text, state: outcome });
+const nextVote = is.optionalObjectOf(voteOf(is.objectOf(configFields)));
 const marks = { joinsFrom: is.count, votesFrom: is.count };
 const optionalMarks = { joinsFrom: is.optionalInteger, votesFrom: is.optionalInteger };
 
@@ -44,6 +45,7 @@ const standing: is.Fields<api.StoreStanding> = {
   storeId: is.text,
   config,
   votedEpoch: is.count,
+  next: nextVote,
   ...marks,
   open: is.count,
   inDoubt: is.count,
@@ -121,7 +123,7 @@ export const islandCalls = {
     },
     answer: {
       votes: txnVotes,
-      next: is.optionalObjectOf(voteOf(is.objectOf(configFields))),
+      next: nextVote,
       votesFrom: is.count,
     },
     run: ({ islands }, request, call) => islands.vote(request, call),
