@@ -58,9 +58,10 @@ export async function invite(
 }
 
 /**
- * An empty store does not know where it belongs, and an island that is alone would take it away
- * from the others of its list. So it goes to the largest cluster around, and to a single island
- * only if its list names that, and all of the list have been heard. @throws tc_unavailable
+ * An empty store does not know where it belongs, and any cluster that hears of it could take it
+ * away from the others of its `--join` list, for good. So it goes to the largest cluster of that
+ * list, and to a single island only when all of the list have been heard. If the list has no
+ * cluster, its first island may go to another one, and the rest follow. @throws tc_unavailable
  */
 export async function checkChoice(directory: Directory, config: api.VoterConfig): Promise<void> {
   if (objectionTo(directory, config) === undefined) return;
@@ -73,12 +74,19 @@ export async function checkChoice(directory: Directory, config: api.VoterConfig)
 function objectionTo(directory: Directory, config: api.VoterConfig): string | undefined {
   const seen = [...directory.islands.values()].flatMap(({ standing }) => standing.config ?? []);
   const size = Math.max(1, directory.membersOf(config).length);
-  if (directory.isOutsider(config) || seen.some((one) => directory.membersOf(one).length > size)) {
+  const isListed = directory.isListed(config);
+  const isPreferred = (other: api.VoterConfig): boolean =>
+    directory.membersOf(other).length > size && (!isListed || directory.isListed(other));
+  if (
+    directory.isOutsider(config) ||
+    seen.some(isPreferred) ||
+    !(isListed || directory.isFounder)
+  ) {
     return "waits for the others of its --join list";
   }
   const { unheard } = directory;
   const hasWitness = config.voters.some(({ store }) => store !== undefined);
-  if (size > 1 || hasWitness || unheard.length === 0) return undefined;
+  if ((isListed && (size > 1 || hasWitness)) || unheard.length === 0) return undefined;
   return `has yet to hear from ${unheard.join(", ")}`;
 }
 

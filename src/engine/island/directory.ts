@@ -75,6 +75,20 @@ export class Directory {
     return members.length <= 1 && !members.some((hash) => this.#listed.has(hash));
   }
 
+  /** True if this island, or one that `--join` names, is in that cluster or has a vote there. */
+  isListed(config: VoterConfig): boolean {
+    const voters = config.voters.flatMap(({ backendHash }) => backendHash ?? []);
+    return [...this.membersOf(config), ...voters].some(
+      (hash) => hash === this.#parts.backendHash || this.#listed.has(hash),
+    );
+  }
+
+  /** True if no island of `--join` has a cluster, and this is the one that would found theirs. */
+  get isFounder(): boolean {
+    const listed = [...this.#listed].flatMap((hash) => this.#islands.get(hash)?.standing ?? []);
+    return listed.every(({ config, endpoint }) => !config && endpoint >= this.#parts.node.self);
+  }
+
   sighting({ backendHash = "", store }: Omit<Voter, "storeId">): Sighting | undefined {
     return store === undefined ? this.#islands.get(backendHash) : this.#witnesses.get(store);
   }

@@ -1,5 +1,6 @@
 /** Islands with one list end up in one cluster, in whatever order they start and meet. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
+import { standingName } from "../../../src/engine/island/vote-records.ts";
 import { hashOf, Islands } from "../../support/islands.ts";
 
 const configOf = async (rig: Islands, server: string) =>
@@ -117,4 +118,78 @@ test("a store that was moved still gives up a founding that has lost to a rival"
   await rig.run(rig.start("a1"));
   await rig.agreed();
   expect((await configOf(rig, "a1"))?.islands).toEqual(["b1", "c1", "a1"].map(hashOf));
+});
+
+describe("an empty store and a cluster that its list does not name", () => {
+  /** b, c and d are a cluster. a and e have one list. `introduce` puts e on the list of b. */
+  async function twoLists() {
+    const lists: Record<string, string[]> = { a1: ["a1", "e1"], e1: ["a1", "e1"] };
+    const servers = ["b1", "c1", "d1"];
+    const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });
+    const introduce = async (): Promise<void> => {
+      await rig.run(rig.stop("b1"));
+      lists.b1 = [...servers, "e1"];
+      await rig.run(rig.start("b1"));
+    };
+    return { rig, introduce };
+  }
+
+  test("it waits for the silent server of its list, and then they join together", async () => {
+    const { rig, introduce } = await twoLists();
+    await introduce();
+    await rig.run(rig.start("e1"));
+    await logged(rig, "b1", "tc.admission.waiting", "has yet to hear from");
+    expect(await configOf(rig, "e1")).toBeUndefined();
+    await rig.run(rig.start("a1"));
+    await rig.clock.advance(30_000);
+    const [first, second] = [await configOf(rig, "a1"), await configOf(rig, "e1")];
+    expect(second?.clusterId).toBeDefined();
+    expect(second?.clusterId).toBe(first?.clusterId);
+  });
+
+  test("it goes to the cluster of its list, although the other is larger", async () => {
+    const { rig, introduce } = await twoLists();
+    rig.intercept = ({ from, name }) => {
+      if (from === "a1" && name === "tc.admit") throw new Error("lost");
+    };
+    await rig.run(Promise.all([rig.start("a1"), rig.start("e1")]));
+    await rig.until(() => configOf(rig, "a1"));
+    await introduce();
+    await logged(rig, "b1", "tc.admission.waiting", "waits for the others");
+    rig.intercept = undefined;
+    const { clusterId } = await rig.until(() => configOf(rig, "e1"));
+    expect(clusterId).toBe((await configOf(rig, "a1"))?.clusterId);
+  });
+
+  test("if its list has no cluster, the first island joins and the other follows", async () => {
+    const { rig, introduce } = await twoLists();
+    await introduce();
+    let isSlow = true;
+    rig.intercept = ({ from, to, name }) => {
+      if (isSlow && to === "a1" && name === "tc.admit") throw new Error("lost");
+      // The first island must not found a cluster before it has heard of the other one.
+      if (isSlow && from === "a1" && to === "e1" && name === "tc.standing") throw new Error("lost");
+    };
+    await rig.run(Promise.all([rig.start("a1"), rig.start("e1")]));
+    await logged(rig, "b1", "tc.admission.waiting", "waits for the others");
+    await rig.clock.advance(10_000);
+    expect(await configOf(rig, "e1")).toBeUndefined();
+    isSlow = false;
+    await rig.agreed();
+    expect((await configOf(rig, "e1"))?.islands).toHaveLength(5);
+  });
+
+  test("an emptied voter returns to it, although nobody of its list answers", async () => {
+    const servers = ["a1", "b1", "c1"];
+    const lists: Record<string, string[]> = {};
+    const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });
+    rig.abort("c1");
+    await rig.run(
+      rig.store("c1").apply([{ kind: "delete", name: standingName, when: { kind: "any" } }]),
+    );
+    lists.c1 = ["c1", "z1"];
+    await rig.run(rig.start("c1"));
+    await rig.agreed();
+    expect(rig.logs.map(({ event }) => event)).toContain("tc.cluster.joined");
+  });
 });
