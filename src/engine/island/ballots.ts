@@ -40,6 +40,18 @@ export function highest<State>(votes: readonly Vote<State>[]): Vote<State> {
   return { promised, accepted };
 }
 
+/**
+ * The state to propose when more voters have promised than the `majority` that it takes. Any
+ * majority of the promises is valid, so this uses the one that has accepted least. Undefined if
+ * that majority has accepted nothing, which proves that nothing is decided.
+ */
+export function leastBinding<State>(votes: readonly Vote<State>[], majority: number) {
+  const accepted = votes.flatMap((vote) => vote.accepted ?? []);
+  accepted.sort((one, other) => compareBallots(one.ballot, other.ballot));
+  const blank = votes.length - accepted.length;
+  return blank >= majority ? undefined : accepted.slice(0, majority - blank).at(-1)?.state;
+}
+
 /** A store's vote after it was handed another store's: the same object if that adds nothing. */
 export function takenOver(own: TxnVote, handed: TxnVote): TxnVote {
   const { promised, accepted } = highest<Outcome>([own, handed]);

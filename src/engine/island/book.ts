@@ -6,7 +6,7 @@ import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { listLimitMax } from "../ports/store.ts";
 import { PlanParts, type View, type Write } from "../records/decision.ts";
-import { takenOver, voted } from "./ballots.ts";
+import { firstBallot, isYes, takenOver, voted } from "./ballots.ts";
 import {
   checkConfig,
   checkNext,
@@ -252,5 +252,6 @@ function* inPlans<Entry>(entries: readonly Entry[]): Generator<readonly Entry[]>
 export function standingOf(standing: Standing): api.StoreStanding {
   const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = standing;
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };
-  return { ...own, open: 0, inDoubt: 0, held: undefined };
+  const next = isYes(standing.next, firstBallot) ? undefined : standing.next;
+  return { ...own, next, open: 0, inDoubt: 0, held: undefined };
 }

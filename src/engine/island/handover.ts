@@ -3,10 +3,13 @@
  * it has taken over the votes of a majority of the present ones, which stop voting by being read.
  * So the new voters are bound by all that the old ones have decided, or still could have.
  *
- * Every step may be repeated, and finished by another server.
+ * Every step may be repeated, and finished by another server. A successor that a majority may have
+ * accepted cannot be withdrawn. While its voters are away it is not proposed again, so that the
+ * present voters go on deciding transactions.
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
+import { leastBinding, noVote } from "./ballots.ts";
 import type { Directory } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
@@ -49,20 +52,37 @@ export class Handover {
    * @throws tc_unavailable
    */
   async change(config: api.VoterConfig, change: ConfigChange): Promise<api.VoterConfig> {
-    const wanted = successor(config, change);
     this.#needMajority(config.voters, "present");
+    const pending = await this.#pending(config);
+    if (pending !== undefined && !this.#hasMajority(pending.voters)) {
+      const detail =
+        `an unfinished change of the voters waits for ${this.#missing(pending.voters)}; ` +
+        "if those stores are gone or were moved, run `lockd tc recover`";
+      throw failure("tc_unavailable", detail);
+    }
+    const wanted = pending ?? successor(config, change);
     this.#needMajority(wanted.voters, "new");
     const copied = await this.#copyOutcomes(config, wanted);
     const next = await this.#proposer.decideNext(config, wanted);
-    const voters = next.voters.map(nameOf).join(", ");
-    this.#parts.log("info", "tc.voters.changed", {
-      epoch: next.epoch,
-      voters,
-      islands: next.islands.length,
-    });
-    await this.#parts.book.change(undefined, (now) => informed(now, next));
+    await this.#adopt(next);
     await this.finish(next, copied);
     return next;
+  }
+
+  /** True if a voter was last seen with a promise or an accepted proposal about the successor. */
+  isChanging(config: api.VoterConfig): boolean {
+    return this.#nextVotes(config).some((vote) => vote !== noVote);
+  }
+
+  /**
+   * Decides an unfinished change whose voters do not answer; false if there is none. That stops the
+   * present voters, which a recovery needs. @throws tc_unavailable
+   */
+  async forceBlockedChange(config: api.VoterConfig): Promise<boolean> {
+    const pending = await this.#pending(config);
+    if (pending === undefined || this.#hasMajority(pending.voters)) return false;
+    await this.#adopt(await this.#proposer.decideNext(config, pending, { isForced: true }));
+    return true;
   }
 
   /** Lets those voters of `config` begin that answer and have not. @throws tc_unavailable */
@@ -77,6 +97,29 @@ export class Handover {
       await this.#takeOver(config, [...begun, ...this.#present(config.previous)], targets, copied);
     const failures = await this.#hand(targets, { config, last: true });
     if (begun.length + targets.size < majorityOf(config.voters)) throw stuck(config, failures);
+  }
+
+  /** The successor that may be decided already, judging by the last poll. */
+  async #pending(config: api.VoterConfig): Promise<api.VoterConfig | undefined> {
+    const pending = leastBinding(this.#nextVotes(config), majorityOf(config.voters));
+    // The steward polls only the witnesses of configurations that are known to be decided.
+    const urls = pending?.voters.flatMap(({ store }) => store ?? []) ?? [];
+    await Promise.all(urls.map((url) => this.#directory.pollWitness(url)));
+    return pending;
+  }
+
+  #nextVotes({ voters, epoch }: api.VoterConfig): readonly api.Vote<api.VoterConfig>[] {
+    const seen = voters.flatMap((voter) => this.#directory.present(voter) ?? []);
+    return seen.map(({ config, next = noVote }) => (config?.epoch === epoch ? next : noVote));
+  }
+
+  async #adopt(next: api.VoterConfig): Promise<void> {
+    this.#parts.log("info", "tc.voters.changed", {
+      epoch: next.epoch,
+      voters: next.voters.map(nameOf).join(", "),
+      islands: next.islands.length,
+    });
+    await this.#parts.book.change(undefined, (now) => informed(now, next));
   }
 
   /** The first configuration counts when every voter has written it into a store without one. */
@@ -176,11 +219,18 @@ export class Handover {
     return voters.filter((voter) => this.#directory.present(voter) !== undefined);
   }
 
+  #hasMajority(voters: readonly api.Voter[]): boolean {
+    return this.#present(voters).length >= majorityOf(voters);
+  }
+
+  #missing(voters: readonly api.Voter[]): string {
+    const away = voters.filter((voter) => this.#directory.present(voter) === undefined);
+    return away.map(nameOf).join(", ");
+  }
+
   #needMajority(voters: readonly api.Voter[], which: string): void {
-    const present = this.#present(voters);
-    if (present.length >= majorityOf(voters)) return;
-    const away = voters.filter((voter) => !present.includes(voter)).map(nameOf);
-    const detail = `no majority of the ${which} voters answers; missing: ${away.join(", ")}`;
+    if (this.#hasMajority(voters)) return;
+    const detail = `no majority of the ${which} voters answers; missing: ${this.#missing(voters)}`;
     throw failure("tc_unavailable", detail);
   }
 }

@@ -43,7 +43,9 @@ export class OperatorChanges {
         throw invalid("a voter is named twice");
       }
       const isSo = config.named === true && isSameVoters(voters, config.voters);
-      return isSo ? { config } : this.#change(config, { voters, named: true });
+      // An unfinished change would replace these voters after the answer.
+      if (isSo && !this.#with.handover.isChanging(config)) return { config };
+      return this.#change(config, { voters, named: true });
     });
   }
 
@@ -69,20 +71,21 @@ export class OperatorChanges {
   }
 
   /** What any store that is left has accepted counts as decided; the operator decides the rest. */
-  recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
+  async recover(request: api.RecoverRequest): Promise<api.RecoverResult> {
     const { directory, handover } = this.#with;
     const chosen = new Map(
       checkOutcomes(request.outcomes).map(({ txnId, state }) => [txnId, state]),
     );
-    return this.#asLeader(async (config) => {
+    const result = await this.#asLeader(async (config) => {
       const voting = config.voters.filter(
         (voter) => directory.present(voter)?.votedEpoch === config.epoch,
       );
       if (voting.length >= majorityOf(config.voters)) {
+        if (await handover.forceBlockedChange(config)) return undefined;
         throw failure("tc_voters_present", `${voting.map(nameOf).join(", ")} still vote`);
       }
       const survivors = this.#stores(config);
-      const known = await this.#heldOutcomes(survivors);
+      const known = await this.#heldOutcomes(config, survivors);
       const inDoubt = [...known].filter(([txnId, state]) => !state && !chosen.has(txnId));
       if (inDoubt.length > 0)
         return { inDoubt: inDoubt.map(([txnId]) => txnId).sort(), config: undefined };
@@ -111,10 +114,13 @@ export class OperatorChanges {
       }
       return { inDoubt: [], config: next };
     });
+    // A blocked change was decided instead, so it is now its voters that are lost.
+    return result ?? this.recover(request);
   }
 
   /** For every transaction that these stores hold undecided: what any of them knows of it. */
   async #heldOutcomes(
+    config: api.VoterConfig,
     stores: readonly api.Voter[],
   ): Promise<ReadonlyMap<string, api.Outcome | undefined>> {
     const { directory } = this.#with;
@@ -125,7 +131,9 @@ export class OperatorChanges {
       for (const txnId of remembered) votes.set(txnId, []);
     }
     for (const store of votes.size === 0 ? [] : stores) {
-      for await (const page of pagesOf(directory.storeOf(store), { storeId: store.storeId })) {
+      // Earlier voters that have not heard of `config` must not decide anything after this reading.
+      const reading = { storeId: store.storeId, nextConfig: config };
+      for await (const page of pagesOf(directory.storeOf(store), reading)) {
         for (const vote of page.votes) votes.get(vote.txnId)?.push(vote);
       }
     }

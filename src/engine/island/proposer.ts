@@ -2,7 +2,7 @@
 import { failure, LockdApiError, type LockdError } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { pause } from "../ports/clock.ts";
-import { ballotAbove, firstBallot, highest, isYes } from "./ballots.ts";
+import { ballotAbove, firstBallot, highest, isYes, leastBinding } from "./ballots.ts";
 import type { Directory } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";
 import { forgotten, notFounded } from "./refusals.ts";
@@ -26,6 +26,8 @@ interface Question<State> {
   /** The voters to ask now. */
   config(): api.VoterConfig;
   asking(config: api.VoterConfig, proposal: api.Proposal<State>): Ask<State>;
+  /** Runs between the promises and the proposal. Returns the state to propose, or throws. */
+  readonly review?: ((proposed: State, ballot: api.Ballot) => Promise<State>) | undefined;
 }
 
 interface Round<State> {
@@ -80,19 +82,31 @@ export class Proposer {
     return undefined;
   }
 
-  /** The successor of `config`, which may be somebody else's. @throws tc_unavailable */
-  decideNext(config: api.VoterConfig, wanted: api.VoterConfig): Promise<api.VoterConfig> {
+  /**
+   * The successor of `config`, which may be somebody else's. Unless `isForced`, a successor is
+   * proposed only while a majority of its voters answers. @throws tc_unavailable
+   */
+  decideNext(config: api.VoterConfig, wanted: api.VoterConfig, { isForced = false } = {}) {
+    const review = async (proposed: api.VoterConfig, ballot: api.Ballot) => {
+      const refusal = await this.#cannotBegin(proposed);
+      if (refusal === undefined) return proposed;
+      if (proposed === wanted) throw refusal;
+      // An earlier attempt has left this successor. More promises may show that it is not decided.
+      const promises = await this.#allPromises(config, ballot);
+      const needed = majorityOf(config.voters);
+      if (promises.length < needed) throw refusal;
+      const other = leastBinding(promises, needed) ?? wanted;
+      const otherRefusal = await this.#cannotBegin(other);
+      if (otherRefusal !== undefined) throw otherRefusal;
+      return other;
+    };
     return this.#decided<api.VoterConfig>({
       subject: "the next voters",
       wanted,
       isFirst: false,
       config: () => config,
-      asking: (_, next) => async (voter) => {
-        const request = { ...addressed(voter, config), next };
-        const { next: vote } = await this.#directory.storeOf(voter).vote(request);
-        if (vote === undefined) throw failure("tc_unavailable", "it ignored the question");
-        return vote;
-      },
+      asking: (_, next) => (voter) => this.#askNext(voter, config, next),
+      review: isForced ? undefined : review,
     });
   }
 
@@ -160,6 +174,7 @@ export class Proposer {
       if (told !== undefined || !round.isWon) return { state: told, round };
       const promises = votesOf(round).filter((vote) => isYes(vote, ballot));
       proposed = highest(promises).accepted?.state ?? proposed;
+      if (question.review !== undefined) proposed = await question.review(proposed, ballot);
     }
     const round = await ask(proposed);
     return { state: endOf(round, question.subject) ?? (round.isWon ? proposed : undefined), round };
@@ -223,6 +238,32 @@ export class Proposer {
       answered(voter, clock.monotonicMs() - askedAtMs);
       return vote;
     };
+  }
+
+  async #askNext(voter: api.Voter, config: api.VoterConfig, next: api.Proposal<api.VoterConfig>) {
+    const request = { ...addressed(voter, config), next };
+    const { next: vote } = await this.#directory.storeOf(voter).vote(request);
+    if (vote === undefined) throw failure("tc_unavailable", "it ignored the question");
+    return vote;
+  }
+
+  /** Unlike a round, waits for every voter. */
+  async #allPromises(config: api.VoterConfig, ballot: api.Ballot) {
+    const answers = await Promise.all(
+      config.voters.map((voter) => this.#askNext(voter, config, { ballot }).catch(() => undefined)),
+    );
+    return answers.filter((vote) => vote !== undefined).filter((vote) => isYes(vote, ballot));
+  }
+
+  /** An error unless a majority of these voters answers now, as the stores that were named. */
+  async #cannotBegin(next: api.VoterConfig): Promise<LockdError | undefined> {
+    const ask: Ask<never> = async (voter) => {
+      const { storeId } = await this.#directory.storeOf(voter).standing({});
+      if (storeId !== voter.storeId) throw new Error("its store was moved or replaced");
+      return { promised: firstBallot };
+    };
+    const round = await this.#round(next, ask, () => true);
+    return round.isWon ? undefined : noMajority(`taking over in epoch ${next.epoch}`, next, round);
   }
 
   #line(holder: Omit<api.Voter, "storeId">): VoteLine {

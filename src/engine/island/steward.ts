@@ -45,6 +45,8 @@ export class Steward {
   #deletedBelow = 0;
   /** The epoch in which the last round found a voter that had not begun. */
   #unbegunEpoch = 0;
+  /** The epoch in which a change was found under way, and until when its proposer may finish it. */
+  #changing = { epoch: 0, until: 0 as Monotonic };
   /** What the last round has logged, so that a lasting trouble is reported once. */
   #reported = new Set<string>();
   #troubles = new Set<string>();
@@ -133,7 +135,11 @@ export class Steward {
     if (await this.#letBegin(config, isFirst)) return true;
     const others = poll.islands.filter((one) => !mates.includes(one));
     if (!isFirst) return others.length > 0;
-    if ((await this.#admit(config, others)) || (await this.#adjustVoters(config, mates))) {
+    if (
+      (await this.#endAbandonedChange(config)) ||
+      (await this.#admit(config, others)) ||
+      (await this.#adjustVoters(config, mates))
+    ) {
       this.wake();
       return true;
     }
@@ -199,6 +205,28 @@ export class Steward {
   #hasBegun(voter: api.Voter, { epoch }: api.VoterConfig): boolean {
     const seen = this.#with.directory.sighting(voter)?.standing;
     return seen?.storeId === voter.storeId && seen.votedEpoch >= epoch;
+  }
+
+  /**
+   * A change that its proposer has given up could be taken up months later, when the stores that it
+   * names are gone. Deciding any successor now, if need be with the same voters, rules that out.
+   */
+  async #endAbandonedChange(config: api.VoterConfig): Promise<boolean> {
+    const { handover } = this.#with;
+    const { clock, fanOut } = this.#parts;
+    if (!handover.isChanging(config)) return false;
+    if (this.#changing.epoch !== config.epoch) {
+      this.#changing = { epoch: config.epoch, until: this.#later(fanOut.timeoutMs) };
+    }
+    if (clock.monotonicMs() < this.#changing.until) return false;
+    try {
+      await handover.change(config, {});
+      return true;
+    } catch (error) {
+      this.#trouble("tc.voters.waiting", { error: String(error) });
+      // The present voters go on meanwhile, and so does the rest of the round.
+      return this.#parts.standing().config?.epoch !== config.epoch;
+    }
   }
 
   /** One step towards having all islands that answer in this cluster; false if there was none. */

@@ -18,6 +18,7 @@ const kinds = {
   vote: ({ request }) => request.includes('"votes":[{') && !request.includes('"config"'),
   proposal: ({ request }) => /"votes":\[\{"txnId":"\w+","ballot":[^}]*"state"/.test(request),
   next: ({ request }) => request.includes('"next":'),
+  successor: ({ request }) => /"next":\{"ballot":[^}]*"state"/.test(request),
   decision: ({ name }) => name === "txn.decide",
   outcome: ({ name, request }) =>
     /^txn\.(commit|rollback)/.test(name) || /"told":\[\{/.test(request),

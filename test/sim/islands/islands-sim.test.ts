@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { hunt, patchedIslands } from "./hunt.ts";
 import { islandMutants } from "./mutants.ts";
+import { plays } from "./plays.ts";
 import { runIslandsSeed } from "./world.ts";
 
 test("the same seed gives the same trace, also in a copy of the source", async () => {
@@ -8,6 +9,14 @@ test("the same seed gives the same trace, also in a copy of the source", async (
   const copy = await runIslandsSeed(2, { code: await patchedIslands([]) });
   expect(copy.traceHash).toBe(one.traceHash);
   expect(one.counts.transactions).toBeGreaterThan(5);
+});
+
+test.each([
+  ["a late proposal does not hand the vote to a moved store", plays.lateSuccessor],
+  ["a recovery is not bound by what a restored store once knew", plays.forgottenCommit],
+])("%s", async (_title, play) => {
+  for (const seed of [1, 2, 3])
+    expect((await runIslandsSeed(seed, { play })).violations).toEqual([]);
 });
 
 test.each(islandMutants)("found within the budget: $name", async (mutant) => {

@@ -14,10 +14,15 @@ interface Saying {
   readonly how: string;
 }
 
+/** A saying of a store, with the number of times that its server had lost data by then. */
+interface Said extends Saying {
+  readonly losses: number | undefined;
+}
+
 export class Oracle {
   readonly violations: Violation[] = [];
   readonly #stage: Stage;
-  readonly #said = new Map<string, Saying[]>();
+  readonly #said = new Map<string, Said[]>();
   /** Store ids, by cluster, epoch, transaction, ballot and state. */
   readonly #acceptors = new Map<string, Set<string>>();
   /** By cluster and epoch. */
@@ -50,16 +55,19 @@ export class Oracle {
     const said = this.#said.get(txnId) ?? [];
     const other = said.find(({ state }) => state !== saying.state);
     const shown = ({ by, how, state }: Saying): string => `${by} ${how} ${state}`;
-    if (other === undefined) this.#said.set(txnId, [...said, saying]);
+    const losses = this.#lossesOf(saying.by);
+    if (other === undefined) this.#said.set(txnId, [...said, { ...saying, losses }]);
     else this.violate("one outcome", txnId, `${shown(other)}, but ${shown(saying)}`);
   }
 
-  /** With the majority, what only the lost stores knew is lost too. */
+  /**
+   * With the majority, what only the lost stores knew is lost too. That includes the stores which
+   * a surviving server had before it was emptied or restored.
+   */
   keepOnly(survivors: readonly string[]): void {
-    for (const [txnId, said] of this.#said) {
-      const left = said.filter(({ by, how }) => survivors.includes(by) && how !== "answered");
-      this.#said.set(txnId, left);
-    }
+    const isLeft = ({ by, how, losses }: Said): boolean =>
+      survivors.includes(by) && how !== "answered" && losses === this.#lossesOf(by);
+    for (const [txnId, said] of this.#said) this.#said.set(txnId, said.filter(isLeft));
   }
 
   /** Islands are together from a common first list, or once one has come over to the other. */
@@ -104,6 +112,10 @@ export class Oracle {
     this.#configs.set(key, known);
     if (known !== shown) this.violate("one successor", name, `${known}, but also ${shown}`);
     this.#checkForgetting();
+  }
+
+  #lossesOf(name: string): number | undefined {
+    return this.#stage.servers.find((server) => server.name === name)?.losses;
   }
 
   /** A store that was set back may hold what the others have forgotten since. */

@@ -199,6 +199,33 @@ const lateInvitation = play({ joins: { a: "a", b: "b", c: "c" } }, async (on) =>
   await on.wait(100);
 });
 
+/** Only c and the lost majority knew of a commit, and c was set back to the time before it. */
+const forgottenCommit = play(three, async (on) => {
+  await on.agreed("abc");
+  const transfer = await on.staged("c");
+  const backup = on.operator.backUp(on.at("c"));
+  await transfer.decide(on.at("c"), "commit");
+  const silence = on.hold("ab", "c");
+  on.operator.restore(on.at("c"), backup, false);
+  for (const name of "ab") on.operator.giveUp(on.at(name));
+  silence.lift();
+  on.stage.oracle.keepOnly(["c"]);
+  await on.wait(5_000);
+  await on.operator.recover(on.at("c"));
+});
+
+/** The proposal to make d the only voter is delayed, and d is moved before it arrives. */
+const lateSuccessor = play(four, async (on) => {
+  await on.agreed("abcd");
+  const proposal = on.hold("d", "abc", "successor");
+  await on.operator.nameVoters(on.at("d"), "d");
+  proposal.lift();
+  on.operator.move(on.at("d"));
+  proposal.held[0]?.();
+  await on.wait(4_000);
+  await on.operator.nameVoters(on.at("a"), "b");
+});
+
 export const plays = {
   unheardCommit: unheardCommit("asks"),
   lapsedLease: unheardCommit("lapses"),
@@ -211,5 +238,5 @@ export const plays = {
   arrival: arrival(0),
   lateArrival: arrival(40_000),
   ...{ race, sameRound, oldCopy, staleVoters, rivalFounders },
-  ...{ lateQuestion, foreignLeader, lateInvitation },
+  ...{ lateQuestion, foreignLeader, lateInvitation, forgottenCommit, lateSuccessor },
 };
