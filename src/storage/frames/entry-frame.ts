@@ -6,7 +6,7 @@
  *    16  entries: kind (u8), length of the name (u16), seq (u48), length of the bytes (u32), both
  */
 import { crc32 } from "node:zlib";
-import type { Plan, VersionTag } from "../../engine/ports/store.ts";
+import { type Plan, StoreFailure, type VersionTag } from "../../engine/ports/store.ts";
 
 export const frameHeaderBytes = 16;
 const entryHeaderBytes = 13;
@@ -83,11 +83,20 @@ function writeFrame(frame: Buffer, entries: readonly JournalEntry[], salt: numbe
   frame.writeUInt32LE(crc32(frame.subarray(8), salt), 4);
 }
 
-/** The frame at an offset; undefined when there is no valid one. */
+/** The error for content that no lockd has written, although its checksum fits. */
+export function malformed(place: string): StoreFailure {
+  return new StoreFailure("corrupt", `${place} is damaged: its content is malformed`);
+}
+
+/**
+ * The frame at an offset; undefined when there is none whose checksum fits.
+ * @throws StoreFailure "corrupt" naming `place`, if its entries do not fill it exactly
+ */
 export function decodeFrame(
   segment: Buffer,
   at: number,
   salt: number,
+  place = "a frame",
 ): { readonly entries: readonly JournalEntry[]; readonly end: number } | undefined {
   if (at + frameHeaderBytes > segment.length) return undefined;
   if (segment.readUInt32LE(at) !== salt) return undefined;
@@ -97,6 +106,7 @@ export function decodeFrame(
   const entries: JournalEntry[] = [];
   let from = at + frameHeaderBytes;
   for (let left = segment.readUInt32LE(at + 12); left > 0; left -= 1) {
+    if (from + entryHeaderBytes > end) throw malformed(place);
     const kind = segment[from];
     const nameAt = from + entryHeaderBytes;
     const bytesAt = nameAt + segment.readUInt16LE(from + 1);
@@ -108,5 +118,6 @@ export function decodeFrame(
     });
     from = next;
   }
+  if (from !== end) throw malformed(place);
   return { entries, end };
 }

@@ -8,9 +8,9 @@ import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { ExactReads } from "../../bytes/exact-reads.ts";
 import { type ObjectPage, StoreFailure } from "../../engine/ports/store.ts";
-import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
-import type { LogMark } from "./log-frame.ts";
-import { decodeHeaded, encodeHeaded } from "./log-objects.ts";
+import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../frames/entry-frame.ts";
+import { type LogMark, markShape } from "./log-frame.ts";
+import { decodeHeaded, encodeHeaded, fits } from "./log-objects.ts";
 
 const magic = "LKCHECK";
 const blockBytes = 64 * 1024;
@@ -76,7 +76,8 @@ function encodeBlock(entries: readonly JournalEntry[]): Buffer {
  * @throws StoreFailure "corrupt"
  */
 export function checkpointHead(first: Buffer, place: string): { mark: LogMark; end: number } {
-  const { head, end } = decodeHeaded<LogMark>(magic, first, place);
+  const { head, end } = decodeHeaded(magic, first, place);
+  if (!fits(head, markShape)) throw malformed(place);
   return { mark: head, end };
 }
 
@@ -104,6 +105,7 @@ export async function* checkpointBlocks(
   try {
     let count = 0;
     for (let block = await next(); block !== undefined; block = await next()) {
+      if (block.some(({ bytes }) => bytes === undefined)) throw malformed(place);
       count += 1;
       yield block;
     }

@@ -14,6 +14,7 @@ import {
   StoreFailure,
   type StreamPage,
 } from "../../engine/ports/store.ts";
+import { malformed } from "../frames/entry-frame.ts";
 import {
   type BodyParts,
   contentPrefix,
@@ -24,7 +25,7 @@ import {
 } from "./body-parts.ts";
 import type { LogFrame } from "./log-frame.ts";
 import type { LogLine } from "./log-line.ts";
-import { numberedName } from "./log-objects.ts";
+import { fits, isAmount, isText, jsonIn, numberedName, type Shape } from "./log-objects.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { bufferBytesMaxDefault, type UploadMemory } from "./part-buffer.ts";
 import type { StillRecords } from "./replica.ts";
@@ -40,6 +41,16 @@ const sweptName = `${ownPrefix}swept`;
 
 /** More riders than this get a frame of their own. */
 const ridersMax = 256;
+
+const isSize = (value: unknown): boolean => isAmount(value) && value !== 0;
+
+const partsShape: Shape<BodyParts> = {
+  id: isText,
+  size: isAmount,
+  partBytes: isSize,
+  pieceBytes: isSize,
+  sums: Array.isArray,
+};
 
 export class LogBodies {
   readonly #writer: LogWriter;
@@ -92,9 +103,7 @@ export class LogBodies {
 
   /** Opens a body as it is now, or as it was in `still`. */
   read(name: string, still?: StillRecords): ObjectStream | undefined {
-    const parts = still
-      ? parsed<BodyParts>(still.get(bodyPrefix + name)?.bytes)
-      : this.#partsOf(name);
+    const parts = still ? this.#parts(still.get(bodyPrefix + name)?.bytes) : this.#partsOf(name);
     if (parts === undefined) return undefined;
     return { size: parts.size, body: readParts(this.#line.node.requests, parts, this.hold()) };
   }
@@ -133,7 +142,7 @@ export class LogBodies {
     if (kind === "claim" && this.#hasUploaded) this.#stop("a server has owned the store meanwhile");
     for (const { name, bytes } of entries) {
       if (bytes === undefined || !name.startsWith(ownPrefix)) continue;
-      if (name.startsWith(bodyPrefix)) this.#keep(parsed<BodyParts>(bytes)?.id ?? "");
+      if (name.startsWith(bodyPrefix)) this.#keep(this.#parts(bytes)?.id ?? "");
       else if (name.startsWith(forgottenPrefix) && this.#unnamed().has(idIn(name))) {
         this.#stop("an upload took so long that it was given up");
       }
@@ -150,14 +159,14 @@ export class LogBodies {
     for (const page of this.#pages(forgottenPrefix)) {
       const due = page.filter(({ name }) => name < until);
       const names = due.flatMap(({ name, bytes }) =>
-        Array.from({ length: parsed<number>(bytes) ?? 0 }, (_, part) => partName(idIn(name), part)),
+        Array.from({ length: this.#count(bytes) ?? 0 }, (_, part) => partName(idIn(name), part)),
       );
       await requests.delete(names, signal);
       for (const { name } of due) this.#riders.set(name, undefined);
       await this.#limitRiders();
       if (due.length < page.length) break;
     }
-    const sweptMs = parsed<number>(replica.get(sweptName)?.bytes) ?? 0;
+    const sweptMs = this.#count(replica.get(sweptName)?.bytes) ?? 0;
     if (nowMs - sweptMs < contentSweepEveryMs) return;
     await this.#forgetStrays(signal).finally(() => this.#strays.clear());
     this.#riders.set(sweptName, json(nowMs));
@@ -177,7 +186,7 @@ export class LogBodies {
     }
     for (const id of [...young, ...this.#unnamed()]) this.#strays.delete(id);
     for (const page of this.#strays.size === 0 ? [] : this.#pages(bodyPrefix)) {
-      for (const { bytes } of page) this.#strays.delete(parsed<BodyParts>(bytes)?.id ?? "");
+      for (const { bytes } of page) this.#strays.delete(this.#parts(bytes)?.id ?? "");
       // Lets requests through; `heard` covers what others write meanwhile.
       await requests.ports.pause(0, signal);
     }
@@ -196,7 +205,7 @@ export class LogBodies {
   #unnamed(): Set<string> {
     const ids = new Set(this.#uploading);
     for (const [name, bytes] of this.#riders) {
-      if (name.startsWith(bodyPrefix)) ids.add(parsed<BodyParts>(bytes)?.id ?? "");
+      if (name.startsWith(bodyPrefix)) ids.add(this.#parts(bytes)?.id ?? "");
     }
     return ids;
   }
@@ -210,7 +219,21 @@ export class LogBodies {
   #partsOf(name: string): BodyParts | undefined {
     const own = bodyPrefix + name;
     const { replica } = this.#line.node;
-    return parsed(this.#riders.has(own) ? this.#riders.get(own) : replica.get(own)?.bytes);
+    return this.#parts(this.#riders.has(own) ? this.#riders.get(own) : replica.get(own)?.bytes);
+  }
+
+  #parts(bytes: Uint8Array | undefined): BodyParts | undefined {
+    return this.#parsed(bytes, (value) => fits(value, partsShape));
+  }
+
+  #count(bytes: Uint8Array | undefined): number | undefined {
+    return this.#parsed(bytes, isAmount);
+  }
+
+  #parsed<Value>(bytes: Uint8Array | undefined, test: (value: unknown) => boolean) {
+    const value = bytes && jsonIn(bytes);
+    if (bytes === undefined || test(value)) return value as Value | undefined;
+    throw malformed(`the record of a large body in ${this.#line.label}`);
   }
 
   *#pages(prefix: string): Generator<readonly NamedObject[]> {
@@ -238,8 +261,4 @@ function idIn(forgottenName: string): string {
 
 function json(value: unknown): Buffer {
   return Buffer.from(JSON.stringify(value));
-}
-
-function parsed<Value>(bytes: Uint8Array | undefined): Value | undefined {
-  return bytes && (JSON.parse(Buffer.from(bytes).toString()) as Value);
 }

@@ -1,7 +1,15 @@
 /** A frame of the shared log, and what it does to the log's state. */
 import type { LogClaim, LogOwner } from "../../engine/ports/shared-log.ts";
-import type { JournalEntry } from "../frames/entry-frame.ts";
-import { decodeHeaded, encodeHeaded, fromNewerLockd } from "./log-objects.ts";
+import { type JournalEntry, malformed } from "../frames/entry-frame.ts";
+import {
+  decodeHeaded,
+  encodeHeaded,
+  fits,
+  fromNewerLockd,
+  isAmount,
+  isText,
+  type Shape,
+} from "./log-objects.ts";
 
 const frameMagic = "LKFRAME";
 const kinds = ["found", "plans", "claim", "release"] as const;
@@ -53,13 +61,46 @@ export const beforeFirstFrame: LogMark = {
   storeId: "",
 };
 
+const isTexts = (value: unknown): boolean => Array.isArray(value) && value.every(isText);
+
+const claimShape: Shape<LogClaim> = {
+  node: isText,
+  endpoints: isTexts,
+  leaseMs: isAmount,
+  cas: (cas) => cas === undefined || isTexts(cas),
+};
+
+const commonShape = {
+  number: isAmount,
+  id: isText,
+  time: isAmount,
+  keyNote: (note: unknown) => note === undefined || isText(note),
+};
+
+const frameShape: Shape<Omit<LogFrame, "entries">> = {
+  ...commonShape,
+  kind: isText,
+  before: isText,
+  writer: isText,
+  claim: (claim) => claim === undefined || fits(claim, claimShape),
+};
+
+export const markShape: Shape<LogMark> = {
+  ...commonShape,
+  seq: isAmount,
+  weight: isAmount,
+  storeId: isText,
+  owner: (owner) => owner === undefined || fits<LogOwner>(owner, { ...claimShape, writer: isText }),
+};
+
 export function encodeLogFrame({ entries, ...head }: LogFrame): Buffer {
   return encodeHeaded(frameMagic, head, entries);
 }
 
 /** @param place names the object in errors @throws StoreFailure "corrupt" */
 export function decodeLogFrame(bytes: Buffer, place: string): LogFrame {
-  const { head, entries } = decodeHeaded<Omit<LogFrame, "entries">>(frameMagic, bytes, place);
+  const { head, entries } = decodeHeaded(frameMagic, bytes, place);
+  if (!fits(head, frameShape)) throw malformed(place);
   if (!kinds.includes(head.kind)) throw fromNewerLockd(place, `the kind ${head.kind}`);
   return { ...head, entries };
 }

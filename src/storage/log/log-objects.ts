@@ -2,8 +2,9 @@
  * What frames and checkpoints share as objects: a numbered name, and their beginning. That is seven
  * letters, a format byte and one frame of entries, of which the first holds the head, as JSON.
  */
+import { orUndefined } from "../../api/or-undefined.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import { decodeFrame, encodeFrame, type JournalEntry } from "../frames/entry-frame.ts";
+import { decodeFrame, encodeFrame, type JournalEntry, malformed } from "../frames/entry-frame.ts";
 
 export const framePrefix = "log/";
 export const checkpointPrefix = "checkpoint/";
@@ -30,20 +31,40 @@ export function encodeHeaded(magic: string, head: object, more: readonly Journal
   return Buffer.concat([Buffer.from(magic), Buffer.of(format), frame]);
 }
 
-/** @throws StoreFailure "corrupt" */
-export function decodeHeaded<Head>(magic: string, bytes: Buffer, place: string) {
+/** A test for each member of a JSON object. */
+export type Shape<Value> = { readonly [Name in keyof Value]-?: (member: unknown) => boolean };
+
+export function fits<Value>(value: unknown, shape: Shape<Value>): value is Value {
+  if (typeof value !== "object" || value === null) return false;
+  const tests = Object.entries<(member: unknown) => boolean>(shape);
+  return tests.every(([name, test]) => test(Reflect.get(value, name)));
+}
+
+export const isText = (value: unknown): boolean => typeof value === "string";
+
+/** The upper bound is that of a `Date`. */
+export const isAmount = (value: unknown): boolean =>
+  typeof value === "number" && value >= 0 && value <= 8.64e15;
+
+/** Undefined if the bytes are not JSON. */
+export function jsonIn(bytes: Uint8Array): unknown {
+  return orUndefined(() => JSON.parse(Buffer.from(bytes).toString()));
+}
+
+/** The head is for the caller to check. @throws StoreFailure "corrupt" */
+export function decodeHeaded(magic: string, bytes: Buffer, place: string) {
   if (bytes.length < magicBytes || bytes.toString("latin1", 0, magic.length) !== magic) {
     throw new StoreFailure("corrupt", `${place} was not written by lockd`);
   }
   const found = bytes[magic.length];
   if (found !== format) throw fromNewerLockd(place, `format ${found}`);
-  const frame = decodeFrame(bytes, magicBytes, format);
-  const first = frame?.entries[0]?.bytes;
-  if (frame === undefined || first === undefined) {
+  const frame = decodeFrame(bytes, magicBytes, format, place);
+  if (frame === undefined) {
     throw new StoreFailure("corrupt", `${place} is damaged: its checksum does not fit`);
   }
-  const head = JSON.parse(Buffer.from(first).toString()) as Head;
-  return { head, entries: frame.entries.slice(1), end: frame.end };
+  const first = frame.entries[0]?.bytes;
+  if (first === undefined) throw malformed(place);
+  return { head: jsonIn(first), entries: frame.entries.slice(1), end: frame.end };
 }
 
 export function fromNewerLockd(place: string, what: string): StoreFailure {
