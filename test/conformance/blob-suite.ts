@@ -17,11 +17,11 @@ export async function textAt(blobs: Blobs, name: string): Promise<string | undef
   return (await blobs.get(name)).blob?.bytes.toString();
 }
 
-async function listed(blobs: Blobs, prefix: string): Promise<ListedBlob[]> {
+async function listed(blobs: Blobs, prefix: string, after?: string): Promise<ListedBlob[]> {
   const all: ListedBlob[] = [];
   let next: string | undefined;
   do {
-    const page = await blobs.list(prefix, next);
+    const page = await blobs.list(prefix, next, undefined, after);
     all.push(...page.blobs);
     next = page.next;
   } while (next !== undefined);
@@ -120,6 +120,17 @@ const cases: Readonly<Record<string, Case>> = {
     for (const name of [...below, "content-2/0", "log/1"]) await blobs.create(name, bytes("x"));
     expect(await namesBelow(blobs, "content/")).toEqual(below);
     expect(await namesBelow(blobs, "content/a-1/")).toEqual(below.slice(0, 2));
+  },
+
+  async "lists every name above a given one, also if that is absent"(blobs) {
+    const nameOf = (number: number): string => `log/${String(number).padStart(15, "0")}`;
+    const numbers = [1, 998, 999, 1_001, 20_000];
+    for (const number of numbers) await blobs.create(nameOf(number), bytes("x"));
+    for (const after of [0, 998, 1_000, 5_000, 20_000]) {
+      const found = await listed(blobs, "log/", nameOf(after));
+      const above = found.map(({ name }) => name).filter((name) => name > nameOf(after));
+      expect(above.sort()).toEqual(numbers.filter((number) => number > after).map(nameOf));
+    }
   },
 
   async "deletes none, one or many, whether they are there or not"(blobs) {

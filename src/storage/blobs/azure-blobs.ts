@@ -135,10 +135,11 @@ class AzureBlobs implements Blobs {
     return this.#ask("read", read, (at) => ({ at, blob: undefined }), signal);
   }
 
-  list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage> {
+  list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
+    const start = !next && after ? { startFrom: this.#prefix + after } : {};
     const read = async (): Promise<BlobPage> => {
       const pages = this.#container
-        .listBlobsFlat({ prefix: this.#prefix + prefix, ...until(signal) })
+        .listBlobsFlat({ prefix: this.#prefix + prefix, ...start, ...until(signal) })
         .byPage({ maxPageSize: 1000, ...(next === undefined ? {} : { continuationToken: next }) });
       for await (const { date, segment, continuationToken } of pages) {
         // An account with a hierarchical namespace also lists its folders, as empty blobs.

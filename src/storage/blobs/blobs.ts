@@ -77,9 +77,10 @@ export interface Blobs {
   get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got>;
   /**
    * Everything below a prefix that ends in `/`, at any depth. May lag by up to 10 minutes.
+   * @param after the caller needs only the names above this one; a store may still list the others
    * @throws StoreFailure
    */
-  list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage>;
+  list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage>;
   /** Absent is success. May land at any later time. @throws StoreFailure */
   delete(names: readonly string[], signal?: AbortSignal): Promise<void>;
   /** Frees connections. Idle ones never keep the process alive. */

@@ -98,13 +98,14 @@ export class FileBlobs implements Blobs {
     }, signal);
   }
 
-  list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage> {
+  list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
     return this.#call(async () => {
       const at = await this.#clock.now();
       const directory = this.#pathOf(prefix);
       await this.#refresh(path.dirname(directory));
       const blobs: ListedBlob[] = [];
-      for await (const { parts, written } of filesBelow(directory, next?.split("/") ?? [])) {
+      const start = next ?? (after && path.relative(directory, this.#pathOf(after)));
+      for await (const { parts, written } of filesBelow(directory, start?.split("/") ?? [])) {
         const name = prefix + parts.filter((part) => !part.endsWith(groupMark)).join("/");
         blobs.push({ name, written });
         if (blobs.length === pageNamesMax) return { at, blobs, next: parts.join("/") };

@@ -106,9 +106,17 @@ export class S3Blobs implements Blobs {
     return { at, blob: { bytes: body, size: Number(size), written } };
   }
 
-  async list(prefix: string, next?: string, signal?: AbortSignal): Promise<BlobPage> {
+  async list(
+    prefix: string,
+    next?: string,
+    signal?: AbortSignal,
+    after?: string,
+  ): Promise<BlobPage> {
     const below = this.place.prefix + prefix;
-    const query = { "list-type": "2", prefix: below, ...(next && { "continuation-token": next }) };
+    const start = next
+      ? { "continuation-token": next }
+      : after && { "start-after": this.place.prefix + after };
+    const query = { "list-type": "2", prefix: below, ...start };
     const stallMs = manyNamesStallMs.list;
     const answer = await this.#ask({ verb: "list", method: "GET", query, stallMs, signal });
     const [xml] = elementsOf(answer.body.toString(), "ListBucketResult");

@@ -5,6 +5,9 @@
  * be wrong. An answer therefore counts only within the trust time after the last one that showed
  * the end of the log, by the store's clock. A line that cannot be sure ends for good. The node then
  * opens a new one, and whatever it had queued is given up.
+ *
+ * A lost frame looks like the end of the log, and only a listing shows the frames behind it. A line
+ * lists them when it opens, after a time without a look, and before it takes the log over.
  */
 import type { LogStatus } from "../../engine/ports/shared-log.ts";
 import { LogOwned, StoreFailure } from "../../engine/ports/store.ts";
@@ -18,7 +21,7 @@ import {
   type LogMark,
   markAfter,
 } from "./log-frame.ts";
-import { framePrefix, numberedName } from "./log-objects.ts";
+import { framePrefix, numberedName, numberOfName } from "./log-objects.ts";
 import type { LogRequests, Patience } from "./log-requests.ts";
 import type { Replica } from "./replica.ts";
 
@@ -30,6 +33,17 @@ const windowMin = 3;
 
 /** It asks for this share of what it has read so far, since requests past the end are wasted. */
 const aheadShare = 1 / 3;
+
+/** A look this long after the last one also lists the frames. Pollers, once a second, do not. */
+const unlistedMsMax = 1_500;
+
+/** What was asked for already when a line begins to read on. */
+export interface FirstAnswers {
+  /** The answers about the next numbers. */
+  readonly frames: readonly Got[];
+  /** The result of `highestFrame`. */
+  readonly listed: number;
+}
 
 /** What one life of a process keeps from line to line. */
 export interface LogNode {
@@ -113,19 +127,20 @@ export class LogLine {
 
   /**
    * Reads on until nothing is there.
-   * @param first answers about the next numbers, if they were asked for already
    * @param attempts for a caller that will soon look again anyway
    * @throws StoreFailure
    */
-  async follow(first?: readonly Got[], attempts = Infinity): Promise<void> {
+  async follow(first?: FirstAnswers, attempts = Infinity): Promise<void> {
     const from = this.mark.number;
-    for (let answers = first ?? (await this.#ask(1, attempts)); ; ) {
+    const { frames, listed } = first ?? (await this.#look(attempts));
+    for (let answers = frames; ; ) {
       this.ended.throwIfAborted();
       for (const [index, { at, blob }] of answers.entries()) {
         this.refuseUntrusted(at);
         if (blob !== undefined) this.#learn(blob);
-        else if (answers.slice(index).every((later) => !later.blob)) return this.#sawEnd(at);
-        else this.#learn(await this.#passedOver());
+        else if (listed > this.mark.number || answers.slice(index).some((later) => later.blob)) {
+          this.#learn(await this.#passedOver());
+        } else return this.#sawEnd(at);
       }
       const wanted = Math.max(windowMin, answers.length, (this.mark.number - from) * aheadShare);
       answers = await this.#ask(Math.min(Math.ceil(wanted), windowMax), attempts);
@@ -139,6 +154,8 @@ export class LogLine {
    */
   async append(draft: Draft): Promise<boolean> {
     const { requests, replica, writer } = this.node;
+    const hasLapsed = this.sinceEndMs() > (this.mark.owner?.leaseMs ?? Infinity);
+    if (draft.kind === "claim" || hasLapsed) await this.#refuseGap();
     await replica.room();
     this.ended.throwIfAborted();
     const frame: LogFrame = {
@@ -205,9 +222,27 @@ export class LogLine {
 
   /** The error for an object that has to be there. */
   lost(name: string): StoreFailure {
-    const why = "something other than lockd deletes objects here, perhaps a lifecycle rule";
+    const why =
+      "this is an incomplete copy of a store, or something other than lockd deletes objects " +
+      "here, perhaps a lifecycle rule";
     const place = this.node.requests.place(name);
     return new StoreFailure("corrupt", `${place} is missing or was replaced: ${why}`);
+  }
+
+  async #look(attempts: number): Promise<FirstAnswers> {
+    const mustList = this.sinceEndMs() > unlistedMsMax;
+    const listing = mustList ? this.#listed(attempts) : 0;
+    const [frames, listed] = await Promise.all([this.#ask(1, attempts), listing]);
+    return { frames, listed };
+  }
+
+  /** A frame that is written into a gap would start a second history. */
+  async #refuseGap(): Promise<void> {
+    if ((await this.#listed(Infinity)) > this.mark.number) await this.#passedOver();
+  }
+
+  #listed(attempts: number): Promise<number> {
+    return highestFrame(this.node.requests, this.mark.number, { attempts, signal: this.ended });
   }
 
   async #ask(count: number, attempts: number): Promise<Got[]> {
@@ -268,6 +303,34 @@ export class LogLine {
   #decode({ bytes }: Blob, number: number): LogFrame {
     return decodeLogFrame(bytes, this.node.requests.place(numberedName(framePrefix, number)));
   }
+}
+
+/** The highest number that a listing of the frames shows, and at least `after`. */
+export async function highestFrame(
+  requests: LogRequests,
+  after: number,
+  patience: Patience,
+): Promise<number> {
+  let highest = after;
+  const pages = requests.pages(framePrefix, patience, numberedName(framePrefix, after));
+  for await (const { blobs } of pages) {
+    for (const { name } of blobs) highest = Math.max(highest, numberOfName(framePrefix, name) ?? 0);
+  }
+  return highest;
+}
+
+/**
+ * True if this store holds the frame that a server says it has just written. A copy of a store
+ * names the same owner as the original, and lacks that frame. @throws StoreFailure
+ */
+export async function hasFrame(
+  requests: LogRequests,
+  { number, writer }: Pick<LogFrame, "number" | "writer">,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  const name = numberedName(framePrefix, number);
+  const { blob } = await requests.get(name, undefined, { signal, attempts: 2 });
+  return blob !== undefined && decodeLogFrame(blob.bytes, requests.place(name)).writer === writer;
 }
 
 /** Asks for several numbers at once. */

@@ -84,11 +84,11 @@ export class LogRequests {
     }
   }
 
-  async *pages(prefix: string, patience: Patience): AsyncGenerator<BlobPage> {
+  async *pages(prefix: string, patience: Patience, after?: string): AsyncGenerator<BlobPage> {
     const { blobs } = this.ports;
     let next: string | undefined;
     do {
-      const list = (): Promise<BlobPage> => blobs.list(prefix, next, patience.signal);
+      const list = (): Promise<BlobPage> => blobs.list(prefix, next, patience.signal, after);
       const page = await this.#timed("list", prefix, patience, list);
       yield page;
       next = page.next;

@@ -11,7 +11,7 @@ import {
   type LogMark,
   markAfter,
 } from "./log-frame.ts";
-import { askFrames, LogLine, type LogNode, windowMax } from "./log-line.ts";
+import { askFrames, highestFrame, LogLine, type LogNode, windowMax } from "./log-line.ts";
 import { checkpointPrefix, framePrefix, numberedName } from "./log-objects.ts";
 
 /** Bytes of a checkpoint that are read with its head: all of it, for a small store. */
@@ -44,7 +44,14 @@ export async function openLine(node: LogNode, options: OpenLineOptions): Promise
   options.signal?.addEventListener("abort", abort);
   try {
     options.signal?.throwIfAborted();
-    await line.follow(await load(line, options));
+    const head = newest === 0 ? undefined : await readHead(line);
+    if (head?.mark.owner !== undefined && options.stopsAtOwner === true) {
+      throw new LogOwned(line.label, head.mark.owner);
+    }
+    const listing = highestFrame(node.requests, newest, { signal: line.ended });
+    // A failure to load comes first, and nothing may still be loading when this returns.
+    listing.catch(() => {});
+    await line.follow({ frames: await load(line, head), listed: await listing });
     if (line.mark.number === 0 && options.founding !== undefined) {
       await found(line, options.founding);
     }
@@ -72,13 +79,9 @@ export async function reach(
 }
 
 /** Gives the replica a state from which it can read on. Returns the answers about what follows. */
-async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | undefined> {
+async function load(line: LogLine, head: CheckpointHead | undefined): Promise<Got[]> {
   const { replica, requests } = line.node;
   const newest = line.checkpoint.number;
-  const head = newest === 0 ? undefined : await readHead(line);
-  if (head?.mark.owner !== undefined && options.stopsAtOwner === true) {
-    throw new LogOwned(line.label, head.mark.owner);
-  }
   const tail = (from: number) => askFrames(requests, { from, count: firstWindow + 1 }, line.ended);
   const known = line.mark;
   if (head !== undefined) await bringUpTo(line, head);
@@ -103,7 +106,7 @@ async function load(line: LogLine, options: OpenLineOptions): Promise<Got[] | un
  * may have been deleted and their numbers used again. But each names the one before it, so if the
  * cache arrives at the checkpoint's own frame, all of them were the right ones.
  */
-async function bringUpTo(line: LogLine, head: { mark: LogMark; size: number }): Promise<void> {
+async function bringUpTo(line: LogLine, head: CheckpointHead): Promise<void> {
   const { replica, requests } = line.node;
   const { number, storeId, weight } = head.mark;
   if (storeId !== line.mark.storeId || weight - line.mark.weight > 4 * head.size) return;
@@ -132,6 +135,8 @@ async function noteSetBack(line: LogLine, known: LogMark, newest?: LogMark): Pro
   if (orUndefined(() => blob && decodeLogFrame(blob.bytes, "").id) !== known.id) onSetBack(known);
 }
 
+type CheckpointHead = Awaited<ReturnType<typeof readHead>>;
+
 async function readHead(line: LogLine) {
   const { requests } = line.node;
   const { number } = line.checkpoint;
@@ -155,13 +160,6 @@ async function readHead(line: LogLine) {
 
 /** Of several nodes that found a store at once, the first decides what kind it is. */
 async function found(line: LogLine, founding: () => Promise<string | undefined>): Promise<void> {
-  // A store that lost its beginning looks new, and its fencing tokens would restart at 1.
-  for await (const { blobs } of line.node.requests.pages(framePrefix, { signal: line.ended })) {
-    if (blobs.length === 0) continue;
-    await line.follow();
-    if (line.mark.number > 0) return;
-    throw line.lost(numberedName(framePrefix, 1));
-  }
   const keyNote = await founding();
   if (!(await line.append({ kind: "found", entries: [], keyNote }))) await line.follow();
 }

@@ -8,8 +8,8 @@ import type { LastingStore, OpenLastingOptions } from "../lasting-store.ts";
 import type { LogUrl } from "../store-url.ts";
 import { openReplica } from "./cache/cached-replica.ts";
 import { CommandWriter } from "./command-writer.ts";
-import type { LogMark } from "./log-frame.ts";
-import { askFrames, type LogNode } from "./log-line.ts";
+import type { LogFrame, LogMark } from "./log-frame.ts";
+import { askFrames, hasFrame, highestFrame, type LogNode } from "./log-line.ts";
 import { type LogPorts, logTimes } from "./log-ports.ts";
 import { LogRequests } from "./log-requests.ts";
 import { certain, LogStandby } from "./log-standby.ts";
@@ -38,9 +38,8 @@ export interface OpenNode extends LogNode {
   close(): Promise<void>;
 }
 
-/** Sends no request yet. @throws invalid_store */
-export async function openNode(url: LogUrl, options: OpenLastingOptions): Promise<OpenNode> {
-  const { settings = {}, ports: given } = options.log ?? {};
+async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Promise<LogRequests> {
+  const { settings = {}, ports: given } = options ?? {};
   const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
     import("../../host/clock.ts"),
     import("../../host/random.ts"),
@@ -59,8 +58,14 @@ export async function openNode(url: LogUrl, options: OpenLastingOptions): Promis
     bufferBytesMax: settings.bufferBytesMax,
     ...given,
   };
+  return new LogRequests(ports);
+}
+
+/** Sends no request yet. @throws invalid_store */
+export async function openNode(url: LogUrl, options: OpenLastingOptions): Promise<OpenNode> {
+  const requests = await openRequests(url, options.log);
+  const { ports } = requests;
   const replica = await openReplica(url, options);
-  const requests = new LogRequests(ports);
   return {
     requests,
     replica,
@@ -169,10 +174,22 @@ export async function isLogFounded(url: LogUrl, options: OpenLastingOptions["log
   try {
     if ((await reach(node, undefined)).newest > 0) return true;
     const [first] = await askFrames(node.requests, { from: 1, count: 1 });
-    return first?.blob !== undefined;
+    // A store that has lost its first frame is damaged, not absent.
+    return first?.blob !== undefined || (await highestFrame(node.requests, 0, {})) > 0;
   } finally {
     await node.close();
   }
+}
+
+/** `hasFrame` for a log that is not open. @throws StoreFailure */
+export async function logHasFrame(
+  url: LogUrl,
+  options: OpenLastingOptions["log"],
+  frame: Pick<LogFrame, "number" | "writer">,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const requests = await openRequests(url, options);
+  return await hasFrame(requests, frame, signal).finally(() => requests.ports.blobs.close());
 }
 
 /** The error that users see when a log cannot be opened; its cause is the StoreFailure. */

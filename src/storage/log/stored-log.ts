@@ -3,7 +3,6 @@ import { StoreFailure } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { messageOf, StoreUnfit, type Warning } from "../run-checks.ts";
 import type { LogLine, LogNode } from "./log-line.ts";
-import { framePrefix, numberedName, numberOfName } from "./log-objects.ts";
 import { LogStore } from "./log-store.ts";
 import { LogWriter } from "./log-writer.ts";
 import { openLine } from "./open-line.ts";
@@ -33,9 +32,7 @@ export class StoredLog {
   async check(signal: AbortSignal): Promise<string | Warning> {
     signal.throwIfAborted();
     try {
-      const line = await openLine(this.#node, { signal });
-      await refuseGap(line, signal);
-      this.#line = line;
+      this.#line = await openLine(this.#node, { signal });
     } catch (error) {
       if (signal.aborted) {
         const fix = "run lockd backup, which reads every record and has no time limit";
@@ -70,20 +67,6 @@ export class StoredLog {
     signal.addEventListener("abort", end);
     return new LogStore(new NoWriter(line), { onClosed: async () => {} });
   }
-}
-
-/** Readers take a missing frame for the end of the log. Only a listing shows what lies behind. */
-async function refuseGap(line: LogLine, signal: AbortSignal): Promise<void> {
-  let highest = 0;
-  for await (const { blobs } of line.node.requests.pages(framePrefix, { signal })) {
-    for (const { name } of blobs) highest = Math.max(highest, numberOfName(framePrefix, name) ?? 0);
-  }
-  if (highest <= line.mark.number) return;
-  // Others may have appended meanwhile.
-  const end = (): void => void line.end(new StoreFailure("closed", messageOf(signal.reason)));
-  signal.addEventListener("abort", end);
-  await line.follow().finally(() => signal.removeEventListener("abort", end));
-  if (highest > line.mark.number) throw line.lost(numberedName(framePrefix, line.mark.number + 1));
 }
 
 class NoWriter extends LogWriter {

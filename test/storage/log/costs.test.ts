@@ -93,6 +93,16 @@ test("commands alone clean up after themselves, and each needs few round trips",
   expect(log.blobs.objects.size).toBeLessThan(100);
 });
 
+test("a command lists twice, and a standby that reads along never", async () => {
+  const log = new TimedLog();
+  await log.run(() => commandCycle(log, "a"));
+  expect(await log.measure(() => commandCycle(log, "a"))).toMatchObject({ list: 2, frames: 3 });
+  const standby = log.standby();
+  await log.run(() => standby.follow());
+  const look = () => log.scheduler.sleep(1_000).then(() => standby.follow());
+  expect(await log.measure(() => look().then(look))).toMatchObject({ list: 0, get: 2 });
+});
+
 test("fifty commands at once are done in five seconds", async () => {
   const log = new TimedLog();
   const { ms } = await log.measure(() => times(50, (at) => commandCycle(log, `k${at}`)));

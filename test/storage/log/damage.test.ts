@@ -1,5 +1,13 @@
 /** A log that something else has changed is refused by name, never read in part or founded anew. */
+import { crc32 } from "node:zlib";
 import { expect, test } from "vitest";
+import type { Store } from "../../../src/engine/ports/store.ts";
+import { encodeFrame } from "../../../src/storage/frames/entry-frame.ts";
+import { encodeCheckpoint } from "../../../src/storage/log/checkpoint.ts";
+import { ownPrefix } from "../../../src/storage/log/log-bodies.ts";
+import { decodeLogFrame, type LogMark } from "../../../src/storage/log/log-frame.ts";
+import { encodeHeaded, numberedName } from "../../../src/storage/log/log-objects.ts";
+import { MemoryReplica } from "../../../src/storage/log/memory-replica.ts";
 import { TimedLog } from "./timed-log.ts";
 
 const first = "log/000000000000001";
@@ -50,6 +58,135 @@ test("a frame that is missing before later ones is not taken for the end", async
   const log = await logOf(6);
   log.blobs.objects.delete("log/000000000000003");
   await expectRefused(log, /log\/0+3 is missing.*lifecycle rule/);
+});
+
+const claim = { node: "b", endpoints: [], leaseMs: 10_000 };
+
+async function write(store: Store, frames: number): Promise<void> {
+  const step = { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "any" } } as const;
+  for (let count = 0; count < frames; count += 1) await store.apply([step]);
+}
+
+/** Removes frames `from` to `to`. @returns a function that puts them back */
+function withoutFrames(log: TimedLog, from: number, to: number): () => void {
+  const { objects } = log.blobs;
+  const all = [...objects];
+  for (let number = from; number <= to; number += 1) objects.delete(numberedName("log/", number));
+  return () => {
+    for (const [name, object] of all) objects.set(name, object);
+  };
+}
+
+function missing(number: number) {
+  return { kind: "corrupt", message: expect.stringMatching(`log/0+${number} is missing`) };
+}
+
+test.for([
+  { frames: 15, first: 1 },
+  { frames: 31, first: 16 },
+])("every gap in frames $first to $frames is refused", async ({ frames, first }) => {
+  const log = await logOf(frames);
+  for (let from = first; from < frames; from += 1) {
+    for (let to = from; to < frames; to += 1) {
+      const putBack = withoutFrames(log, from, to);
+      await expect(log.run(() => log.command())).rejects.toMatchObject(missing(from));
+      await expect(log.run(() => log.standby().take(claim))).rejects.toMatchObject(missing(from));
+      putBack();
+    }
+  }
+});
+
+test("a gap that follows a cache's last frame is refused", async () => {
+  const [log, cache] = [await logOf(2), new MemoryReplica()];
+  await log.run(() => log.command(0, true, cache));
+  await log.run(async () => write(await log.command(), 13));
+  withoutFrames(log, 3, 14);
+  await expect(log.run(() => log.command(0, true, cache))).rejects.toMatchObject(missing(3));
+});
+
+test("a program that has been idle finds a gap at its next call", async () => {
+  const log = await logOf(2);
+  const idle = await log.run(() => log.command());
+  await log.run(async () => write(await log.command(), 5));
+  withoutFrames(log, 3, 6);
+  await log.run(() => log.scheduler.sleep(2_000));
+  await expect(log.run(async () => idle.log.catchUp())).rejects.toMatchObject(missing(3));
+});
+
+test("a standby that reads along does not claim the number of a gap", async () => {
+  const log = await logOf(2);
+  const standby = log.standby();
+  await log.run(() => standby.follow());
+  await log.run(async () => write(await log.command(), 2));
+  withoutFrames(log, 3, 3);
+  await expect(log.run(() => standby.take(claim))).rejects.toMatchObject(missing(3));
+  expect(log.blobs.objects.has(numberedName("log/", 3))).toBe(false);
+});
+
+test("an owner whose lease has run out does not write into a gap", async () => {
+  const log = new TimedLog();
+  const owner = await log.run(() => log.owner());
+  log.blobs.objects.set(numberedName("log/", 4), { bytes: Buffer.of(1), written: log.trueMs });
+  log.frozenMs = 11_000;
+  await expect(log.run(() => write(owner, 1))).rejects.toMatchObject(missing(3));
+});
+
+/** The object of a frame whose bytes `change` has altered, under a checksum that fits. */
+function resealed(bytes: Buffer, change: (frame: Buffer) => unknown): Buffer {
+  const copy = Buffer.from(bytes);
+  const frame = copy.subarray(8);
+  change(frame);
+  frame.writeUInt32LE(crc32(frame.subarray(8), 1), 4);
+  return copy;
+}
+
+test("a frame with malformed content under a correct checksum is refused by name", async () => {
+  const log = await logOf(2);
+  const name = "log/000000000000002";
+  const good = bytesOf(log, name);
+  const { entries, ...head } = decodeLogFrame(good, name);
+  const headed = (changed: object) => encodeHeaded("LKFRAME", { ...head, ...changed }, entries);
+  const withHead = (text: string) =>
+    Buffer.concat([
+      good.subarray(0, 8),
+      encodeFrame([{ name: "", seq: 0, bytes: Buffer.from(text) }], 1),
+    ]);
+  for (const bytes of [
+    ...["{", "null", "7", "[]"].map(withHead),
+    ...[0, 1, 3, 2 ** 32 - 1].map((n) => resealed(good, (frame) => frame.writeUInt32LE(n, 12))),
+    resealed(good, (frame) => frame.writeUInt16LE(0xffff, 17)),
+    resealed(good, (frame) => frame.writeUInt32LE(0xffffffff, 25)),
+    ...[{ time: "noon" }, { time: 1e300 }, { id: 7 }, { keyNote: {} }].map(headed),
+    ...[null, { ...claim, endpoints: "a" }, { ...claim, leaseMs: null }].map((bad) =>
+      headed({ kind: "claim", claim: bad }),
+    ),
+  ]) {
+    log.blobs.objects.set(name, { bytes, written: log.trueMs });
+    await expectRefused(log, /log\/0+2 is damaged: its content is malformed/);
+  }
+});
+
+test("a checkpoint with malformed content under correct checksums is refused by name", async () => {
+  const [log, replica] = [await logOf(16), new MemoryReplica()];
+  await log.run(() => log.command(0, true, replica));
+  const { mark } = replica;
+  for (const parts of [
+    encodeCheckpoint({ ...mark, owner: { node: "a" } } as LogMark, []),
+    encodeCheckpoint({ ...mark, seq: Number.NaN }, []),
+    encodeCheckpoint(mark, [{ name: "a", seq: 1, bytes: undefined }]),
+  ]) {
+    const object = { bytes: Buffer.concat([...parts]), written: log.trueMs };
+    log.blobs.objects.set("checkpoint/000000000000016", object);
+    await expectRefused(log, /checkpoint\/0+16 is damaged: its content is malformed/);
+  }
+});
+
+test.for(["{", "null", '{"id":"a"}'])("the record %s of a large body is damage", async (text) => {
+  const log = new TimedLog();
+  const store = await log.run(() => log.command());
+  const step = { kind: "put", name: `${ownPrefix}body/a`, when: { kind: "any" } } as const;
+  await log.run(() => store.apply([{ ...step, bytes: Buffer.from(text) }]));
+  await expect(log.run(() => store.getStream("a"))).rejects.toMatchObject({ kind: "corrupt" });
 });
 
 test("a frame of another store stops the reader", async () => {

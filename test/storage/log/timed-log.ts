@@ -31,6 +31,8 @@ export class TimedLog {
   /** Like a real store, it tells whole seconds. */
   readonly blobs = new MemoryBlobs(() => Math.floor(this.trueMs / 1000) * 1000 + this.storeAheadMs);
   storeAheadMs = 0;
+  /** Time for which the nodes stood still: their uptime has passed, and no timer has run. */
+  frozenMs = 0;
   requests = { create: 0, get: 0, list: 0, delete: 0, frames: 0 };
   readonly #latencyMs: number;
   #nodes = 0;
@@ -102,7 +104,7 @@ export class TimedLog {
     const machine: MachineClock = {
       wallMs: () => (this.trueMs + wallAheadMs) as Instant,
       monotonicMs: () => scheduler.now as Monotonic,
-      read: () => ({ boot: "", upMs: scheduler.now, wallMs: machine.wallMs() }),
+      read: () => ({ boot: "", upMs: scheduler.now + this.frozenMs, wallMs: machine.wallMs() }),
       schedule(delayMs, run) {
         const event = scheduler.after(delayMs, run);
         return { cancel: () => Object.assign(event, { cancelled: true }) };
