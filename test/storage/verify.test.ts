@@ -18,6 +18,7 @@ import { checkStoredData } from "../../src/storage/disk/disk-checks.ts";
 import type { Gear } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { type StoreReport, verifyStore } from "../../src/storage/verify.ts";
+import { needsProgram } from "../support/needs.ts";
 
 const cleanUps: (() => void | Promise<void>)[] = [];
 
@@ -148,6 +149,29 @@ test.runIf(process.platform === "linux" && spawnSync("cc", ["--version"]).status
     expect(found).toMatchObject({ ok: false, error: expect.stringContaining("two processes") });
   },
 );
+
+test.runIf(process.platform === "linux")("no store or cache is owned without locks", (context) => {
+  needsProgram("cc", context);
+  const [directory, library] = [newDirectory(), withoutLocks(newDirectory())];
+  const open = path.join(import.meta.dirname, "../../src/storage/open.ts");
+  const program = `import { openStore } from ${JSON.stringify(open)};
+    for (const options of ["", "?shared=1"]) {
+      const log = { cacheDirectory: "${newDirectory()}" };
+      const onNotice = (event) => console.log(event);
+      await openStore("disk://${directory}" + options, { gear: "exclusive", log, onNotice }).then(
+        (store) => store.close().then(() => console.log("owned")),
+        (error) => console.log(error.code, error.message),
+      );
+    }`;
+  const { stdout } = spawnSync(
+    process.execPath,
+    ["--no-warnings", "--input-type=module", "-e", program],
+    { env: { ...process.env, LD_PRELOAD: library }, encoding: "utf8" },
+  );
+  expect(stdout).toMatch(
+    /^store_unusable .*file locks do nothing.*\?shared=1.*\n.*cache_unusable\nowned\n$/,
+  );
+});
 
 test("locks and concurrent writes hold between processes here", async () => {
   const { checks } = await verifyStore(`disk://${newDirectory()}`);

@@ -11,7 +11,8 @@ import { tagOf } from "../frames/entry-frame.ts";
 import { type NamedCheck, runChecks, type StoreCheck } from "../run-checks.ts";
 import { syncDirectory } from "./content-files.ts";
 import { fileSystemOf, hasRoom, smallRoom, whyNoDatabase } from "./file-systems.ts";
-import { readSegment, segmentsIn } from "./journal/segment-format.ts";
+import { refuseGaps } from "./journal/recover-journal.ts";
+import { segmentsIn } from "./journal/segment-format.ts";
 import type { ContenderAnswer, ContenderRequest, ContenderValue } from "./lock-contender.ts";
 import { OwnerLock } from "./ownership.ts";
 import { checkVersion } from "./rows-schema.ts";
@@ -129,14 +130,16 @@ export function checkStoredData(directory: string): string | undefined {
   // The journal of a live owner changes while it is read, and its owner has read it already.
   if (lock === undefined) return "a server owns the store; its journal was not read";
   try {
-    for (const segment of segments) readSegment(segment);
+    // Read again under the lock: the owner may have moved segments before it ended.
+    refuseGaps(segmentsIn(directory), size > 0 ? checkDatabase(file) : 0);
   } finally {
     lock.release();
   }
   return undefined;
 }
 
-function checkDatabase(file: string): void {
+/** @returns the sequence of its last write */
+function checkDatabase(file: string): number {
   let db: Database.Database | undefined;
   try {
     const isFull = !hasRoom(file, smallRoom);
@@ -146,8 +149,10 @@ function checkDatabase(file: string): void {
     const found: unknown = db.pragma("quick_check(1)", { simple: true });
     if (found !== "ok") throw new Error(`damaged: ${String(found)}`);
     const made = db.prepare("SELECT 1 FROM sqlite_master WHERE name = 'meta'").get();
+    if (made === undefined) return 0;
     // Refuses the format of a newer lockd.
-    if (made !== undefined) checkVersion(db, file);
+    checkVersion(db, file);
+    return Number(db.prepare("SELECT value FROM meta WHERE key = 'seq'").pluck().get() ?? 0);
   } catch (error) {
     throw storeFailureOf(error, file);
   } finally {
@@ -189,6 +194,12 @@ class Contender {
     child.kill("SIGKILL");
     await ended;
   }
+}
+
+/** For a caller that holds the owner's lock of the directory. */
+export async function anotherProcessGetsLock(directory: string): Promise<boolean> {
+  await using other = new Contender();
+  return (await other.ask({ kind: "take", directory })) === true;
 }
 
 /** Checks that a lock excludes a second process, and is freed on release and on a kill. */

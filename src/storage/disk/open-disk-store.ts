@@ -19,6 +19,7 @@ import { SharedRows, SharedStore } from "./shared-store.ts";
 import { codeOf, storeFailureOf, whenFree } from "./sqlite-failure.ts";
 import { SqliteRows } from "./sqlite-rows.ts";
 import { makeStoreDirectory, whyDenied } from "./store-directory.ts";
+import { refuseWithoutLocks } from "./working-locks.ts";
 
 type OpenDiskOptions = OpenLastingOptions & { readonly directory: string };
 
@@ -33,6 +34,7 @@ export async function openDiskStore(options: OpenDiskOptions): Promise<LastingSt
     const keyNote = isMade ? undefined : await options.foundingNote?.();
     makeStoreDirectory(directory);
     refuseLostDatabase(directory);
+    if (options.gear === "exclusive") await refuseWithoutLocks(directory, options.onNotice);
     const file = path.join(directory, "lockd.db");
     if (options.gear === "shared" && existsSync(file) && !hasRoom(file, smallRoom)) {
       return await sharedStore(directory, new SharedRows(file, undefined));

@@ -28,11 +28,14 @@ export async function recoverJournal(parts: {
 /**
  * An unsealed segment may be followed only by an unused one that was prepared ahead. A segment may
  * be missing only if SQLite already has the next one, and therefore the missing one too.
+ * @param knownSeq the last sequence that SQLite has
+ * @throws StoreFailure "corrupt"
  */
-function refuseGaps(segments: readonly string[], knownSeq: number): void {
+export function refuseGaps(segments: readonly string[], knownSeq: number): void {
+  let lastSeq = knownSeq;
   let before: { readonly file: string; readonly generation: number; sealed: boolean } | undefined;
   for (const file of segments) {
-    const { generation, sealed, entries } = readSegment(file);
+    const { generation, sealed, entries, isConsecutive } = readSegment(file);
     if (generation !== Number(path.basename(file, ".seg"))) {
       throw new StoreFailure("corrupt", `${file}: holds segment ${generation}`);
     }
@@ -43,6 +46,15 @@ function refuseGaps(segments: readonly string[], knownSeq: number): void {
     if (before !== undefined && isNews && generation !== before.generation + 1) {
       throw new StoreFailure("corrupt", `${file}: segment ${generation - 1} before it is missing`);
     }
+    if (isConsecutive && (entries[0]?.seq ?? 0) > lastSeq + 1) {
+      const why = "a segment was lost, or the store was copied while it was in use";
+      throw new StoreFailure("corrupt", `${file}: the writes before it are missing: ${why}`);
+    }
+    // A segment is sealed only once its successor is durable.
+    if (isNews && sealed && file === segments.at(-1)) {
+      throw new StoreFailure("corrupt", `${file}: segment ${generation + 1} after it is missing`);
+    }
+    lastSeq = Math.max(lastSeq, entries.at(-1)?.seq ?? 0);
     before = { file, generation, sealed };
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Bytes of the journal. A segment begins with a header (magic, generation, salt) and is followed by
- * frames, each one write and one sync, holding whole plans only.
+ * Bytes of the journal. A segment begins with a header (magic, generation, salt, flags). Frames
+ * follow, each one write and one sync, holding whole plans only.
  *
  * The salt is new with every use of a segment, so frames of an earlier use of the file, and bytes
  * that a caller made to look like a frame, never pass for one. A frame without entries seals.
@@ -16,6 +16,9 @@ import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 export const segmentHeaderBytes = 32;
 const segmentMagic = Buffer.from("LKJOURN1");
 
+/** Set if the writer skips no sequence. Older versions skipped those of a failed write. */
+const consecutiveFlag = { at: 20, bit: 1 };
+
 export interface SegmentHeader {
   readonly generation: number;
   readonly salt: number;
@@ -26,6 +29,7 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
   segmentMagic.copy(bytes);
   bytes.writeUIntLE(header.generation, 8, 6);
   bytes.writeUInt32LE(header.salt, 16);
+  bytes[consecutiveFlag.at] = consecutiveFlag.bit;
   bytes.writeUInt32LE(crc32(bytes.subarray(0, 28)), 28);
   return bytes;
 }
@@ -43,6 +47,8 @@ interface SegmentContent {
   /** In the order in which they were written. */
   readonly entries: readonly JournalEntry[];
   readonly sealed: boolean;
+  /** True if its first entry directly follows the last write before this segment. */
+  readonly isConsecutive: boolean;
   /** The buffer that the entries' bytes are views of. */
   readonly whole: Uint8Array;
 }
@@ -83,19 +89,19 @@ export function readSegment(file: string): SegmentContent {
   const header = decodeSegmentHeader(segment);
   if (header === undefined) throw new StoreFailure("corrupt", `${file}: bad segment header`);
   const entries: JournalEntry[] = [];
+  const isConsecutive = (segment.readUInt8(consecutiveFlag.at) & consecutiveFlag.bit) !== 0;
+  const content = { generation: header.generation, entries, isConsecutive, whole: segment };
   let at = segmentHeaderBytes;
   for (;;) {
-    const frame = decodeFrame(segment, at, header.salt);
+    const frame = decodeFrame(segment, at, header.salt, file);
     if (frame === undefined) break;
-    if (frame.entries.length === 0) {
-      return { generation: header.generation, entries, sealed: true, whole: segment };
-    }
+    if (frame.entries.length === 0) return { ...content, sealed: true };
     // Not spread into `push`: a frame may hold more entries than a call may have arguments.
     for (const entry of frame.entries) entries.push(entry);
     at = frame.end;
   }
   refuseHiddenFrames(file, segment, at, header.salt);
-  return { generation: header.generation, entries, sealed: false, whole: segment };
+  return { ...content, sealed: false };
 }
 
 /** Throws if a valid frame follows the bad one. Candidates are found by searching for the salt. */
@@ -104,7 +110,7 @@ function refuseHiddenFrames(file: string, segment: Buffer, from: number, salt: n
   mark.writeUInt32LE(salt);
   let at = segment.indexOf(mark, from + 1);
   for (; at !== -1; at = segment.indexOf(mark, at + 1)) {
-    if (decodeFrame(segment, at, salt) === undefined) continue;
+    if (decodeFrame(segment, at, salt, file) === undefined) continue;
     throw new StoreFailure("corrupt", `${file}: damaged at offset ${from}, data follows`);
   }
 }

@@ -1,8 +1,9 @@
 /** A process's cache of one store: the slot that it holds, and the copy in it. */
 import path from "node:path";
-import type { StoreFailure } from "../../../engine/ports/store.ts";
+import { StoreFailure } from "../../../engine/ports/store.ts";
 import { storeFailureOf } from "../../disk/sqlite-failure.ts";
 import type { SqliteRows } from "../../disk/sqlite-rows.ts";
+import { isLockIgnored } from "../../disk/working-locks.ts";
 import type { LogMark } from "../log-frame.ts";
 import type { RecordBlocks } from "../replica.ts";
 import { CacheCopy } from "./cache-copy.ts";
@@ -62,8 +63,15 @@ export class FileCache {
     if (this.#slot?.isHeld === true) return this.#slot;
     this.#slot?.release();
     this.#slot = undefined;
-    this.#slot = await CacheSlot.take(this.#parts.store, this.#parts.slots);
-    return this.#slot;
+    const { store, slots } = this.#parts;
+    const slot = await CacheSlot.take(store, slots);
+    // Outside Linux the check starts a process, which only a server can afford.
+    if ((slots > 1 || process.platform === "linux") && (await isLockIgnored(slot.directory))) {
+      slot.release();
+      throw new StoreFailure("failed", `file locks do nothing in ${store}`);
+    }
+    this.#slot = slot;
+    return slot;
   }
 
   #use(rows: SqliteRows): CacheCopy {

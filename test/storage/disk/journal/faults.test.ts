@@ -1,8 +1,10 @@
 /** Every file operation of the journal failing once, in every way, and what callers are told. */
 import { mkdirSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { crc32 } from "node:zlib";
 import { afterEach, describe, expect, test } from "vitest";
 import type { Store } from "../../../../src/engine/ports/store.ts";
+import { checkStoredData } from "../../../../src/storage/disk/disk-checks.ts";
 import { recoverJournal } from "../../../../src/storage/disk/journal/recover-journal.ts";
 import { systemFiles } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
@@ -303,9 +305,9 @@ test("frames are synced by the system, one by one", async () => {
 });
 
 describe("segments that do not fit together", () => {
-  function lay(directory: string, named: number, generation: number): void {
+  function lay(directory: string, named: number, generation: number, isSealed = true): void {
     const entry = { name: "a", bytes: Buffer.from(`${generation}`), seq: generation };
-    const frames = [encodeFrame([entry], 7), encodeFrame([], 7)];
+    const frames = [encodeFrame([entry], 7), ...(isSealed ? [encodeFrame([], 7)] : [])];
     const header = encodeSegmentHeader({ generation, salt: 7 });
     mkdirSync(path.join(directory, "journal"), { recursive: true });
     writeFileSync(segmentPath(directory, named), Buffer.concat([header, ...frames]));
@@ -323,6 +325,36 @@ describe("segments that do not fit together", () => {
     rows.writeMoved([{ name: "a", bytes: Buffer.from("3"), seq: 3 }], 3);
     await recoverJournal({ directory, rows });
     expect(await textOf(rows, "a")).toBe("3");
+  });
+
+  test("a missing oldest one fails the open and verify, until SQLite has its writes", async () => {
+    const directory = cleanUps.directory("oldest");
+    const rows = cleanUps.rows(directory);
+    lay(directory, 2, 2, false);
+    await expect(recoverJournal({ directory, rows })).rejects.toThrow("before it are missing");
+    expect(() => checkStoredData(directory)).toThrow("before it are missing");
+    rows.writeMoved([{ name: "a", bytes: Buffer.from("1"), seq: 1 }], 1);
+    expect(checkStoredData(directory)).toBeUndefined();
+    await recoverJournal({ directory, rows });
+    expect(await textOf(rows, "a")).toBe("2");
+  });
+
+  test("one of an older version may begin after skipped sequences", async () => {
+    const directory = cleanUps.directory("older");
+    const rows = cleanUps.rows(directory);
+    lay(directory, 2, 2, false);
+    const bytes = readFileSync(segmentPath(directory, 2)).fill(0, 20, 28);
+    bytes.writeUInt32LE(crc32(bytes.subarray(0, 28)), 28);
+    writeFileSync(segmentPath(directory, 2), bytes);
+    await recoverJournal({ directory, rows });
+    expect(await textOf(rows, "a")).toBe("2");
+  });
+
+  test("a missing newest one fails the open", async () => {
+    const directory = cleanUps.directory("newest");
+    const rows = cleanUps.rows(directory);
+    lay(directory, 1, 1);
+    await expect(recoverJournal({ directory, rows })).rejects.toThrow("2 after it is missing");
   });
 
   test("one under another's name fails the open", async () => {
