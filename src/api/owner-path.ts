@@ -6,3 +6,10 @@
 export function ownerPath(writer: string): string {
   return `/owner/${encodeURIComponent(writer)}`;
 }
+
+/**
+ * Makes the owner write a frame, and answers with its status. Whoever finds that frame in a store
+ * knows that the server owns this very store, and not the original of which it is a copy. An older
+ * server ignores `renew` and names its last frame, which a copy has only for a few seconds.
+ */
+export const renewalPath = "/readyz?serving=1&verbose=1&renew=1";

@@ -4,6 +4,7 @@ import { LockdConfigError, LockdProtocolError } from "../api/errors.ts";
 import type { HaStatus } from "../api/observation.ts";
 import { haStatus } from "../api/operations/observation.ts";
 import type { Carry, Operation } from "../api/operations/operation.ts";
+import { renewalPath } from "../api/owner-path.ts";
 import { wireHeader, wireProtocol } from "../api/wire/protocol.ts";
 import { pause } from "../host/pause.ts";
 import { traceHeaders } from "../host/trace-context.ts";
@@ -61,6 +62,8 @@ export const haProbe: Operation<object, HaStatus> = {
   path: "/readyz?verbose=1",
   answer: haStatus,
 };
+
+export const renewalProbe: Operation<object, HaStatus> = { ...haProbe, path: renewalPath };
 
 export class HttpCarrier {
   readonly options: ResolvedHttpOptions;

@@ -26,7 +26,7 @@ import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
 import type { Transactions } from "../api/transactions.ts";
 import type { HttpAnswer } from "./exchange.ts";
-import { HttpCarrier, haProbe } from "./http-carrier.ts";
+import { HttpCarrier, haProbe, renewalProbe } from "./http-carrier.ts";
 import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
@@ -190,6 +190,13 @@ export class HttpLockd implements Lockd {
   /** Resolves if a lockd that takes calls answers in time. @throws as any call */
   ready(call: CarrierCall): Promise<void> {
     return this.#carrier.ready(call);
+  }
+
+  /** Like `ready`, with the number of a frame that the owner of a shared log has just written. */
+  renewedFrame(call: CarrierCall): Promise<number | undefined> {
+    const read = (answer: HttpAnswer): number | undefined =>
+      smallBody(answer).byteLength === 0 ? undefined : readAnswer(haProbe.answer, answer).frame;
+    return this.#carrier.call(renewalProbe, {}, call, { read });
   }
 
   /** Who owns the server's store; a standby answers too. @throws as any call */

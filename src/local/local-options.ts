@@ -48,7 +48,7 @@ export async function openLink(
     ...owner,
     ...(await options.ownerAccess?.(endpoint)),
   });
-  const link = new LogOwnerLink({ store, log, clock, access, onRoute, onNotice });
+  const link = new LogOwnerLink({ store, url: place.url, log, clock, access, onRoute, onNotice });
   let { takesTurn = false } = options;
   const open = (isCrowded: boolean): Promise<InlineEngine> =>
     openInlineEngine(store, {

@@ -18,6 +18,7 @@ import type { ClientClock } from "../host/client-ports.ts";
 import { pause } from "../host/pause.ts";
 import type { HttpLockd } from "../http/http-lockd.ts";
 import type { LogOptions } from "../storage/lasting-store.ts";
+import type { LogUrl } from "../storage/store-url.ts";
 import { storeFailureIn } from "./inline-engine.ts";
 import { type OwnerAccess, OwnerApproach } from "./owner-approach.ts";
 import type { OwnerFailure, OwnerLink } from "./owner-link.ts";
@@ -44,6 +45,7 @@ const noServer = "no server runs on the store, through which a command would nee
 
 export interface LogLinkOptions {
   readonly store: string;
+  readonly url: LogUrl;
   readonly log: LogOptions;
   readonly clock: ClientClock;
   readonly access: OwnerAccess;
@@ -174,10 +176,18 @@ export class LogOwnerLink implements OwnerLink {
   #approachTo(owner: LogOwner): OwnerApproach {
     if (this.#approach?.owner.writer === owner.writer) return this.#approach;
     this.#leave();
-    const approach: OwnerApproach = new OwnerApproach(owner, this.#options.access, async () => {
-      if (this.#approach === approach) this.#begin(owner);
-      await this.search?.catch(() => {});
-      return this.#approach !== approach;
+    const { url, log, access } = this.#options;
+    const approach: OwnerApproach = new OwnerApproach(owner, {
+      access,
+      isReplaced: async () => {
+        if (this.#approach === approach) this.#begin(owner);
+        await this.search?.catch(() => {});
+        return this.#approach !== approach;
+      },
+      async hasFrame(number, signal) {
+        const { logHasFrame } = await import("../storage/log/open-log.ts");
+        return await logHasFrame(url, log, { number, writer: owner.writer }, signal);
+      },
     });
     this.#approach = approach;
     this.#hadOwner = true;

@@ -17,22 +17,33 @@ export interface ReachedOwner {
   readonly lockd: HttpLockd;
 }
 
+export interface ApproachParts extends Pick<NamedOwner, "isReplaced"> {
+  readonly access: OwnerAccess;
+  /** True if the store that the user named holds a frame of the owner under this number. */
+  hasFrame(number: number, signal: AbortSignal): Promise<boolean>;
+}
+
+/** A copy of a store names the owner of the original, which must not get its calls. */
+class OwnsAnotherCopy extends Error {
+  override readonly name = "OwnsAnotherCopy";
+}
+
 export class OwnerApproach {
   readonly owner: LogOwner;
   /** Set when an endpoint has answered as this very owner. */
   reached: ReachedOwner | undefined;
   /** The last error of each endpoint. */
   readonly failures = new Map<string, unknown>();
-  readonly #access: OwnerAccess;
-  readonly #isReplaced: NamedOwner["isReplaced"];
+  readonly #parts: ApproachParts;
   readonly #carriers = new Map<string, HttpLockd>();
   readonly #asking = new Map<string, Promise<void>>();
   readonly #over = new AbortController();
+  /** True once the owner was seen to write to this store. */
+  #isConfirmed = false;
 
-  constructor(owner: LogOwner, access: OwnerAccess, isReplaced: NamedOwner["isReplaced"]) {
+  constructor(owner: LogOwner, parts: ApproachParts) {
     this.owner = owner;
-    this.#access = access;
-    this.#isReplaced = isReplaced;
+    this.#parts = parts;
   }
 
   /** True if every endpoint has failed. */
@@ -73,16 +84,23 @@ export class OwnerApproach {
     await Promise.all([...this.#carriers.values()].map((lockd) => lockd.close()));
   }
 
-  /** Such an endpoint is not asked again: servers block addresses whose handshakes keep failing. */
+  /** Such an endpoint is not asked again. Servers block addresses whose handshakes keep failing. */
   #refusesUs(endpoint: string): boolean {
     const error = this.failures.get(endpoint);
-    return error instanceof LockdTransportError && error.fatal;
+    return (
+      error instanceof OwnsAnotherCopy || (error instanceof LockdTransportError && error.fatal)
+    );
   }
 
   async #askAt(endpoint: string): Promise<void> {
     try {
       const lockd = await this.#carrierTo(endpoint);
-      await lockd.ready({ timeoutMs: reachMsMax, signal: this.#over.signal });
+      const call = { timeoutMs: reachMsMax, signal: this.#over.signal };
+      const frame = this.#isConfirmed ? await lockd.ready(call) : await lockd.renewedFrame(call);
+      if (typeof frame === "number" && !(await this.#parts.hasFrame(frame, call.signal))) {
+        throw new OwnsAnotherCopy(`${endpoint} serves another copy of this store`);
+      }
+      this.#isConfirmed = true;
       this.reached ??= { owner: this.owner, endpoint, lockd };
     } catch (error) {
       this.failures.set(endpoint, error);
@@ -94,8 +112,8 @@ export class OwnerApproach {
   async #carrierTo(endpoint: string): Promise<HttpLockd> {
     const known = this.#carriers.get(endpoint);
     if (known !== undefined) return known;
-    const options = await this.#access(endpoint);
-    const owner = { writer: this.owner.writer, isReplaced: this.#isReplaced };
+    const options = await this.#parts.access(endpoint);
+    const owner = { writer: this.owner.writer, isReplaced: this.#parts.isReplaced };
     const lockd = new HttpLockd({ ...options, endpoints: endpoint, owner, failureRetries: 0 });
     this.#carriers.set(endpoint, lockd);
     return lockd;

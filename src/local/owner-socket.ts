@@ -1,5 +1,5 @@
-import { statSync } from "node:fs";
-import { join } from "node:path";
+import { lstatSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { LockdApiError, type LockdError, LockdTransportError } from "../api/errors.ts";
 import { orUndefined } from "../api/or-undefined.ts";
 import { withDetails } from "../api/with-details.ts";
@@ -27,6 +27,17 @@ const unreachableCodes = new Set([
   "ENOTSOCK",
   "EPERM",
 ]);
+
+/**
+ * True for a symbolic link, and for a hard link in a directory that is younger than the socket. A
+ * server makes neither: the directory is a copy, and the link leads to the original's server.
+ */
+export function isLinkedSocket(file: string): boolean {
+  const found = orUndefined(() => lstatSync(file));
+  if (found === undefined || found.nlink === 1) return found?.isSymbolicLink() === true;
+  const bornMs = orUndefined(() => statSync(dirname(file)).birthtimeMs) ?? 0;
+  return found.isSymbolicLink() || (found.isSocket() && bornMs > found.mtimeMs);
+}
 
 /** The connection to the server that owns a store directory, if there is one. */
 export class OwnerSocket implements OwnerLink {
@@ -82,8 +93,9 @@ export class OwnerSocket implements OwnerLink {
 
   #identity(): string | undefined {
     // Treat a socket that we may not access as absent.
-    const stats = orUndefined(() => statSync(this.path, { throwIfNoEntry: false }));
+    const stats = orUndefined(() => lstatSync(this.path, { throwIfNoEntry: false }));
     if (stats === undefined || !stats.isSocket()) return undefined;
+    if (stats.nlink > 1 && isLinkedSocket(this.path)) return undefined;
     return `${stats.ino}:${stats.ctimeMs}`;
   }
 }

@@ -13,6 +13,8 @@ export interface KnownOwner {
   readonly endpoints: readonly string[];
   /** Its process, as the log names it. */
   readonly writer: string;
+  /** True if this server's store holds a frame of that process under this number. May reject. */
+  hasFrame(number: number, signal: AbortSignal): Promise<boolean>;
   /** Aborts once that server no longer owns the store. */
   readonly replaced: AbortSignal;
 }
@@ -22,8 +24,11 @@ export type Forwarded = "answered" | "unanswered" | "unsent";
 
 /** Decides for each request whether this server may answer it. Its promises never reject. */
 export interface Gate {
-  /** Undefined, at once or after a wait, if this server owns the store and is up to date. */
-  admit(): Promise<Elsewhere | undefined> | undefined;
+  /**
+   * Undefined, at once or after a wait, if this server owns the store and is up to date.
+   * @param renews makes the owner of a shared log write a frame first
+   */
+  admit(renews?: boolean): Promise<Elsewhere | undefined> | undefined;
   /** Looks at the store, for a bounded time. Undefined if this server turns out to own it. */
   look(): Promise<Elsewhere | undefined>;
   /** True if a call failed because this server has lost the store or given it up. */

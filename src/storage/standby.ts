@@ -26,7 +26,10 @@ export interface Occupied {
   /** The owner's name, if it has said. */
   readonly node?: string | undefined;
   /** Only a shared log has these. */
-  readonly owner?: LogOwner;
+  readonly owner?: LogOwner & {
+    /** True if the log holds a frame of this owner under that number. @throws StoreFailure */
+    hasFrame(number: number, signal: AbortSignal): Promise<boolean>;
+  };
   readonly freeInMs?: number | undefined;
 }
 
@@ -109,11 +112,13 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
 }
 
 async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby, "place">> {
-  const [{ openNode, unopened }, { LogStandby }, { verifyAtStart }] = await Promise.all([
-    import("./log/open-log.ts"),
-    import("./log/log-standby.ts"),
-    import("./log/create-once.ts"),
-  ]);
+  const [{ openNode, unopened }, { LogStandby }, { verifyAtStart }, { hasFrame }] =
+    await Promise.all([
+      import("./log/open-log.ts"),
+      import("./log/log-standby.ts"),
+      import("./log/create-once.ts"),
+      import("./log/log-line.ts"),
+    ]);
   const { encryption = {} } = options;
   const foundingNote = () => foundingNoteOf(encryption);
   const node = await openNode(url, { ...options, gear: "exclusive", foundingNote });
@@ -138,7 +143,12 @@ async function atLog(url: LogUrl, options: StandbyOptions): Promise<Omit<Standby
     if (node.replica.mark.keyNote !== unlockedNote) await readAndUnlock();
     const taken = await standby.take(claim);
     if (!(taken instanceof LogOwned)) return { store: await withEncryption(taken, encryption) };
-    const { message: detail, owner, seen } = taken;
+    const { message: detail, seen } = taken;
+    const owner: Occupied["owner"] = {
+      ...taken.owner,
+      hasFrame: (number, signal) =>
+        hasFrame(node.requests, { number, writer: taken.owner.writer }, signal),
+    };
     return { detail, owner, node: owner.node, cas: owner.cas, freeInMs: seen?.freeInMs };
   }
 

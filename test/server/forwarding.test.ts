@@ -6,6 +6,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test } from "vitest";
+import { renewalPath } from "../../src/api/owner-path.ts";
 import { createClient } from "../../src/index.ts";
 import { authority, type TestBundle, TestCa } from "../support/certificates.ts";
 import { Fleet, leaseMs } from "../support/fleet.ts";
@@ -21,7 +22,10 @@ const acquiring = (key: string, more: object = {}) => ({
 
 /** A standby whose owner claims to be at a server of the test. */
 async function behindImpostor(context: TestContext, handle: RequestListener) {
-  const impostor = createServer(handle).listen(0, "127.0.0.1");
+  // Frame 2 is the owner's claim.
+  const impostor = createServer((request, response) =>
+    request.url?.endsWith(renewalPath) ? response.end('{"frame":2}') : handle(request, response),
+  ).listen(0, "127.0.0.1");
   await once(impostor, "listening");
   context.onTestFinished(() => impostor.close().closeAllConnections());
   const fleet = new Fleet(context);

@@ -3,7 +3,7 @@
 import net from "node:net";
 import path from "node:path";
 import { usableSocketPath } from "../../host/socket-path.ts";
-import { socketName } from "../../local/owner-socket.ts";
+import { isLinkedSocket, socketName } from "../../local/owner-socket.ts";
 import { statOf } from "./config-findings.ts";
 
 const connectMsMax = 2_000;
@@ -17,7 +17,7 @@ export async function storeSocket(storeUrl: string) {
   if (statOf(parsed.directory) === undefined) return undefined;
   const via = usableSocketPath(socketPath);
   if (via === undefined) return { socketPath, via, listens: false };
-  if (statOf(socketPath)?.isSocket() !== true) return undefined;
+  if (statOf(socketPath)?.isSocket() !== true || isLinkedSocket(socketPath)) return undefined;
   return { socketPath, via, listens: await listens(via) };
 }
 

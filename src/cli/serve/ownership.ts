@@ -100,13 +100,13 @@ export class Ownership implements Gate {
     await first;
   }
 
-  admit(): Promise<Elsewhere | undefined> | undefined {
+  admit(renews = false): Promise<Elsewhere | undefined> | undefined {
     const served = this.#served;
     if (served === undefined) {
       const handsOn = this.#parts.plan.mode === "concurrent" && this.#owner !== undefined;
       return handsOn ? Promise.resolve(this.#elsewhere()) : this.look();
     }
-    return served.log?.catchUp()?.then(
+    return (renews ? served.log?.renew() : served.log?.catchUp())?.then(
       () => undefined,
       (error: unknown) => {
         if (this.#served !== served) return this.look();

@@ -1,5 +1,6 @@
 /** One server without its process: observers, listeners, and its turns at the store. */
 
+import { rmSync } from "node:fs";
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
@@ -7,7 +8,7 @@ import { type Clock, type MachineClock, pause, within } from "../../engine/ports
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { systemRandom } from "../../host/random.ts";
 import { usableSocketPath } from "../../host/socket-path.ts";
-import { socketName } from "../../local/owner-socket.ts";
+import { isLinkedSocket, socketName } from "../../local/owner-socket.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
@@ -207,6 +208,7 @@ async function ownerSocket(place: StorePlace, telemetry: Telemetry): Promise<Lis
   if (place.kind !== "sqlite") return [];
   const { accessIn } = await import("../../storage/inherited-access.ts");
   const path = `${place.directory}/${socketName}`;
+  if (isLinkedSocket(path)) rmSync(path, { force: true });
   const via = usableSocketPath(path);
   if (via !== undefined) return [{ proto: "unix", path, via, ...accessIn(place.directory) }];
   telemetry.warn("server.lifecycle.init", "owner_socket.path_too_long", { path });

@@ -51,6 +51,8 @@ export interface SharedLog {
    * @throws StoreFailure, as a rejection; "passive" for an owner, LogOwned for a command
    */
   catchUp(): Promise<void> | undefined;
+  /** Appends a frame, even if it has nothing to carry. @throws StoreFailure, as a rejection */
+  renew(): Promise<void>;
   /** Aborted, with a StoreFailure, when this instance can no longer be used. */
   readonly ended: AbortSignal;
   status(): LogStatus;

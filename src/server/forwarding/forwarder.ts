@@ -1,10 +1,11 @@
 /** Hands the requests of a passive server on to the owner, streaming in both directions. */
+import { once } from "node:events";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
-import { buffer } from "node:stream/consumers";
+import { buffer, json } from "node:stream/consumers";
 import { failure } from "../../api/errors.ts";
-import { ownerPath } from "../../api/owner-path.ts";
+import { ownerPath, renewalPath } from "../../api/owner-path.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../../security/bundle.ts";
 import { ClientGone, type Exchange } from "../exchange.ts";
@@ -15,6 +16,9 @@ import type { Peer } from "../tls/client-trust.ts";
 import { callerChainHeader, callerHeader, forwardedHeader } from "./headers.ts";
 
 const connectMsMax = 2_000;
+
+/** Time limit for finding out whether an owner serves this server's store. */
+const confirmMsMax = 5_000;
 
 /** A "not found" up to this size is read whole, to see whether it is about the owner's path. */
 const refusalBytesMax = 4_096;
@@ -42,6 +46,8 @@ export interface ForwarderParts {
 export class Forwarder {
   readonly #parts: ForwarderParts;
   #agent: http.Agent;
+  /** For each owner: true if it serves this store, false if the store is a copy of its own. */
+  readonly #confirmed = new WeakMap<KnownOwner, Promise<boolean>>();
 
   constructor(parts: ForwarderParts) {
     this.#parts = parts;
@@ -68,7 +74,8 @@ export class Forwarder {
     // Without TLS the owner would not check the caller's rights.
     const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
     const endpoint = owner.endpoints.find((one) => scheme.test(one));
-    if (endpoint === undefined) return "unsent";
+    if (endpoint === undefined || !(await this.#servesThisStore(endpoint, owner))) return "unsent";
+    if (exchange.response.destroyed) clientGone();
     const sent = this.#open(exchange, endpoint, owner);
     const over = new AbortController();
     const cut = (): void => void sent.destroy();
@@ -94,6 +101,31 @@ export class Forwarder {
     }
   }
 
+  /** An owner is asked once, unless it gives no answer. */
+  async #servesThisStore(endpoint: string, owner: KnownOwner): Promise<boolean> {
+    const confirming = this.#confirmed.get(owner) ?? this.#confirm(endpoint, owner);
+    this.#confirmed.set(owner, confirming);
+    return await confirming.catch(() => {
+      this.#confirmed.delete(owner);
+      return false;
+    });
+  }
+
+  async #confirm(endpoint: string, owner: KnownOwner): Promise<boolean> {
+    const late = new AbortController();
+    const timer = this.#parts.clock.schedule(confirmMsMax, () => late.abort());
+    const signal = AbortSignal.any([late.signal, owner.replaced]);
+    try {
+      const sent = this.#request(endpoint, ownerPath(owner.writer) + renewalPath, { signal });
+      const [answer] = await once(sent.on("error", () => {}).end(), "response");
+      const { frame } = (await json(answer)) as { readonly frame?: unknown };
+      if (typeof frame !== "number") throw new Error("the owner did not name its last frame");
+      return await owner.hasFrame(frame, signal);
+    } finally {
+      timer.cancel();
+    }
+  }
+
   #open(
     { request, correlationId }: Exchange,
     endpoint: string,
@@ -115,8 +147,11 @@ export class Forwarder {
     }
     const { method } = request;
     // The address may lead to the server of another store by now, which must do nothing.
-    const target = ownerPath(owner.writer) + request.url;
-    const options = { method, headers, agent: this.#agent, maxHeaderSize: headerBytesMax };
+    return this.#request(endpoint, ownerPath(owner.writer) + request.url, { method, headers });
+  }
+
+  #request(endpoint: string, target: string, given: http.RequestOptions): http.ClientRequest {
+    const options = { ...given, agent: this.#agent, maxHeaderSize: headerBytesMax };
     const url = new URL(endpoint);
     if (url.protocol === "unix:") {
       return http.request({ ...options, socketPath: url.pathname, path: target });

@@ -47,6 +47,7 @@ export class LogStore extends RecordStore implements LastingStore {
       cache: line.node.replica.cache,
       clock: line.node.requests.clock,
       catchUp: () => writer.catchUp(),
+      renew: () => writer.flush(),
       ended: line.ended,
       status: () => line.status(),
     };
