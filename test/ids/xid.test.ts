@@ -104,7 +104,7 @@ describe("the library, kept only for comparison", () => {
 });
 
 describe("a secret xid", () => {
-  test("is a valid one of the present time, in which each other bit is set about half the time", () => {
+  test("is valid, has the present time, and each other bit is set about half the time", () => {
     const random = systemRandom();
     const before = Math.floor(Date.now() / 1000);
     const ids = Array.from({ length: 1_000 }, () => random.secretXid());

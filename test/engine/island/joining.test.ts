@@ -170,7 +170,7 @@ describe("a delivery that did not ask to be bound", () => {
     expect([await queuesOf(servers.first), await queuesOf(servers.leader)]).toEqual([[], ["out"]]);
   });
 
-  test("takes along what was sent on another island when it goes to the next consumer", async () => {
+  test("discards what was sent on another island when it goes to the next consumer", async () => {
     const { rig, txnId, servers, take, send, queuesOf } = await threeIslands();
     await take(servers.first);
     await stage(rig, servers.first, txnId);

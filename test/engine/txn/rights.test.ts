@@ -134,7 +134,7 @@ test("a worker that reads one namespace and writes another commits both by its a
   expect((await engine.queues.list({})).queues).toMatchObject([{ ...theirs, ready: 1 }]);
 });
 
-test("a list of queues has those that the caller may read, and no other in its cursor", async () => {
+test("a list of queues and its cursors name only what the caller may read", async () => {
   const { engine } = testEngine();
   for (const namespace of ["a", "b", "b-2", "b0", "c", "d", "e"]) {
     for (const queue of ["one", "two"]) await engine.queues.enqueue({ namespace, queue }, body);
