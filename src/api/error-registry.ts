@@ -536,7 +536,7 @@ export const errorRegistry = {
     "use pending, commit or rollback",
   ),
   invalid_backend_hash: rejected(
-    "a backend hash is blank or too long",
+    "a backend hash is blank, too long or not plain ASCII",
     "omit it for this store, or pass another store's hash",
   ),
   invalid_idempotency_key: rejected(
@@ -557,7 +557,7 @@ export const errorRegistry = {
     { retryable: true },
   ),
   txn_conflict: conflict(
-    "the transaction is decided already",
+    "the transaction is decided already, or cannot be joined here",
     "see `lockd txn explain ID`; start a new transaction",
   ),
   txn_backend_mismatch: conflict(
@@ -584,7 +584,7 @@ export const errorRegistry = {
   ),
   txn_fanout_failed: unavailable(
     "decided, but not yet applied in every store",
-    "no action is needed; repeat the request to see whether it has finished",
+    "the outcome stands; `lockd txn explain ID` shows what is missing",
     { status: 502 },
   ),
   backend_hash_unavailable: unavailable(

@@ -148,6 +148,8 @@ export interface TxnExplanation {
   /** These two: only of a shared one, where there are other islands. In words; absent: nothing. */
   readonly waitsFor?: string | undefined;
   readonly islands?: readonly TxnIslandState[] | undefined;
+  /** Of a shared one: the time of the backup, if this store was restored while it was under way. */
+  readonly restoredFromUnix?: number | undefined;
 }
 
 export interface TxnIdRequest {

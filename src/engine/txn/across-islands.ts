@@ -13,7 +13,7 @@ import type { Coordinator, Settled } from "./coordinator.ts";
 import type { DecisionRequest } from "./decide-txn.ts";
 import type { IslandCode } from "./island-code.ts";
 import type { Recovery } from "./recovery.ts";
-import { SharedTxns } from "./shared-txns.ts";
+import { SharedTxns, splitError } from "./shared-txns.ts";
 import type { TxnParts } from "./txn-parts.ts";
 import type { Outcome } from "./txn-record.ts";
 
@@ -113,7 +113,13 @@ export class AcrossIslands {
   async catchUp(txnId: string, call?: LockdCall): Promise<void> {
     if (!(await this.#isShared(txnId))) return;
     if (this.hasOthers) call?.caller?.require(toOperate());
-    if ((await this.#known(txnId)) !== undefined) return;
+    const own = await this.shared.recorded(txnId);
+    if (own !== undefined) {
+      // Without the voters' answer, this island's record is all that is known.
+      const voted = this.hasOthers ? await this.shared.inquire(txnId).catch(() => own) : own;
+      if (voted !== undefined && voted !== own) throw splitError(txnId, voted);
+      return;
+    }
     const state = await this.shared.inquire(txnId);
     if (state !== undefined)
       resultOf(txnId, await this.shared.follow({ txnId, state }, state, here));
@@ -154,13 +160,6 @@ export class AcrossIslands {
     return shell.records.change((view) => {
       return { kind: "keep", answer: joins.isShared(view, txnId, log.look(view, txnId)) };
     });
-  }
-
-  /** The outcome as this island has recorded it. */
-  async #known(txnId: string): Promise<Outcome | undefined> {
-    const { log } = this.#parts;
-    const { state } = (await log.find(txnId)) ?? (await log.findMarker(txnId)) ?? {};
-    return state === "pending" ? undefined : state;
   }
 }
 

@@ -15,7 +15,7 @@ import type * as api from "../../api/transactions.ts";
 import { compareBallots } from "../island/ballots.ts";
 import { forgotten } from "../island/refusals.ts";
 import type { Answers, IslandAnswer, VoterAnswer } from "./ask-around.ts";
-import { counted, time } from "./explain-txn.ts";
+import { counted, restoredText, time } from "./explain-txn.ts";
 import { isSameParticipant, type Outcome } from "./txn-record.ts";
 
 export interface Inquiry extends Answers {
@@ -25,16 +25,15 @@ export interface Inquiry extends Answers {
 }
 
 /** @throws txn_not_found if nobody who answers knows of it */
-export function explainShared(inquiry: Inquiry): api.TxnExplanation {
+export function explainShared(asked: Inquiry): api.TxnExplanation {
+  const inquiry = { ...asked, islands: asked.islands.map((one) => unlessReplaced(one, asked)) };
   const { txnId, islands, voters, status } = inquiry;
   const parts = islands.flatMap(({ found }) => found ?? []);
   const hasVotes = voters.some(({ found }) => (found?.told ?? found?.accepted) !== undefined);
   if (parts.length === 0 && !hasVotes) throw unknown(inquiry);
   const outcome = outcomeOf(inquiry);
-  // What an operator has forced here is what holds here.
-  const [own = "pending"] = islands.map(({ found }) => found?.state);
-  const state = own === "pending" ? (outcome ?? own) : own;
-  const participants = participantsOf(islands);
+  const state = outcome ?? unconfirmedState(inquiry);
+  const participants = participantsOf(islands, state);
   const createdAtUnix = earliest(parts.map((part) => part.createdAtUnix));
   const decidedAtUnix = earliest(parts.map((part) => part.decidedAtUnix));
   const expiresAtUnix = earliest(
@@ -43,13 +42,8 @@ export function explainShared(inquiry: Inquiry): api.TxnExplanation {
   const end =
     state === "pending"
       ? undecidedEnd(inquiry, expiresAtUnix)
-      : decidedEnd(
-          inquiry,
-          { outcome: outcome ?? state, isSure: outcome !== undefined },
-          participants,
-        );
-  const atLeast = islands.some((one) => one.failure !== undefined) ? "at least " : "";
-  const count = atLeast + counted(participants.length, "participant");
+      : decidedEnd(inquiry, { outcome: state, isSure: outcome !== undefined }, participants);
+  const count = counted(participants.length, "known participant");
   const story = [
     ...(createdAtUnix === undefined ? [] : [`began at ${time(createdAtUnix)} and has ${count}`]),
     ...islands.map((answer) => islandSentence(answer, status)),
@@ -65,6 +59,7 @@ export function explainShared(inquiry: Inquiry): api.TxnExplanation {
     tcTerm: Math.max(0, ...parts.map(({ tcTerm }) => tcTerm)),
     shared: true,
     waitsFor: end.waitsFor,
+    restoredFromUnix: islands[0]?.found?.restoredFromUnix,
     islands: islands.map(({ backendHash, found, failure: error }) => {
       return { backendHash, state: found?.state ?? (error ? "unknown" : "nothing"), error };
     }),
@@ -90,14 +85,39 @@ function hasForgotten({ found, failure: error }: VoterAnswer): boolean {
   return found === undefined && error === undefined;
 }
 
-/** Another island's own state is no proof while votes are kept, since it may have been forced. */
-function outcomeOf({ voters, islands, status }: Inquiry): Outcome | undefined {
+/** The island whose server now answers at the address of this one, as after a move by backup. */
+function successorOf(backendHash: string, { islands }: IslandsStatus): string | undefined {
+  const { endpoint, reachable } = islands.find((one) => one.backendHash === backendHash) ?? {};
+  if (endpoint === undefined || reachable) return undefined;
+  return islands.find((one) => one.endpoint === endpoint && one.reachable)?.backendHash;
+}
+
+/** The answer of a successor says nothing about the island that was asked. */
+function unlessReplaced(answer: IslandAnswer, { status }: Inquiry): IslandAnswer {
+  const backendHash = successorOf(answer.backendHash, status);
+  if (backendHash === undefined) return answer;
+  const failure = `${voterName({ backendHash })} has taken its address`;
+  return { backendHash: answer.backendHash, failure };
+}
+
+/** A restore rolls back without asking the voters, so that says nothing about the outcome. */
+function isRolledBackByRestore(part: api.TxnExplanation | undefined): boolean {
+  return part?.state === "rollback" && part.restoredFromUnix !== undefined;
+}
+
+/** Without the voters' outcome: the state here, or anywhere once the votes are forgotten. */
+function unconfirmedState({ islands, voters, status }: Inquiry): api.TxnState {
+  const parts = islands.slice(0, voters.some(hasForgotten) ? undefined : 1).map((one) => one.found);
+  const mayAsk = status.selfEndpoint !== undefined && !voters.some(hasForgotten);
+  const decided = parts.filter((part) => part !== undefined && part.state !== "pending");
+  const trusted = decided.find((part) => !isRolledBackByRestore(part));
+  return (trusted ?? (mayAsk ? undefined : decided[0]))?.state ?? "pending";
+}
+
+/** By the votes alone: an island's own state may have been forced, or set by a restore. */
+function outcomeOf({ voters, status }: Inquiry): Outcome | undefined {
   const told = voters.find(({ found }) => found?.told !== undefined)?.found?.told;
   if (told !== undefined) return told;
-  if (voters.some(hasForgotten)) {
-    const states = islands.map(({ found }) => found?.state);
-    return states.find((state) => state === "commit" || state === "rollback");
-  }
   const accepted = voters.flatMap(({ found }) => found?.accepted ?? []);
   const needed = majorityOf(status.config?.voters ?? []);
   return accepted.find(
@@ -107,11 +127,15 @@ function outcomeOf({ voters, islands, status }: Inquiry): Outcome | undefined {
 }
 
 /** Each participant as its own island describes it, or else as one that has heard of it. */
-function participantsOf(islands: readonly IslandAnswer[]): readonly api.TxnParticipantStory[] {
+function participantsOf(
+  islands: readonly IslandAnswer[],
+  state: api.TxnState,
+): readonly api.TxnParticipantStory[] {
   const all = islands.flatMap(({ backendHash, found }) =>
     (found?.participants ?? []).map((one) => ({
       ...one,
       backendHash: one.backendHash || backendHash,
+      applied: one.applied && found?.state === state,
     })),
   );
   const seen = all.filter(({ now }) => now !== "elsewhere");
@@ -142,6 +166,9 @@ function islandSentence(answer: IslandAnswer, status: IslandsStatus): string {
   if (found === undefined || own.length === 0) return `${name} holds nothing of it`;
   const count = counted(own.length, "participant");
   if (found.state === "pending") return `${name} holds ${count}, and knows no outcome`;
+  if (found.restoredFromUnix !== undefined) {
+    return `${name} has recorded ${found.state}, but ${restoredText(found.restoredFromUnix)}`;
+  }
   const applied = own.filter((one) => one.applied).length;
   const some = applied === own.length ? "" : `${applied} of `;
   return `${name} has applied ${found.state} to ${some}${count}`;
@@ -194,67 +221,120 @@ function troubleOf(inquiry: Inquiry): IslandTrouble | undefined {
 }
 
 function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): End {
-  const { txnId, voters, nowUnix } = inquiry;
+  const { txnId, islands, nowUnix } = inquiry;
+  const isOverdue = deadline !== undefined && deadline <= nowUnix;
+  const { waitsFor, story } = awaitedStep(inquiry, deadline);
+  const early = islands
+    .filter(({ found }) => found !== undefined && found.state !== "pending")
+    .map((one) => {
+      const unless = `unless it ends with \`lockd txn ${one.found?.state} ${txnId}\``;
+      return `${voterName(one)} has ${one.found?.state} already, so it is split ${unless}`;
+    });
+  const overdue = isOverdue ? [`its time ran out at ${time(deadline)}`] : [];
+  return { waitsFor, story: [...overdue, ...story, ...early] };
+}
+
+function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
+  const { txnId, islands, voters, status, nowUnix } = inquiry;
   const trouble = troubleOf(inquiry);
   const isBegun = voters.some(({ found }) => found?.accepted !== undefined);
-  const isOverdue = deadline !== undefined && deadline <= nowUnix;
-  const overdue = isOverdue ? [`its time ran out at ${time(deadline)}`] : [];
   const waitsFor = awaitedOf(trouble);
   if (trouble !== undefined) {
     const mayBeDecided = isBegun || trouble.kind !== "no leader";
+    const held = deadline === undefined ? "" : ", and its keys stay held meanwhile";
     const lastResort =
       `last resort: \`lockd txn resolve ${txnId} commit|rollback\` frees this island's keys, ` +
       "but the others may end the other way";
     const story = [
-      ...overdue,
-      `${mayBeDecided ? "may be decided already" : "is not decided"}; it waits for ${waitsFor}, ` +
-        "and its keys stay held meanwhile",
+      `${mayBeDecided ? "may be decided already" : "is not decided"}; it waits for ${waitsFor}` +
+        held,
       `next: ${trouble.fix}`,
       ...(trouble.kind === "no majority" ? [lastResort] : []),
     ];
     return { waitsFor, story };
   }
-  if (isBegun || isOverdue || deadline === undefined) {
-    const asked = isBegun ? "to finish the decision that was begun" : "to roll it back";
-    const next = `the voters are asked within seconds ${asked}: \`lockd txn replay\` does it now`;
-    return { waitsFor, story: [...overdue, next] };
+  if (!isBegun && (deadline === undefined || deadline > nowUnix)) {
+    const client = "is not decided; it waits for its client to commit or roll back";
+    const next =
+      deadline === undefined ? [] : [`unless renewed, it is due for rollback at ${time(deadline)}`];
+    return { waitsFor: "its client", story: [client, ...next] };
   }
-  const next = `at ${time(deadline)} the voters are asked to roll it back`;
-  return {
-    waitsFor: "its client",
-    story: [`is not decided; it waits for its client to commit or roll back, and ${next}`],
-  };
+  const leader = status.islands.find(({ endpoint }) => endpoint === status.leaderEndpoint);
+  const silent = islands.find((one) => one.backendHash === leader?.backendHash)?.failure;
+  const asked = isBegun ? "to finish the decision that was begun" : "to roll it back";
+  const next =
+    silent === undefined
+      ? "`lockd txn replay` tries that now"
+      : "this island asks through the leader, which does not answer it; check that link";
+  return { waitsFor, story: [`the voters have to be asked ${asked}: ${next}`] };
+}
+
+interface Decision {
+  readonly outcome: Outcome;
+  /** True if the voters have confirmed it. */
+  readonly isSure: boolean;
 }
 
 function decidedEnd(
-  { islands, status }: Inquiry,
-  { outcome, isSure }: { readonly outcome: Outcome; readonly isSure: boolean },
+  inquiry: Inquiry,
+  decision: Decision,
   participants: readonly api.TxnParticipantStory[],
 ): End {
-  const behind = new Set(participants.filter((one) => !one.applied).map((one) => one.backendHash));
+  const { outcome, isSure } = decision;
+  const hashes = new Set([...inquiry.islands, ...participants].map((one) => one.backendHash));
+  const open = [...hashes].flatMap((backendHash) => {
+    const own = participants.filter((one) => one.backendHash === backendHash);
+    return openOn(backendHash, inquiry, decision, own) ?? [];
+  });
+  const unconfirmed = inquiry.voters.some(hasForgotten)
+    ? `an island has ${outcome}, and the voters have forgotten it`
+    : `it is ${outcome} here, and no voter confirms that now`;
   const story = [
-    isSure ? `the outcome is ${outcome}` : `it is ${outcome} here, and no voter confirms that now`,
+    isSure ? `the outcome is ${outcome}` : unconfirmed,
+    ...open.flatMap((one) => one.story),
+    ...(open.length === 0 ? ["every known participant has followed"] : []),
   ];
-  for (const answer of islands) {
-    const { backendHash, found, failure: error } = answer;
-    const name = voterName(answer);
-    if (found !== undefined && found.state !== "pending" && found.state !== outcome) {
-      const which = isSure ? "it was forced" : "one of them was forced";
-      story.push(`${name} has ${found.state}; ${which}, and its keys have to be put right by hand`);
-    } else if (error !== undefined) {
-      if (behind.has(backendHash)) story.push(`${name} follows when it is back; start it`);
-    } else if (found === undefined) {
-      // It was named as a participant, and has nothing that could be applied.
-      behind.delete(backendHash);
-    } else if (behind.has(backendHash)) {
-      story.push(`${name} follows within seconds: \`lockd txn replay\` there does it now`);
-    }
+  const awaited = new Set(open.flatMap(({ waitsFor }) => waitsFor ?? []));
+  return { waitsFor: awaited.size === 0 ? undefined : [...awaited].join(", "), story };
+}
+
+/** What remains to be done or checked on one island; undefined if it is known to have followed. */
+function openOn(
+  backendHash: string,
+  { islands, status }: Inquiry,
+  { outcome, isSure }: Decision,
+  own: readonly api.TxnParticipantStory[],
+): End | undefined {
+  const name = voterName({ backendHash });
+  const answer = islands.find((one) => one.backendHash === backendHash);
+  const { found, failure: error } = answer ?? {};
+  const isBehind = own.some(({ applied }) => !applied);
+  const waits = (...story: string[]): End => ({ waitsFor: name, story });
+  const doubt = (text: string): End => ({ waitsFor: undefined, story: [text] });
+  if (found !== undefined && found.state !== "pending" && found.state !== outcome) {
+    const forced = isSure ? "it was forced" : "one of them was forced";
+    const why = isRolledBackByRestore(found) ? "a restore rolled it back" : forced;
+    const story = [`${name} has ${found.state}; ${why}, and its keys have to be put right by hand`];
+    return { waitsFor: "an operator", story };
   }
-  for (const backendHash of behind) {
-    if (islands.some((one) => one.backendHash === backendHash)) continue;
-    story.push(`${nameIn(status, { backendHash })} has not confirmed it, and is told again`);
+  // After a rollback, a store that has lost the changes is as it should be.
+  const mayLack = outcome === "commit" && own.length > 0;
+  if (successorOf(backendHash, status) !== undefined) {
+    const text = `${name} was replaced by another store, which may lack its changes; check them`;
+    return mayLack ? doubt(text) : undefined;
   }
-  if (behind.size === 0) story.push("every known participant has followed");
-  const names = [...behind].map((backendHash) => voterName({ backendHash }));
-  return { waitsFor: names.length === 0 ? undefined : names.join(", "), story };
+  if (answer === undefined || error !== undefined) {
+    if (!isBehind) return doubt(`${name} gave no answer, and may hold participants that wait`);
+    if (answer === undefined) return waits(`${name} has not confirmed it, and cannot be asked`);
+    const restored = `if ${name} is restored from a backup instead, it does not follow`;
+    return waits(`${name} follows when it is back; start it`, ...(mayLack ? [restored] : []));
+  }
+  if (found === undefined) {
+    const why = isBehind ? "nothing was staged there" : "its record has expired";
+    const text = `${name} has no record of it: ${why}, or its store was restored or emptied since`;
+    return mayLack ? doubt(`${text}; check its keys`) : undefined;
+  }
+  if (isBehind) return waits(`${name} has not followed yet: \`lockd txn replay\` there tries now`);
+  const isRestored = mayLack && found.restoredFromUnix !== undefined;
+  return isRestored ? doubt(`check the keys on ${name}, which was restored`) : undefined;
 }

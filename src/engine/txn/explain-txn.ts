@@ -1,6 +1,8 @@
 /** Human-readable explanations of a transaction. Pure. */
 
 import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../api/transactions.ts";
+import type { RestoreMark } from "../backup/restore-mark.ts";
+import { birthOf } from "../island/standing.ts";
 import { heldUntilUnix } from "../lease/lease-rules.ts";
 import type { KeyRecord } from "../record/key-record.ts";
 import type { ParticipantStanding } from "./txn-parts.ts";
@@ -78,6 +80,24 @@ export function explainMarker(
     `is remembered until ${time(marker.expiresAtUnix)}`,
   ];
   return { ...marker, record: "finished", participants, story };
+}
+
+/**
+ * Notes that the store was restored while a transaction over islands was under way. What the store
+ * recorded from then on says nothing about the changes that the backup or the restore left out.
+ */
+export function afterRestore(txn: TxnExplanation, mark: RestoreMark | undefined): TxnExplanation {
+  if (mark === undefined) return txn;
+  const restoredAtUnix = Math.floor(mark.restoredAtMs / 1000);
+  const { txnId, decidedAtUnix = restoredAtUnix } = txn;
+  if (birthOf(txnId) > restoredAtUnix || decidedAtUnix < restoredAtUnix) return txn;
+  const restoredFromUnix = Math.floor(mark.createdAtMs / 1000);
+  const story = [...txn.story, `this store ${restoredText(restoredFromUnix)}`];
+  return { ...txn, restoredFromUnix, story };
+}
+
+export function restoredText(fromUnix: number): string {
+  return `was restored from a backup of ${time(fromUnix)}, and may lack its changes`;
 }
 
 /** Lists the participants that have not applied the decision, and how that will be retried. */

@@ -44,7 +44,29 @@ export class SharedTxns {
    */
   async settle(request: DecisionRequest, options: SettleOptions): Promise<Settled> {
     if (options.isTolerant === true) return this.#ask(request, options);
-    return judged(request, await this.#settle(request, options));
+    const own = request.state === "pending" ? undefined : await this.recorded(request.txnId);
+    if (own === undefined) return judged(request, await this.#settle(request, options));
+    // A restored store that is no island any more has nobody to ask.
+    if (own === "commit" && (await this.#parts.votes.read()) === undefined) {
+      return judged(request, await this.follow(request, own, { ...options, localOnly: true }));
+    }
+    // A restore or an operator may have set it here. What is rolled back here must not be
+    // committed from here, but the caller hears the voters' outcome.
+    const asked = own === "rollback" ? { ...request, state: own } : request;
+    const settled = await this.#settle(asked, options).catch(async (error: unknown) => {
+      if (!(error instanceof LockdApiError) || error.code !== "txn_conflict") throw error;
+      const state = await this.inquire(request.txnId);
+      if (state === undefined || state === own) throw error;
+      return { state, error: splitError(request.txnId, state) };
+    });
+    return judged(request, settled);
+  }
+
+  /** The outcome as this island has recorded it. */
+  async recorded(txnId: string): Promise<Outcome | undefined> {
+    const { log } = this.#parts;
+    const { state } = (await log.find(txnId)) ?? (await log.findMarker(txnId)) ?? {};
+    return state === "pending" ? undefined : state;
   }
 
   /** A request that another island has passed on. Never concerns a local transaction of that id. */
@@ -209,6 +231,14 @@ export class SharedTxns {
     if (island === undefined) throw notAnIsland();
     return island;
   }
+}
+
+/** The voters have decided `state`, and this island has recorded the opposite. */
+export function splitError(txnId: string, state: Outcome): LockdApiError {
+  const detail =
+    `transaction ${txnId} is ${state === "commit" ? "committed" : "rolled back"}, but not on ` +
+    "this island, which was restored or forced the other way; see `lockd txn explain`";
+  return failure("txn_fanout_failed", detail);
 }
 
 /** Whoever asked for the other outcome is told so. */

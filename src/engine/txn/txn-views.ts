@@ -5,6 +5,7 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { isAllowed } from "../../api/operations/operation.ts";
 import { toCoordinate } from "../../api/operations/transactions.ts";
 import type * as api from "../../api/transactions.ts";
+import { readRestoreMark } from "../backup/restore-mark.ts";
 import { birthOf } from "../island/standing.ts";
 import { isAlone } from "../island/voters.ts";
 import { txnReplayRecordsMax } from "../limits.ts";
@@ -15,6 +16,7 @@ import type { Applier } from "./applier.ts";
 import { checkList, checkTxnId } from "./checked-txn.ts";
 import { awaitedOf, explainShared } from "./explain-shared.ts";
 import {
+  afterRestore,
   explainMarker,
   explainRecord,
   keyStanding,
@@ -138,9 +140,12 @@ export class TxnViews {
     const stories = await Promise.all(
       known.participants.map((one) => this.#story(txnId, shown(one))),
     );
-    return "decidedAtUnix" in known
-      ? explainMarker(known, stories)
-      : explainRecord(known, stories, shell.nowUnix());
+    const txn =
+      "decidedAtUnix" in known
+        ? explainMarker(known, stories)
+        : explainRecord(known, stories, shell.nowUnix());
+    if (known.shared !== true) return txn;
+    return afterRestore(txn, await readRestoreMark(this.#parts.options.store));
   }
 
   async #story(txnId: string, participant: Participant): Promise<api.TxnParticipantStory> {
