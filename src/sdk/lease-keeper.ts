@@ -39,7 +39,7 @@ const lateTryMsMax = 1_000;
 const unreadMs = 50;
 
 /** A late timer is blamed on this thread if it was busy for this fraction of the delay. */
-const busyShare = 0.5;
+const busyShare = 0.9;
 
 /** How long a lease can be relied on. */
 export interface Hold {
@@ -102,6 +102,8 @@ export class LeaseKeeper {
   /** The work has to stop then, unless the lease was renewed. */
   #stopAt = 0;
   #renewAt = 0;
+  /** The time between the first renewal of this hold and `#stopAt`. */
+  #roomMs = 0;
   /** How long the last grant or renewal was on its way. */
   #tripMs = 0;
   #isRenewing = false;
@@ -109,7 +111,7 @@ export class LeaseKeeper {
   #failures = 0;
   #timer: { cancel(): void } | undefined;
   #running: Promise<void> = Promise.resolve();
-  /** When the timer is due; undefined without one. */
+  /** When the timer is due; undefined without one, and once the server has failed a renewal. */
   #dueAt: number | undefined;
   /** How long this thread had been busy when the timer was set. */
   #busyMs = 0;
@@ -179,6 +181,7 @@ export class LeaseKeeper {
     // On a slow line the answer should be here by then, not just the request on its way.
     const isSlow = this.#tripMs > usableMs * slowShare;
     this.#renewAt = sentAt + afterMs - (isSlow ? this.#tripMs : 0);
+    this.#roomMs = usableMs - afterMs;
     this.#failures = 0;
     this.#starved = false;
   }
@@ -210,7 +213,7 @@ export class LeaseKeeper {
   #wake(delayMs: number, isSecond = false): void {
     const { clock } = this.#options;
     const at = clock.monotonicMs() + delayMs;
-    this.#dueAt = at;
+    this.#dueAt = this.#failures === 0 ? at : undefined;
     this.#busyMs = clock.busyMs?.() ?? 0;
     this.#timer = clock.schedule(delayMs, () => {
       const isLate = clock.monotonicMs() - at > unreadMs;
@@ -260,13 +263,21 @@ export class LeaseKeeper {
     return failure("lease_expired", `${what} ${why}`, { cause: this.#lastError });
   }
 
-  /** Sets `starved` if the timer missed the deadline because this thread was busy. */
+  /**
+   * Sets `starved` if this thread kept the timer waiting beyond the deadline, and for all the time
+   * that a renewal has. Every timer is a little late, also the one that ends a wait for the server.
+   */
   #noteStarved(): void {
     if (this.#dueAt === undefined) return;
     const { clock } = this.#options;
     const now = clock.monotonicMs();
     const lateMs = now - this.#dueAt;
-    if (lateMs <= 0 || now < this.#stopAt || clock.busyMs === undefined) return;
+    if (
+      lateMs < Math.max(this.#roomMs, unreadMs) ||
+      now < this.#stopAt ||
+      clock.busyMs === undefined
+    )
+      return;
     this.#starved ||= clock.busyMs() - this.#busyMs >= lateMs * busyShare;
   }
 }

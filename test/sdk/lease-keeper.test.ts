@@ -223,6 +223,27 @@ describe("a process that was paused", () => {
     expect(saved.keeper.starved).toBe(false);
   });
 
+  test.each([
+    ["fails", 2_700, 800],
+    ["is still awaited", 2_715, 10],
+  ])("work is not blamed for a silent server whose renewal %s", async (how, idleMs, workMs) => {
+    const silent = () => (how === "fails" ? Promise.reject(away) : new Promise(() => {}));
+    const { clock, keeper, losses } = kept(4_000, silent);
+    keeper.start();
+    await clock.advance(idleMs);
+    clock.work(workMs);
+    await clock.advance(100);
+    expect([losses.length, keeper.starved]).toEqual([1, false]);
+  });
+
+  test("a program that worked before the machine slept is not blamed", async () => {
+    const { clock, keeper, losses } = kept(30_000);
+    keeper.start();
+    clock.work(12_000);
+    await clock.sleep(23_000);
+    expect([losses.length, keeper.starved]).toEqual([1, false]);
+  });
+
   test("an answer that arrived during the pause is read first", async () => {
     const { clock, keeper, losses } = kept(2_000, async () => {
       await new Promise((resolve) => clock.schedule(1, () => resolve(undefined)));
