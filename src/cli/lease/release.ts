@@ -62,8 +62,13 @@ export async function wouldRelease(
   const status = await lockd.status(request, call);
   const { namespace, held, staged } = status;
   const key = `${namespace}:${status.key}`;
-  const isOurs = held && status.leaseId === leaseId && status.fencingToken === fencingToken;
-  if (!isOurs) return { key, held: false, state, participants: [] };
+  // An older server tells of the lease, but not of its token, transaction or staged changes.
+  const isPartial = status.fencingToken === 0;
+  const isOurs = status.leaseId === leaseId && (isPartial || status.fencingToken === fencingToken);
+  if (!held || !isOurs) return { key, held: false, state, participants: [] };
+  if (isPartial) {
+    return { key, held, state, participants: [{ namespace, key: status.key, now: "leased" }] };
+  }
   if (status.txnId !== txnId) {
     throw failure("txn_mismatch", `${key} is held under transaction ${status.txnId}, not ${txnId}`);
   }

@@ -1,0 +1,21 @@
+/** What `lockd release` finds out beforehand, from a server that tells less than ours. */
+import { expect, test } from "vitest";
+import { wouldRelease } from "../../src/cli/lease/release.ts";
+import { addressOf } from "../conformance/lockd-suite.ts";
+import { ProbedLockd } from "../support/probed-lockd.ts";
+import { testEngine } from "../support/test-engine.ts";
+
+test("without a token in the status, the lease id says whether it is held", async () => {
+  const { engine } = testEngine();
+  const lease = addressOf(await engine.acquire({ key: "k", owner: "w" }));
+  const lockd = new ProbedLockd(engine);
+  lockd.status = async (asked) => ({
+    ...(await engine.status(asked)),
+    fencingToken: 0,
+    txnId: undefined,
+  });
+  expect(await wouldRelease(lockd, lease, {})).toMatchObject({ held: true });
+  expect(await wouldRelease(lockd, { ...lease, leaseId: "other" }, {})).toMatchObject({
+    held: false,
+  });
+});
