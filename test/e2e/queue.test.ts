@@ -186,6 +186,13 @@ describe.concurrent.each(["inline", "served"])("%s", (mode) => {
     expect([twice.code, twice.stderr]).toEqual([2, expect.stringContaining("given twice")]);
   });
 
+  test("--file wins over --data, with a warning", async () => {
+    const both = await run(["enqueue", "both", "-f", "-", "-d", "typed"], { input: "read" });
+    expect([both.code, both.stderr]).toEqual([0, expect.stringContaining("--data is ignored")]);
+    const taken = await run(["subscribe", "both", "--ack", "--max", "1"]);
+    expect(JSON.parse(taken.stdout).payload).toBe("read");
+  });
+
   test("a lost payload makes a dead letter, and is reported", async () => {
     await run(["enqueue", "gone", "-"], { input: "x".repeat(20_000) });
     await run(["enqueue", "gone", "good"]);

@@ -140,14 +140,20 @@ export function typedWords(
   return isPayload ? { queue: undefined, payload: queue } : { queue, payload };
 }
 
-/** The payload from the argument, `--data` or `--file`, else empty. @throws UsageError for two */
+/**
+ * The payload from the argument, `--file` or `--data`, else empty.
+ * @throws UsageError for an argument beside one of the flags
+ */
 export function payloadInput(
   queue: string,
   typed: string | undefined,
   { data, file }: { readonly data?: string | undefined; readonly file?: string | undefined },
 ): BodyIn {
-  if ([typed, data, file].filter((one) => one !== undefined).length > 1) {
-    throw new UsageError("the payload is given twice: as an argument, with --data or with --file");
+  if (typed !== undefined && (data ?? file) !== undefined) {
+    throw new UsageError("the payload is given twice: as an argument, and with --data or --file");
+  }
+  if (file !== undefined && data !== undefined) {
+    note("warning: --data is ignored, because --file names the payload");
   }
   if (file !== undefined) return commandInput(file).stream();
   if (typed === "-") return commandInput("-").stream();
