@@ -1,6 +1,6 @@
 /** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
+import { closedError } from "../api/carrier-call.ts";
 import { LeaseLostError, LockdApiError, LockdError, LockdTransportError } from "../api/errors.ts";
-import { withDetails } from "../api/with-details.ts";
 import { AcquirePauses } from "../host/backoff.ts";
 import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
@@ -9,6 +9,7 @@ import { anySignal, callOptions, isTransient, limitedSignal } from "./call-optio
 import type { ClientBase } from "./client-base.ts";
 import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
 import { Snapshot } from "./once-body.ts";
+import { asUnknown } from "./outcome.ts";
 import { releaseLease, wasCommitted } from "./release.ts";
 import { Session, SessionWithState } from "./session.ts";
 import { StateCalls } from "./state-calls.ts";
@@ -50,7 +51,7 @@ export async function acquireForUpdate<T>(
       if (outcome.kind === "done") return outcome.value;
       const { error, again } = outcome;
       // A second run might apply the change twice.
-      if (lease.commitUnknown) throw maybeCommitted(error);
+      if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
       if (again && lease.keeper?.starved === true) throw tooBusy(lease, error);
       if (!again || !retryHandler || !(await attempts.next(error))) throw error;
     }
@@ -103,11 +104,6 @@ export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostE
   return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
 }
 
-/** After an unanswered update-and-commit, a lost lease does not mean that nothing was committed. */
-function maybeCommitted(error: unknown): unknown {
-  return error instanceof LeaseLostError ? withDetails(error, { outcomeUnknown: true }) : error;
-}
-
 /** Runs `work` once while renewing the lease, then commits or rolls back. */
 async function runUnder<T>(
   session: Session,
@@ -127,6 +123,9 @@ async function runUnder<T>(
     thrown = error;
   }
   await session.stopKeepAlive();
+  if (result !== undefined && session.isGivenUp) {
+    return { kind: "failed", error: closedError(), again: false };
+  }
   // The handler has committed already, with updateAndRelease or the like.
   if (result !== undefined && lease.over) return { kind: "done", value: result.value };
   if (result !== undefined && signal?.aborted !== true && lost === undefined) {
@@ -143,16 +142,22 @@ async function runUnder<T>(
   return { kind: "failed", error: thrown, again };
 }
 
-/** Discards staged changes. A failure is ignored: the lease will expire anyway. */
-async function rollBack(session: Session): Promise<void> {
+/** Discards staged changes. False if that failed: the lease will expire anyway. */
+async function rollBack(session: Session): Promise<boolean> {
   const { releaseTimeoutMs: timeoutMs } = session.lease.options;
-  await session.release({ rollback: true, timeoutMs }).catch(() => session.lease.end());
+  try {
+    await session.release({ rollback: true, timeoutMs });
+    return true;
+  } catch {
+    session.lease.end();
+    return false;
+  }
 }
 
 /**
  * A failed commit is followed by a rollback, so that the next attempt need not wait for the lease
  * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
- * nothing was committed: after the rollback, the commit has either happened or never will.
+ * nothing was committed: once the lease has ended, the commit has either happened or never will.
  */
 async function commit<T>(session: Session, value: T, signal?: AbortSignal): Promise<Outcome<T>> {
   const { lease } = session;
@@ -171,13 +176,13 @@ async function commit<T>(session: Session, value: T, signal?: AbortSignal): Prom
         await pause(clock, pauses.next(isPassive ? error.retryAfterMs : undefined), undefined);
         continue;
       }
-      if (!(error instanceof LeaseLostError)) await rollBack(session);
+      const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
       const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
       const committed = isUnknown && (await wasCommitted(lease, limit).catch(() => undefined));
       lease.end();
       if (committed === true) return { kind: "done", value };
-      const again = committed === false && !isPassive && isWorthRerun(error);
-      return { kind: "failed", error, again };
+      if (isUnknown) lease.commitUnknown = committed === undefined || !hasEnded;
+      return { kind: "failed", error, again: !isPassive && isWorthRerun(error) };
     }
   }
 }

@@ -54,7 +54,7 @@ export class HeldLease {
   knowsState: boolean;
   /** True once a change may have been staged. */
   dirty = false;
-  /** True after an update-and-commit whose outcome is unknown. */
+  /** True after a release or an update-and-commit that may have committed. */
   commitUnknown = false;
   /** Settles with the last update-and-commit; never rejects. */
   committing: Promise<unknown> | undefined;
@@ -163,7 +163,11 @@ export class HeldLease {
       throw new SessionClosedError("session_closed", message, { operation });
     } catch (error) {
       // The change may have been staged, so losing the lease is no longer harmless.
-      if (stages && isOutcomeUnknown(error)) this.dirty = true;
+      if (stages && isOutcomeUnknown(error)) {
+        this.dirty = true;
+        // Nor is it known any more what a commit would publish.
+        this.staged = undefined;
+      }
       throw this.remember(error);
     }
   }

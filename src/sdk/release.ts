@@ -10,6 +10,7 @@ import { CallLimit } from "../host/call-limit.ts";
 import { pause } from "../host/pause.ts";
 import { isTransient } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "./outcome.ts";
 
 /** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
 export const lostReleaseRetries = 3;
@@ -24,7 +25,7 @@ interface ReleaseTry {
 
 /**
  * Resolves only if the staged changes are committed, or were to be discarded, or none exist.
- * @throws LeaseLostError with `staged` when staged work was lost
+ * @throws LeaseLostError with `staged` when staged work was lost; errors with `outcomeUnknown`
  */
 export async function releaseLease(
   lease: HeldLease,
@@ -58,14 +59,18 @@ async function releaseOnce(
     const request = { ...lease.address(), rollback: rollback || undefined };
     isLost = (await lease.lockd.release(request, limit.left)).lost;
   } catch (error) {
-    if (!(error instanceof LockdApiError) || error.code !== "lease_required") throw error;
-    // The lease is gone. That is harmless unless staged changes were lost with it.
-    const isRepeated = triedBefore || error.outcomeUnknown;
-    const isHarmless =
-      rollback || !lease.dirty || (isRepeated && (await wasCommitted(lease, limit)) === true);
-    lease.end();
-    if (isHarmless) return;
-    throw stagedLost(lease, error);
+    const isInDoubt = triedBefore || mayHaveTakenEffect(error);
+    if (error instanceof LockdApiError && error.code === "lease_required") {
+      // The lease is gone. That is harmless unless staged changes were lost with it.
+      const isHarmless = rollback || !lease.dirty;
+      const committed = isHarmless || (isInDoubt && (await wasCommitted(lease, limit, true)));
+      lease.end();
+      if (committed === true) return;
+      throw committed === false ? stagedLost(lease, error) : maybeLost(lease, error);
+    }
+    if (rollback) throw error;
+    // The transaction is committed, although one of its islands has not followed yet.
+    if (statedOutcome(error) !== "commit") throw isInDoubt ? asUnknown(error) : error;
   }
   lease.end();
   const isGone = isLost === true || (!rollback && (await ranOut(lease, limit)));
@@ -84,11 +89,18 @@ async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
 }
 
 /**
- * Whether the last staged change is in the committed state; undefined if none is known, or if our
- * certificate may write but not read.
+ * Whether the last staged change is in the committed state. Undefined if none is known, if later
+ * commits hide it, or if our certificate may write but not read. `isGone`: the lease has ended, and
+ * not by a rollback of ours.
  */
-export function wasCommitted(lease: HeldLease, limit: CallLimit): Promise<boolean | undefined> {
-  return isInCommittedState(lease, limit).catch((error: unknown) => {
+export function wasCommitted(
+  lease: HeldLease,
+  limit: CallLimit,
+  isGone = false,
+): Promise<boolean | undefined> {
+  // A lease that cannot have expired yet was ended by our commit.
+  const isEndedByUs = isGone && lease.options.clock.monotonicMs() < (lease.hold?.sureUntil ?? 0);
+  return isInCommittedState(lease, limit, isEndedByUs).catch((error: unknown) => {
     if (error instanceof ForbiddenError) return undefined;
     throw error;
   });
@@ -97,11 +109,14 @@ export function wasCommitted(lease: HeldLease, limit: CallLimit): Promise<boolea
 async function isInCommittedState(
   { lockd, facts, staged, knowsState, attached }: HeldLease,
   limit: CallLimit,
+  isEndedByUs: boolean,
 ): Promise<boolean | undefined> {
   const { namespace, key } = facts;
   if (staged === undefined) return undefined;
   const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
-  if (version !== staged.version) return version > staged.version;
+  if (version < staged.version) return false;
+  // Later holders reach a higher version with or without our change.
+  if (version > staged.version) return isEndedByUs || undefined;
   // The same version with another content was committed by somebody else.
   if (stateEtag !== staged.etag && knowsState) return false;
   if (attached.size === 0) return true;
@@ -118,9 +133,14 @@ function stillUnknown({ facts }: HeldLease, cause: unknown): unknown {
   return new LockdTransportError("transport", `"${facts.key}" may have been released`, details);
 }
 
+function maybeLost({ facts }: HeldLease, cause: LockdApiError): LeaseLostError {
+  const detail = `the lease of "${facts.key}" is gone; an earlier release may have committed`;
+  const details = { operation: "release", staged: true, outcomeUnknown: true, cause };
+  return new LeaseLostError("lease_required", detail, details);
+}
+
 function stagedLost({ facts }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
   const gone = `the lease of "${facts.key}" was gone before the release`;
-  const outcomeUnknown = isOutcomeUnknown(cause);
-  const details = { operation: "release", staged: true, outcomeUnknown, cause };
+  const details = { operation: "release", staged: true, cause };
   return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);
 }

@@ -32,7 +32,7 @@ export class Session extends StateCalls implements LeaseSession {
   readonly #endedBy: LeaseEnd;
   #attachments: AttachmentStore | undefined;
   #releasing: Promise<void> | undefined;
-  #releaseUnknown = false;
+  #isGivenUp = false;
   #drained = false;
 
   static {
@@ -212,7 +212,16 @@ export class Session extends StateCalls implements LeaseSession {
 
   /** The client is closing and releases its leases. A handler's unfinished work is discarded. */
   async giveUp(): Promise<void> {
+    const { lease } = this;
+    // Behind a commit that is under way, which must not be taken for this rollback.
+    await Promise.allSettled([lease.committing, this.#releasing]);
+    this.#isGivenUp = !lease.over;
     await this.#close(this.#endedBy === "handler");
+  }
+
+  /** True if the closing client has released the lease, and not its holder. */
+  get isGivenUp(): boolean {
+    return this.#isGivenUp;
   }
 
   /** The client is closing: no more renewals, the lease stays as it is. */
@@ -238,10 +247,10 @@ export class Session extends StateCalls implements LeaseSession {
       const call = lease.carrierCall(o);
       await lease.changes.run(async () => {
         if (lease.over) return;
-        await releaseLease(lease, call, { rollback, triedBefore: this.#releaseUnknown });
+        await releaseLease(lease, call, { rollback, triedBefore: lease.commitUnknown });
       }, signal);
     } catch (error) {
-      if (isOutcomeUnknown(error)) this.#releaseUnknown = true;
+      if (!rollback) lease.commitUnknown = isOutcomeUnknown(error) || signal?.aborted === true;
       if (!lease.over) lease.keeper?.letEnd();
       throw lease.remember(error);
     }

@@ -11,9 +11,10 @@ import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-in
 import { callOptions } from "./call-options.ts";
 import { guard } from "./guard/guard.ts";
 import { stateSignatures } from "./guard/signatures.ts";
-import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
+import { type HeldLease, isOwnConflict } from "./held-lease.ts";
 import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
 import { Snapshot } from "./once-body.ts";
+import { asUnknown, mayHaveTakenEffect } from "./outcome.ts";
 import { releaseLease } from "./release.ts";
 import type {
   BodyInput,
@@ -196,8 +197,9 @@ export class StateCalls implements StateAccess {
         else await releaseLease(lease, call);
         return answer;
       } catch (error) {
-        lease.commitUnknown ||= isOutcomeUnknown(error) || call.signal?.aborted === true;
-        throw error;
+        lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
+        lease.dirty ||= lease.commitUnknown;
+        throw lease.commitUnknown ? asUnknown(error) : error;
       }
     });
     // The lease is renewed meanwhile, as the upload may be long; after a failure it is not.

@@ -4,11 +4,13 @@
  * with the keys or the message that it works under, or rolled back with them.
  */
 import path from "node:path";
+import type { CarrierCall } from "../../api/carrier-call.ts";
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import { asUnknown, mayHaveTakenEffect } from "../../sdk/outcome.ts";
 import { HolderDecision, type HolderStep } from "../../sdk/txn/holder-decision.ts";
 import {
   decideOverIslands,
@@ -67,6 +69,8 @@ export class CommandTransaction {
   /** The keys that nested commands acquired in this transaction. */
   readonly keys: KeptKeys;
   readonly #parts: TransactionParts;
+  /** True after a commit that may have taken effect. */
+  #isInDoubt = false;
 
   /** Only makes an id: the store learns of the transaction with its first acquire or dequeue. */
   constructor(parts: TransactionParts) {
@@ -111,8 +115,14 @@ export class CommandTransaction {
       throw failure("txn_conflict", text, { cause: error });
     }
     const keeper = this.txnLocal || terms.held === undefined ? undefined : this.#keep(terms.held);
-    const state = await this.#decide("commit", terms).finally(() => void keeper?.stop());
-    if (state !== "commit") throw this.#rolledBackBefore();
+    try {
+      if ((await this.#decide("commit", terms)) !== "commit") throw this.#rolledBackBefore();
+    } catch (error) {
+      this.#isInDoubt = mayHaveTakenEffect(error);
+      throw this.#isInDoubt ? asUnknown(error) : error;
+    } finally {
+      void keeper?.stop();
+    }
   }
 
   /** An election may outlast the leases, and an island whose leases end asks for a rollback. */
@@ -186,10 +196,10 @@ export class CommandTransaction {
 
   /** Releases the keys one by one, without a decision. @throws what release throws */
   async #release(leases: readonly Held[], rollback: boolean): Promise<void> {
-    const signal = AbortSignal.timeout(rollbackMsMax);
+    const call: CarrierCall = { timeoutMs: rollbackMsMax };
     const keys = [...this.keys.keys, ...leases];
     const released = await Promise.allSettled(
-      keys.map(async (key) => (await this.#lockdOf(key)).release({ ...key, rollback }, { signal })),
+      keys.map(async (key) => (await this.#lockdOf(key)).release({ ...key, rollback }, call)),
     );
     const failed = released.find((one) => one.status === "rejected");
     if (failed !== undefined) throw failed.reason;
@@ -225,6 +235,8 @@ export class CommandTransaction {
       if (!isForbidden || leases.length === 0) throw error;
       // A read-only or write-only client may not decide, but may still release its keys.
       await this.#release(leases, state === "rollback");
+      // A release also succeeds after a commit has ended the lease, so it proves no rollback.
+      if (state === "rollback" && this.#isInDoubt) throw asUnknown(error);
       return state;
     }
   }

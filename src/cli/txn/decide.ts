@@ -9,6 +9,7 @@ import type {
   TxnState,
 } from "../../api/transactions.ts";
 import { doublingPauses } from "../../host/backoff.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../sdk/outcome.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { retriesOf } from "../connection/retries.ts";
@@ -171,10 +172,14 @@ export async function withRetries<T>(
 ): Promise<T> {
   const retries = input && retriesOf(input, await clientConfig(input));
   const endMs = performance.now() + retryMsMax;
+  let isInDoubt = false;
   for (let retry = 1; ; retry += 1) {
     try {
       return await send();
-    } catch (error) {
+    } catch (cause) {
+      // A refusal of this try does not undo an earlier one.
+      const error = isInDoubt && statedOutcome(cause) === undefined ? asUnknown(cause) : cause;
+      isInDoubt ||= mayHaveTakenEffect(cause);
       const pauseMs = retryPauseMs(retry);
       const late = performance.now() + pauseMs > endMs;
       // With `--retries` the connection has repeated all but the troubles of the islands.

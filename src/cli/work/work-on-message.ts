@@ -175,6 +175,10 @@ function unsettled(end: MessageEnd, error: unknown, inquiry: string | undefined)
       ? `it was done, but it is unknown whether it is committed (${inquiry})`
       : "it was done, but nothing of it is committed, and it comes again";
   }
+  if (isOutcomeUnknown(error)) {
+    const what = end.kind === "ack" ? "acked; it may come again" : "nacked; it comes again";
+    return `${end.kind === "ack" ? "it was done, but " : ""}it is unknown whether it is ${what}`;
+  }
   const what = end.kind === "ack" ? "it was done, but cannot be acked" : "it cannot be nacked";
   const then = isNotOurs(error) ? "others may have it" : "it is redelivered when its lease expires";
   return `${what}, ${then}`;

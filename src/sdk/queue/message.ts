@@ -9,6 +9,7 @@ import type {
   NackRequest,
   Queues,
 } from "../../api/queues.ts";
+import type { TxnState } from "../../api/transactions.ts";
 import { updatePauseMs } from "../../host/backoff.ts";
 import { pause } from "../../host/pause.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
@@ -20,6 +21,7 @@ import { messageSignatures } from "../guard/signatures.ts";
 import { isOutcomeUnknown } from "../held-lease.ts";
 import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { SerialQueue } from "../serial-queue.ts";
 import type { Call } from "../types.ts";
 import { QueueState } from "./queue-state.ts";
@@ -52,12 +54,17 @@ interface MessageParts {
   readonly onCloseDelayMs?: number | undefined;
   /** By the client's clock, from before the message was asked for. */
   readonly sentAt?: number;
+  /** Of a delivery in the caller's transaction: asks for the state of that. */
+  readonly txnState?: ((call: CarrierCall) => Promise<TxnState>) | undefined;
 }
 
 /** Wraps a delivery for library users, with its state if that was requested. */
-export function receivedMessage(client: ClientBase, parts: MessageParts): Message {
-  const { delivery, endpoint } = parts;
+export function receivedMessage(client: ClientBase, given: MessageParts, txnId?: string): Message {
+  const { delivery, endpoint } = given;
   const { state } = delivery;
+  const txnState = async (call: CarrierCall): Promise<TxnState> =>
+    (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;
+  const parts = txnId === undefined ? given : { ...given, txnState };
   if (state === undefined) return new Message(client, parts);
   return new Message(client, parts, new QueueState(client, delivery, state, endpoint));
 }
@@ -90,7 +97,8 @@ export class Message implements QueueMessage {
   readonly #parts: MessageParts;
   readonly #calls = new SerialQueue();
   #settled: Settling | undefined;
-  #outcomeUnknown = false;
+  /** The calls that failed, but may have taken effect. */
+  #inDoubt: readonly Settling[] = [];
   #closing: Promise<void> | undefined;
 
   static {
@@ -131,10 +139,10 @@ export class Message implements QueueMessage {
     return this.#settled !== undefined;
   }
 
-  /**
-   * `not_found` after an ack of unknown outcome means that the earlier ack succeeded, as long as
-   * nobody else can have had the message.
-   */
+  get mayBeAcked(): boolean {
+    return this.#settled === "ack" || this.#inDoubt.includes("ack");
+  }
+
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
       const { queues } = this.#host.lockd;
@@ -147,11 +155,23 @@ export class Message implements QueueMessage {
           await queues.ack({ ...request, metaEtag: undefined }, call);
         });
       } catch (error) {
-        if (!(error instanceof LockdApiError) || error.code !== "not_found") throw error;
-        if (!error.outcomeUnknown && !this.#outcomeUnknown) throw error;
-        if (this.#host.options.clock.monotonicMs() >= this.hold.sureUntil) throw error;
+        if (!(await this.#isAckedDespite(error, call))) throw error;
       }
     });
+  }
+
+  /**
+   * A message that is gone after an ack of unknown outcome was removed by that ack, unless another
+   * consumer can have had it: after its lease, after a nack, or after a rollback.
+   */
+  async #isAckedDespite(error: unknown, call: CarrierCall): Promise<boolean> {
+    if (statedOutcome(error) === "commit") return true;
+    if (!(error instanceof LockdApiError) || error.code !== "not_found") return false;
+    if (!error.outcomeUnknown && !this.mayBeAcked) return false;
+    const { txnState } = this.#parts;
+    if (txnState !== undefined) return (await txnState(call).catch(() => undefined)) === "commit";
+    const isHeld = this.#host.options.clock.monotonicMs() < this.hold.sureUntil;
+    return isHeld && this.#inDoubt.every((how) => how === "ack");
   }
 
   /**
@@ -295,8 +315,11 @@ export class Message implements QueueMessage {
         try {
           await work(this.#carrierCall(o));
         } catch (error) {
-          this.#outcomeUnknown ||= isOutcomeUnknown(error);
-          throw error;
+          const isInDoubt = this.#inDoubt.includes(how);
+          const isOpen = how === "ack" ? mayHaveTakenEffect(error) : isOutcomeUnknown(error);
+          if (!isInDoubt && !isOpen) throw error;
+          if (!isInDoubt) this.#inDoubt = [...this.#inDoubt, how];
+          throw asUnknown(error);
         }
         this.#settled = how;
         this.state?.lease.end();

@@ -68,7 +68,8 @@ export async function* messages(
       stream = await client.lockd.queues.subscribe(request, asking);
       for await (const delivery of stream) {
         delivered = true;
-        yield receivedMessage(client, { delivery, endpoint: asking.endpoint, onCloseDelayMs });
+        const parts = { delivery, endpoint: asking.endpoint, onCloseDelayMs };
+        yield receivedMessage(client, parts, request.txnId);
       }
       call.signal?.throwIfAborted();
       if (!movesOn) return;

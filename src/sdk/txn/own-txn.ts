@@ -13,6 +13,7 @@ import type { ClientClock } from "../../host/client-ports.ts";
 import { pause } from "../../host/pause.ts";
 import { encodeXid } from "../../ids/xid.ts";
 import { isTransient } from "../call-options.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import type { ClusterMember } from "./one-cluster.ts";
 
 /** Milliseconds for a commit over islands, which may have to wait for a new leader. */
@@ -32,11 +33,13 @@ export interface SureDecision {
 
 /**
  * Decides and returns the recorded state. Ignores aborts: the caller must learn the outcome.
- * @throws LockdTransportError with `outcomeUnknown` when no server answered in time
+ * @throws errors with `outcomeUnknown` when no server answered in time, or one refused after an
+ * earlier try that may have decided
  */
 export async function decideSurely(decision: SureDecision): Promise<TxnState> {
   const { transactions, clock, request, call } = decision;
   const endMs = clock.monotonicMs() + decision.msMax;
+  let isInDoubt = false;
   for (let retry = 1; ; retry += 1) {
     const leftMs = endMs - clock.monotonicMs();
     try {
@@ -44,7 +47,10 @@ export async function decideSurely(decision: SureDecision): Promise<TxnState> {
       const { state } = await transactions.decide(request, limited);
       if (state !== "pending") return state;
     } catch (error) {
-      if (!mayPass(error)) throw error;
+      const stated = statedOutcome(error);
+      if (stated !== undefined) return stated;
+      if (!mayPass(error)) throw isInDoubt ? asUnknown(error) : error;
+      isInDoubt ||= mayHaveTakenEffect(error);
       const pauseMs = updatePauseMs(retry);
       if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
       await pause(clock, pauseMs, undefined);
@@ -112,16 +118,16 @@ async function askIsland({ transactions, member }: IslandPart, asking: Asking): 
     participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
   );
   // The cluster's id keeps a store that was emptied or replaced meanwhile from answering alone.
-  const request = { txnId, state, participants, txnLocal: false, clusterId: member.clusterId };
+  const request = { txnId, participants, txnLocal: false, clusterId: member.clusterId };
+  const limited = { ...call, signal, timeoutMs: msMax };
+  const ask = async (wanted: Outcome): Promise<TxnState> =>
+    (await transactions.decide({ ...request, state: wanted }, limited)).state;
   for (let retry = 1; ; retry += 1) {
     signal.throwIfAborted();
     try {
-      const answer = await transactions.decide(request, { ...call, signal, timeoutMs: msMax });
-      if (answer.state !== "pending") return answer.state;
+      const outcome = await ask(state).catch((error: unknown) => confirmedOutcome(error, ask));
+      if (outcome !== "pending") return outcome;
     } catch (error) {
-      const code = error instanceof LockdApiError ? error.code : undefined;
-      if (code === "txn_fanout_failed") return state;
-      if (code === "txn_conflict") return state === "commit" ? "rollback" : "commit";
       signal.throwIfAborted();
       asking.failures.push(error);
       asking.first.abort();
@@ -129,6 +135,33 @@ async function askIsland({ transactions, member }: IslandPart, asking: Asking): 
     }
     await pause(clock, updatePauseMs(retry), signal);
   }
+}
+
+/**
+ * The outcome that a failed decision names. A conflict names the island's own record, which a
+ * restore or an operator may have set against the votes. Such an island refuses both outcomes, so
+ * the named one is asked for too. @throws if the island's answer does not tell the outcome
+ */
+async function confirmedOutcome(
+  error: unknown,
+  ask: (wanted: Outcome) => Promise<TxnState>,
+): Promise<TxnState> {
+  const stated = statedOutcome(error);
+  if (stated === undefined) throw error;
+  if (!isConflict(error)) return stated;
+  return await ask(stated).catch((second: unknown) => {
+    if (isRefusal(second) || isConflict(second)) throw error;
+    // A participant that cannot follow yet does not change the outcome.
+    const isOfParticipant = second instanceof LockdApiError && second.code === lostMessageCode;
+    if (isOfParticipant || statedOutcome(second) === stated) return stated;
+    throw second;
+  });
+}
+
+const lostMessageCode = "queue_message_lease_mismatch";
+
+function isConflict(error: unknown): boolean {
+  return error instanceof LockdApiError && error.code === "txn_conflict";
 }
 
 /** True if the request surely did not reach the voters. */
@@ -146,7 +179,7 @@ export function mayPass(error: unknown): boolean {
 const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
 
 function outcomeUnknownError(
-  { txnId, state }: SureDecision["request"],
+  { txnId, state }: Pick<SureDecision["request"], "txnId" | "state">,
   cause: unknown,
 ): LockdTransportError {
   const message =

@@ -1,4 +1,4 @@
-import { LockdApiError, LockdConfigError, LockdTimeoutError } from "../../api/errors.ts";
+import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../../api/errors.ts";
 import { AcquirePauses } from "../../host/backoff.ts";
 import { pause, untilAborted } from "../../host/pause.ts";
 import { type Outcome, tooBusy } from "../acquire-for-update.ts";
@@ -10,7 +10,7 @@ import {
   ttlMsDefault,
 } from "../call-options.ts";
 import { isRetryable } from "../error-tests.ts";
-import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "../held-lease.ts";
+import { type HeldLease, isOwnConflict } from "../held-lease.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { Call } from "../types.ts";
 import { mintTxnId } from "./own-txn.ts";
@@ -67,15 +67,24 @@ async function runOnce<T>(
   } catch (error) {
     if (!isCommitting) {
       starved = tx.starved;
-      await tx.rollBack();
+      if ((await tx.rollBack()) === "commit") {
+        return { kind: "failed", error: committedBefore(tx.txnId, error), again: false };
+      }
     }
-    // A commit of unknown outcome may have happened: a retry could apply it twice.
-    const isOpen = tx.mayHaveCommitted || (isCommitting && isOutcomeUnknown(error));
-    if (isOpen || !isWorthRerun(error)) return { kind: "failed", error, again: false };
+    // A second run could apply the work twice.
+    if (tx.mayHaveCommitted || !isWorthRerun(error)) return { kind: "failed", error, again: false };
     if (starved === undefined) return { kind: "failed", error, again: true };
     // A body that blocked the event loop until its leases expired would do so again.
     return { kind: "failed", error: tooBusy(starved, error), again: false };
   }
+}
+
+/** The function's own error would make its caller believe in a rollback. */
+function committedBefore(txnId: string, cause: unknown): LockdApiError {
+  const detail =
+    `transaction ${txnId} was committed, by an ack or by its id, before its function failed; ` +
+    "what the function had done until then stands";
+  return failure("txn_conflict", detail, { operation: "rollback", outcomeUnknown: true, cause });
 }
 
 /** Codes, besides the retryable ones, after which a new run may succeed. */
@@ -85,6 +94,7 @@ const rerunCodes: ReadonlySet<string> = new Set([
   "lease_required",
   "lease_expired",
   "fencing_mismatch",
+  "queue_message_lease_mismatch",
 ]);
 
 function isWorthRerun(error: unknown): boolean {

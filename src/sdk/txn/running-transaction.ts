@@ -4,10 +4,11 @@ import type { TxnState } from "../../api/transactions.ts";
 import { anySignal } from "../call-options.ts";
 import { type ClientBase, type ClientShared, insideOf } from "../client-base.ts";
 import type { HeldLease } from "../held-lease.ts";
+import { asUnknown } from "../outcome.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { AcquireRequest } from "../types.ts";
 import { OneCluster } from "./one-cluster.ts";
-import { decideOverIslands, decideSurely, islandsCommitMsMax } from "./own-txn.ts";
+import { decideOverIslands, decideSurely, islandsCommitMsMax, isRefusal } from "./own-txn.ts";
 import { type PartTerms, TransactionPart } from "./transaction-part.ts";
 import type { Transaction } from "./txn-types.ts";
 import { WaitBudget } from "./wait-budget.ts";
@@ -33,7 +34,7 @@ export class RunningTransaction implements Transaction {
   readonly txnId: string;
   readonly attempt: number;
   readonly signal: AbortSignal;
-  /** True if a transaction over islands was to be rolled back, and nobody has confirmed that. */
+  /** True from a commit, or a rollback over islands, until a server answers "rollback". */
   mayHaveCommitted = false;
   readonly #terms: PartTerms;
   readonly #home: TransactionPart;
@@ -92,7 +93,8 @@ export class RunningTransaction implements Transaction {
     try {
       await this.#each((part) => part.assertHeld());
     } catch (error) {
-      await this.rollBack();
+      // A commit by somebody else has ended the leases too.
+      if ((await this.rollBack()) === "commit") return;
       throw error;
     }
     try {
@@ -101,27 +103,39 @@ export class RunningTransaction implements Transaction {
         return;
       }
       const msMax = this.#terms.cluster === undefined ? commitMsMax : islandsCommitMsMax;
-      if ((await this.#decide("commit", msMax)) !== "commit") throw rolledBack(this.txnId);
+      this.mayHaveCommitted = true;
+      const state = await this.#decide("commit", msMax).catch((error: unknown) => {
+        throw isRefusal(error) || error instanceof LockdConfigError ? error : asUnknown(error);
+      });
+      this.mayHaveCommitted = state === "commit";
+      if (state !== "commit") throw rolledBack(this.txnId);
     } finally {
       await this.#each((part) => part.end());
     }
   }
 
-  /** Discards everything. A failure is only logged: an undecided transaction expires anyway. */
-  async rollBack(): Promise<void> {
+  /**
+   * Discards everything. A failure is only logged: an undecided transaction expires anyway.
+   * @returns the recorded state, if there was a decision to ask for and it was answered
+   */
+  async rollBack(): Promise<TxnState | undefined> {
     this.#over = true;
     const { releaseTimeoutMs: msMax, logger } = this.#home.client.options;
     try {
       if (this.#parts.some(({ isDirty, hasUnheard }) => isDirty || hasUnheard)) {
-        this.mayHaveCommitted = this.#terms.cluster !== undefined;
-        if ((await this.#decide("rollback", msMax)) === "rollback") this.mayHaveCommitted = false;
-      } else await this.#each((part) => part.releaseAll());
+        this.mayHaveCommitted = this.#terms.cluster !== undefined || this.#home.messages.mayBeAcked;
+        const state = await this.#decide("rollback", msMax);
+        this.mayHaveCommitted = state === "commit";
+        return state;
+      }
+      await this.#each((part) => part.releaseAll());
     } catch (error) {
       const fields = { txn_id: this.txnId, error: String(error) };
       logger.warn("client.transaction.rollback_failed", fields);
     } finally {
       await this.#each((part) => part.end());
     }
+    return undefined;
   }
 
   get #parts(): readonly TransactionPart[] {

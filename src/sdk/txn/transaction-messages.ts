@@ -71,6 +71,11 @@ export class TransactionMessages {
     return this.#held.length > 0 || this.#sent > 0 || this.#unheard !== undefined;
   }
 
+  /** True if the body has sent an ack of its own, which commits the transaction. */
+  get mayBeAcked(): boolean {
+    return this.#held.some(({ mayBeAcked }) => mayBeAcked);
+  }
+
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
     return this.#take(queue, o, (options) => this.#client.dequeue(queue, options));
   }

@@ -68,7 +68,7 @@ async function begin(onDecide: (state: string, run: () => Promise<unknown>) => P
   const skip = (ms: number): void => {
     aheadMs += ms;
   };
-  return { conclude, isCommitted, held, skip, engine, engineClock, txnId };
+  return { conclude, isCommitted, held, skip, engine, engineClock, txnId, lockd };
 }
 
 test("one decision commits all, and one rolls all back", async () => {
@@ -121,6 +121,34 @@ test("an unknown outcome is reported with the id to look it up", async () => {
   });
   expect(await begun.conclude()).toBe(exitCodes.unavailable);
   expect(said).toEqual([expect.stringContaining(`lockd txn replay ${begun.txnId}`)]);
+});
+
+test("a refusal after a lost answer is not reported as a rollback", async () => {
+  const refusal = apiErrorOf("txn_conflict", "is over islands here", { status: 409 });
+  let commits = 0;
+  const begun = await begin(async (state, decide) => {
+    if (state === "rollback") return decide();
+    commits += 1;
+    if (commits > 1) throw refusal;
+    await decide();
+    throw unanswered;
+  });
+  expect([await begun.conclude(), said]).toEqual([0, []]);
+});
+
+test("a release that may have committed is not undone by a second one", async () => {
+  const begun = await begin(async () => {
+    throw apiErrorOf("namespace_forbidden", "may only write", { status: 403 });
+  });
+  const { release } = begun.lockd;
+  begun.lockd.release = async (request) => {
+    const released = await release(request);
+    if (request.rollback !== true) throw unanswered;
+    return released;
+  };
+  expect(await begun.conclude()).toBe(exitCodes.unavailable);
+  expect(await begun.isCommitted()).toEqual([true, true]);
+  expect(said).toEqual([expect.stringContaining("it is unknown whether")]);
 });
 
 test("a lost lease commits nothing, and the run says so", async () => {

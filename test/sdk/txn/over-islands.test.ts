@@ -1,76 +1,15 @@
 /** Transactions of the library over two islands and a witness, in virtual time. */
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { apiErrorOf, failure, LockdTransportError } from "../../../src/api/errors.ts";
-import type { Lockd, LockdCall } from "../../../src/api/lockd.ts";
+import type { LockdCall } from "../../../src/api/lockd.ts";
 import { permissionsFor } from "../../../src/api/operations/operation.ts";
 import { txnCalls } from "../../../src/api/operations/transactions.ts";
-import type { DecideRequest } from "../../../src/api/transactions.ts";
-import { pause, untilAborted } from "../../../src/host/pause.ts";
-import { clientOver } from "../../../src/sdk/client.ts";
+import { pause } from "../../../src/host/pause.ts";
 import type { Transaction } from "../../../src/sdk/txn/txn-types.ts";
 import type { LockdClient } from "../../../src/sdk/types.ts";
-import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
+import { hashOf, Islands } from "../../support/islands.ts";
 import { lostAnswer, sessionFixture } from "../session-fixture.ts";
-
-type Decide = Lockd["transactions"]["decide"];
-
-/** A client of whichever engine runs under that name, with a say in its decisions. */
-function clientOf(rig: Islands, name: string, overrides: Partial<Lockd> = {}) {
-  const engine = (): Lockd => {
-    if (rig.running.includes(name)) return rig.engine(name);
-    throw new LockdTransportError("transport", "connection refused");
-  };
-  const decide: Decide = (request, call) =>
-    untilAborted(engine().transactions.decide(request), call?.signal);
-  const site = { decisions: [] as DecideRequest[], real: decide, decide };
-  const transactions = late(() => engine().transactions, {
-    decide: async (request: DecideRequest, call?: LockdCall) => {
-      site.decisions.push(request);
-      return await site.decide(request, call);
-    },
-  });
-  const groups = {
-    islands: late(() => engine().islands),
-    queues: late(() => engine().queues),
-    attachments: late(() => engine().attachments),
-    cluster: late(() => engine().cluster),
-  };
-  const lockd = late(engine, { ...groups, transactions, close: async () => {}, ...overrides });
-  const client = clientOver(() => lockd, { clock: rig.clock, random: { fraction: () => 0.5 } });
-  onTestFinished(() => client.close());
-  return Object.assign(site, { client });
-}
-
-/** An object whose methods are looked up when they are called. */
-function late<T extends object>(find: () => T, own: Partial<T> = {}): T {
-  const method =
-    (name: string | symbol) =>
-    async (...words: unknown[]) =>
-      await Reflect.apply(Reflect.get(find(), name) as () => unknown, find(), words);
-  return new Proxy({} as T, { get: (_, name) => Reflect.get(own, name) ?? method(name) });
-}
-
-async function founded(options: Partial<IslandsOptions> = {}) {
-  const rig = await Islands.founded({ servers: ["a1", "b1"], witness: true, ...options });
-  const leader = await rig.elected();
-  const other = leader === "a1" ? "b1" : "a1";
-  const [here, there] = [clientOf(rig, leader), clientOf(rig, other)];
-  const runs = { count: 0 };
-  const transfer = (last: (tx: Transaction) => unknown = () => {}) =>
-    here.client.transaction(
-      async (tx) => {
-        runs.count += 1;
-        await (await tx.acquire("account")).mutate("/cents=-5");
-        await (await tx.on(there.client).acquire("account")).mutate("/cents=+5");
-        await last(tx);
-      },
-      { islands: true, retries: 2 },
-    );
-  return { rig, leader, other, here, there, runs, transfer };
-}
-
-const centsAt = async ({ client }: { client: LockdClient }) =>
-  (await client.loadOr("account", { cents: 0 })).cents;
+import { centsAt, clientOf, type Decide, founded, late } from "./islands-fixture.ts";
 
 const owner = { owner: "w", waitMs: "none" } as const;
 
@@ -167,6 +106,47 @@ describe("the commit", () => {
     const { rig, here, there, runs, transfer } = await founded();
     await rig.run(transfer((tx) => tx.attempt > 1 || there.client.txn.rollback(tx)));
     expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-5, 5, 2]);
+  });
+
+  test.each([
+    "is a local one here, and the call says otherwise",
+    "is already decided: the votes are cast",
+  ])("is not taken for a rollback when its repetition is refused: %s", async (text) => {
+    const { rig, here, there, runs, transfer } = await founded();
+    const refuse: Decide = ({ txnId }) =>
+      Promise.reject(failure("txn_conflict", `transaction ${txnId} ${text}`));
+    here.decide = async (request) => {
+      here.decide = refuse;
+      await here.real(request);
+      throw lostAnswer();
+    };
+    there.decide = (request) => pause(rig.clock, 4_000, undefined).then(() => there.real(request));
+    await rig.run(transfer());
+    here.decide = (request) => here.real(request).then(() => refuse(request));
+    there.decide = refuse;
+    await expect(rig.run(transfer())).rejects.toMatchObject({ outcomeUnknown: true });
+    expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([-10, 10, 2]);
+  });
+
+  test("is not answered by an island that was forced against the votes", async () => {
+    const { rig, leader, here, there, runs } = await founded({ witness: false });
+    await here.client.tc.vote({ voters: [{ backendHash: hashOf(leader) }] });
+    here.decide = (request) => pause(rig.clock, 4_000, undefined).then(() => here.real(request));
+    const work = async (tx: Transaction) => {
+      runs.count += 1;
+      await (await tx.acquire("account")).mutate("/cents=-5");
+      await (await tx.on(here.client).acquire("account")).mutate("/cents=+5");
+    };
+    there.decide = async (request) => {
+      there.decide = there.real;
+      const { txnId = "" } = request;
+      rig.abort(leader);
+      await there.client.txn.resolve({ txnId, state: "rollback", force: true });
+      await rig.start(leader);
+      throw lostAnswer();
+    };
+    await rig.run(there.client.transaction(work, { islands: true, retries: 2, ttlMs: 120_000 }));
+    expect([await centsAt(here), await centsAt(there), runs.count]).toEqual([5, 0, 1]);
   });
 
   test("is not answered by a store that has replaced the island's", async () => {
