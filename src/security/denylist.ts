@@ -10,22 +10,46 @@ export interface Denylist {
   readonly ignoredLines: readonly number[];
 }
 
+/** The length of the serials that lockd issues. */
+export const ownSerialDigits = 16;
+
+/** An identity such as `CN=worker#2f1c9a`, with its serial; the subject may be empty. */
+const identity = /(?:(?:^|[/\s])(?!serial\s*=)[\w.]+=.*?|\/)#([\da-f]+)/.source;
+const identityAtEnd = new RegExp(`${identity}$`, "is");
+const identityBeforeComment = new RegExp(`${identity}(?:\\s+#.*)?$`, "is");
+
 /**
- * A serial as people paste it: bare, as openssl prints it (`serial=2F1C9A`), or at the end of an
- * owner or identity (`web-7/CN=worker-1#2f1c9a`). Any other `#` begins a comment.
+ * A serial as people paste it: at the end of an owner or identity (`deploy #7/CN=worker#2f1c9a`),
+ * bare, or as openssl prints it (`serial=2F1C9A`).
  */
 export function pastedSerial(text: string): string | undefined {
-  const entry = text.replace(/(^|\s)#.*/s, "").trim();
-  const [, ofIdentity] = /^[^#]*CN=.*#([^#]*)$/s.exec(entry) ?? [];
-  return normalSerial(ofIdentity ?? entry.replace(/^serial\s*=|#.*/gis, ""));
+  const [, ofIdentity] = identityAtEnd.exec(text.trim()) ?? [];
+  return ofIdentity === undefined ? serialsInLine(text).at(-1) : normalSerial(ofIdentity);
+}
+
+/**
+ * `#` begins a comment, but may also be part of an owner. `2026 #7/CN=worker#2f1c9a` can be read
+ * both ways, and revokes both serials rather than the wrong one alone.
+ */
+function serialsInLine(text: string): string[] {
+  const line = text.trim();
+  if (line.startsWith("#")) return [];
+  const entry = line.replace(/\s#.*/s, "").trim();
+  const [, named] = /^[^#]*CN=.*#([^#]*)$/s.exec(entry) ?? [];
+  const first = normalSerial(named ?? entry.replace(/^serial\s*=|#.*/gis, ""));
+  const isWhole = first !== undefined && first.length >= ownSerialDigits;
+  const isComment = named !== undefined || isWhole || /^[^#]*#\s/.test(line);
+  if (first !== undefined && isComment) return [first];
+  const last = normalSerial(identityBeforeComment.exec(line)?.[1] ?? "");
+  return [first, last].filter((serial) => serial !== undefined);
 }
 
 export function parseDenylist(text: string): Denylist {
   const serials: string[] = [];
   const ignoredLines: number[] = [];
   for (const [at, line] of text.split(/\r\n?|\n/).entries()) {
-    const serial = pastedSerial(line);
-    if (serial !== undefined) serials.push(serial);
+    const found = serialsInLine(line);
+    if (found.length > 0) serials.push(...found);
     else if (/^\s*[^\s#]/.test(line)) ignoredLines.push(at + 1);
   }
   return { serials, ignoredLines };

@@ -7,7 +7,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { denylistBlocks, denylistLabel, type ServerBundle } from "../../security/bundle.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { mayBeUsedFor, serialOf } from "../../security/certificate.ts";
-import { pastedSerial } from "../../security/denylist.ts";
+import { ownSerialDigits, pastedSerial } from "../../security/denylist.ts";
 import { formatPem, type PemBlock } from "../../security/pem.ts";
 import { isStorageBlock } from "../../security/storage-keys.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
@@ -36,12 +36,9 @@ export function serialsOf(words: readonly string[]): string[] {
   });
 }
 
-/** The length of the serials that lockd issues. */
-const ownDigits = 16;
-
 /** Other CAs issue short serials, but more often one is only the beginning of what was meant. */
 export function shortSerialNotes(serials: readonly string[], directory: string): string[] {
-  const short = serials.filter((serial) => serial.length < ownDigits);
+  const short = serials.filter((serial) => serial.length < ownSerialDigits);
   if (short.length === 0) return [];
   // A pipe or a device with such a name would block the read.
   const files = bundleFilesIn(directory, "").filter((file) =>
@@ -56,7 +53,7 @@ export function shortSerialNotes(serials: readonly string[], directory: string):
     const meant = known
       .filter(({ serial }) => serial.startsWith(given))
       .map(({ file, serial }) => `; to revoke ${file}, run: lockd auth revoke ${serial}`);
-    const why = `lockd's serials have ${ownDigits} digits, and only a whole one counts`;
+    const why = `lockd's serials have ${ownSerialDigits} digits, and only a whole one counts`;
     const doubt = `${given} matches no bundle in ${directory} and may revoke nobody`;
     return `${doubt}: ${why}${meant.join("")}`;
   });
