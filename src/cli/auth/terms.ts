@@ -87,12 +87,28 @@ export interface ClaimFlags {
 
 /** `default=rw` if none is given. @throws UsageError */
 export function claimsOf(flags: ClaimFlags): Claims {
-  const forAll = { r: flags["read-all"], w: flags["write-all"], rw: flags["rw-all"] };
-  const given = [
-    ...itemsOf(flags.namespace ?? [], "--namespace").map(claimOf),
-    ...perms.filter((perm) => forAll[perm]).map((perm) => [wildcard, perm] as const),
-  ];
+  const given = givenClaims(flags);
   return claimsFrom(given.length === 0 ? [["default", "rw"]] : given);
+}
+
+/** Says where a right that was asked for is lost, since entries do not add up. */
+export function lostRightNotes(flags: ClaimFlags): string[] {
+  const given = givenClaims(flags);
+  return [...claimsFrom(given)].flatMap(([name, perm]) => {
+    // A weaker entry beside `ALL=rw` is meant as an exception.
+    const opposite = { r: "w", w: "r", rw: undefined }[perm];
+    if (!given.some((one) => [name, wildcard].includes(one[0]) && one[1] === opposite)) return [];
+    const lost = `it cannot ${perm === "r" ? "write" : "read"} in ${name}`;
+    return [`${lost}, where only ${name}=${perm} counts; to allow both, give -n ${name}=rw`];
+  });
+}
+
+function givenClaims(flags: ClaimFlags): (readonly [string, Perm])[] {
+  const reads = flags["read-all"] || flags["rw-all"];
+  const writes = flags["write-all"] || flags["rw-all"];
+  const forAll = perms.find((perm) => perm === `${reads ? "r" : ""}${writes ? "w" : ""}`);
+  const named = itemsOf(flags.namespace ?? [], "--namespace").map(claimOf);
+  return forAll === undefined ? named : [...named, [wildcard, forAll]];
 }
 
 function claimOf(text: string): readonly [string, Perm] {

@@ -72,11 +72,25 @@ describe("what is issued", () => {
       ["ALL?perm=w", "a?perm=rw", "z?perm=w"],
     ],
     [["--read-all"], ["ALL?perm=r"]],
+    [["--read-all", "--write-all"], ["ALL?perm=rw"]],
   ])("a client with %j has the claims %j", async (words, claims) => {
     await issue("ca");
     const { uris } = await issue("client", "--cn", "wörker 1", ...words);
     const expected = claims.map((claim) => `lockd://ns/${claim}`);
     expect(uris).toEqual(["spiffe://lockd/sdk/w%C3%B6rker%201", ...expected]);
+  });
+
+  test.each([
+    [["-n", "orders=r,orders=w"], ["cannot read in orders"]],
+    [["-n", "orders=w", "--read-all"], ["cannot read in orders"]],
+    [["-n", "orders=r", "--write-all"], ["cannot write in orders"]],
+    [["-n", "all=w", "--read-all"], ["cannot read in ALL"]],
+    [["-n", "orders=r", "--rw-all"], []],
+    [["-n", "orders=rw", "--read-all"], []],
+  ])("rights that do not add up are named: %j", async (words, lost) => {
+    await issue("ca");
+    const { code, stderr } = await run("auth:new:client", ...words);
+    expect([code, stderr.match(/cannot \w+ in \w+/g) ?? []]).toEqual([0, lost]);
   });
 
   test("the issuer's name has the CA's own bytes, which some programs compare", async () => {

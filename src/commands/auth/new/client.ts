@@ -1,4 +1,4 @@
-import { caInFlag, claimsOf, newFlags, termsOf } from "../../../cli/auth/terms.ts";
+import { caInFlag, claimsOf, lostRightNotes, newFlags, termsOf } from "../../../cli/auth/terms.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 
@@ -31,6 +31,9 @@ export default class AuthNewClient extends BaseCommand {
     const terms = { ...termsOf(flags, Date.now()), claims: claimsOf(flags) };
     const { issueInto } = await import("../../../cli/auth/new-command.ts");
     const { writeClient } = await import("../../../cli/auth/new-bundles.ts");
-    await issueInto("client", flags, (file, ca) => writeClient(file, ca(), terms));
+    await issueInto("client", flags, async (file, ca) => {
+      const { notes } = await writeClient(file, ca(), terms);
+      return { file, notes: [...notes, ...lostRightNotes(flags)] };
+    });
   }
 }
