@@ -68,13 +68,22 @@ function refusalText(error: Error, held: Credentials | string): string | undefin
     return typeof held === "string"
       ? `this system does not trust the server's certificate (${error.message}); ${held}`
       : `the server's certificate is not from the CA in ${held.source}; ` +
-          "use a bundle made with that server's CA, or check the address";
+          `use a bundle made with that server's CA, or check the address${namesakeAdvice(error)}`;
   }
   const alert = alertCode.exec(code)?.[1]?.toLowerCase().replaceAll("_", " ");
   if (alert === undefined) return undefined;
   return typeof held === "string"
     ? `the server wants a client certificate (${alert}); ${held}`
     : `the server does not accept ${named(held)} (${alert}); ${askForAnother}`;
+}
+
+/** Among CAs of one name, OpenSSL tries only the first for a certificate that names no key. */
+export function namesakeAdvice(error: unknown): string {
+  const isMeant =
+    error instanceof Error && "code" in error && error.code === "CERT_SIGNATURE_FAILURE";
+  return isMeant
+    ? "; if two trusted CAs have one name, that certificate needs an authority key identifier"
+    : "";
 }
 
 const askForAnother = "`lockd auth verify client` on the server says why";

@@ -46,6 +46,14 @@ export function mayBeUsedFor({ keyUsage }: X509Certificate, usage: keyof typeof 
   return keyUsage === undefined || keyUsage.includes(usages[usage]);
 }
 
+/**
+ * True if two different CAs have one name, as lockd's have by default. For a certificate that does
+ * not name its issuer's key, OpenSSL tries only the first of them.
+ */
+export function shareAName(cas: readonly X509Certificate[]): boolean {
+  return cas.some((one) => cas.some((ca) => ca.subject === one.subject && !ca.raw.equals(one.raw)));
+}
+
 /** The roles that the URIs name, each with the name behind it. */
 export function rolesOf(uris: readonly string[]): readonly { role: Role; name: string }[] {
   return uris.flatMap((uri) => {
@@ -65,7 +73,16 @@ export interface AltNames {
   readonly uris: readonly string[];
 }
 
-const altNamesId = Buffer.from([0x55, 0x1d, 0x11]);
+/** Object ids of extensions, as their DER bytes in hex. */
+export const extensionIds = {
+  keyUsage: "551d0f",
+  altNames: "551d11",
+  basicConstraints: "551d13",
+  nameConstraints: "551d1e",
+  extendedKeyUsage: "551d25",
+  netscapeType: "6086480186f8420101",
+} as const;
+
 const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
 
 /**
@@ -73,10 +90,8 @@ const tags = { extensions: 0xa3, dns: 0x82, uri: 0x86, ip: 0x87 } as const;
  * in which a name could pass for two, and rights are read from them.
  */
 export function altNamesOf({ raw }: { readonly raw: Buffer }): AltNames {
-  const signed = inside(inside(elementsOf(raw)[0])[0]);
-  const extensions = inside(inside(signed.find(({ tag }) => tag === tags.extensions))[0]);
-  const own = extensions.map(inside).find(([id]) => id?.content.equals(altNamesId));
-  const names = inside(inside(own?.at(-1))[0]);
+  const own = extensionsOf({ raw }).find(({ id }) => id === extensionIds.altNames);
+  const names = own === undefined ? [] : inside(elementsOf(own.value)[0]);
   const tagged = (wanted: number): Buffer[] =>
     names.flatMap(({ tag, content }) => (tag === wanted ? [content] : []));
   return {
@@ -84,6 +99,22 @@ export function altNamesOf({ raw }: { readonly raw: Buffer }): AltNames {
     ips: tagged(tags.ip).map(addressText),
     uris: tagged(tags.uri).map((uri) => uri.toString("latin1")),
   };
+}
+
+interface Extension {
+  readonly id: string;
+  readonly isCritical: boolean;
+  readonly value: Buffer;
+}
+
+export function extensionsOf({ raw }: { readonly raw: Buffer }): Extension[] {
+  const signed = inside(inside(elementsOf(raw)[0])[0]);
+  const extensions = inside(inside(signed.find(({ tag }) => tag === tags.extensions))[0]);
+  return extensions.map(inside).map((parts) => ({
+    id: parts[0]?.content.toString("hex") ?? "",
+    isCritical: parts.length > 2 && parts[1]?.content[0] !== 0,
+    value: parts.at(-1)?.content ?? Buffer.alloc(0),
+  }));
 }
 
 interface Element {

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import { failure } from "../api/errors.ts";
 import type { Caller } from "../api/operations/operation.ts";
 import { type Clock, pause, within } from "../engine/ports/clock.ts";
-import { guarded, probed } from "./guarded-connections.ts";
+import { probed } from "./guarded-connections.ts";
 import type { HttpRequest, HttpResponse } from "./http-messages.ts";
 import { http1Server } from "./http1-server.ts";
 import { type Connections, Listener, type ListenerAddress, listen } from "./listener.ts";
@@ -160,11 +160,11 @@ async function connectionsFor(
   const http1 = http1Server(router, handle, options.tls?.streamsMax);
   if (address.proto === "unix") return { connections: http1 };
   if (options.tls === undefined) {
-    return { connections: guard ? guarded(probed(http1, guard, options), guard) : http1 };
+    return { connections: guard ? probed(http1, guard, options) : http1 };
   }
   const { TlsConnections } = await import("./tls/tls-connections.ts");
   const tls = new TlsConnections(options.tls, { clock, telemetry, guard, router, handle, http1 });
-  return { connections: guard ? guarded(tls, guard) : tls, tls };
+  return { connections: tls, tls };
 }
 
 function limitStalls(

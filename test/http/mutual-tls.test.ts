@@ -7,7 +7,7 @@ import { SystemClock } from "../../src/host/clock.ts";
 import type { HttpLockdOptions } from "../../src/http/http-options.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { TodaysClock } from "../server/tls/tls-story.ts";
-import { type TestBundle, TestCa } from "../support/certificates.ts";
+import { bareLeaf, type TestBundle, TestCa } from "../support/certificates.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
 import { carrier, failureOf, serve } from "./http-fixture.ts";
@@ -89,6 +89,19 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     const error = await failureOf(lockd.acquire(waiting()));
     expect(error).toMatchObject(refused("not from the CA in my.pem"));
     expect([front.seen.connections, healthy.seen.connections]).toEqual([1, 0]);
+  });
+
+  test("a failed check against a CA of the same name is explained", async () => {
+    const { certificate, key: own } = await bareLeaf((await TestCa.make()).issued);
+    const more = {
+      cert: String(certificate),
+      key: own.export({ type: "pkcs8", format: "pem" }),
+      ca: [],
+    };
+    const error = await failureOf(
+      client((await tlsFront(server, backend.url, more)).url).status(key),
+    );
+    expect(error).toMatchObject(refused("needs an authority key identifier"));
   });
 
   test("a client's certificate does not pass for a server's", async () => {

@@ -1,9 +1,12 @@
 /** The connection guard in front of real sockets. */
 import { once } from "node:events";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
+import { connect as connectTls } from "node:tls";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { ConnectionGuard } from "../../src/server/protection/connection-guard.ts";
+import { TestCa } from "../support/certificates.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { until } from "../support/until.ts";
@@ -19,50 +22,70 @@ function guardEvents(lines: readonly { readonly event: string }[]): string[] {
 describe("with TLS", () => {
   const tcpTo = (url: string) => connect(Number(new URL(url).port), "127.0.0.1").resume();
 
-  test("five failed handshakes of any kind block new connections for five minutes", async () => {
-    const story = await tlsStory({ isGuarded: true });
-    const kept = story.http2();
-    await kept.ask("/healthz");
+  /** Five connections that the server refuses, each for another reason. */
+  async function refusedFiveTimes(story: Awaited<ReturnType<typeof tlsStory>>): Promise<void> {
+    const revoked = await ca.client();
+    story.reload({ denied: [revoked.serial] });
+    await story.visit(presenting(revoked));
     await story.visit({ rejectUnauthorized: false });
-    // One that does not trust the server, a port check, half a handshake, and another protocol.
-    await story.visit({});
-    for (const bytes of ["", "\x16\x03\x01", "\x01garbage"])
-      tcpTo(story.url)
-        .on("error", () => {})
-        .end(bytes);
+    await story.visit({
+      ...presenting(await (await TestCa.make()).client()),
+      rejectUnauthorized: false,
+    });
+    for (const bytes of [health, "\x01garbage"]) await leave(tcpTo(story.url).end(bytes));
     await story.logged({ event: "lockd.connguard.blocked", reason: "tls_handshake" });
-    expect(await story.visit(presenting(user))).toBe("");
-    expect((await kept.ask("/healthz")).status).toBe(200);
-    await story.clock.advance(guardLimits.blockMs);
+  }
+
+  const leave = (socket: Socket) =>
+    new Promise((left) => socket.on("error", () => {}).on("close", left));
+
+  test("a good client at a blocked address waits for its turn, and ends the block", async () => {
+    const story = await tlsStory({ isGuarded: true });
+    await refusedFiveTimes(story);
+    const schedule = vi.spyOn(story.clock, "schedule");
+    const visit = story.visit(presenting(user));
+    await until(() => expect(schedule).toHaveBeenCalledWith(100, expect.anything()));
+    await story.clock.advance(100);
+    expect(await visit).toBe("served");
     expect(await story.visit(presenting(user))).toBe("served");
-    const after = ["engaged", "blocked", "rejected", "disengaged"];
+    const after = ["engaged", "blocked", "disengaged"];
     expect(guardEvents(story.lines)).toEqual([...Array(4).fill("suspicious"), ...after]);
   });
 
-  test("clients that gave up on a stalled server are not to blame", async () => {
+  test("a flood from a blocked address is closed without a byte", async () => {
     const story = await tlsStory({ isGuarded: true });
-    await story.clock.sleep(15_000);
-    for (let count = 0; count < 6; count += 1) await once(tcpTo(story.url).end(), "close");
-    expect(await story.visit(presenting(user))).toBe("served");
-    await story.clock.advance(5_000);
-    tcpTo(story.url).end();
-    await until(() => expect(guardEvents(story.lines)).toEqual(["suspicious"]));
+    await refusedFiveTimes(story);
+    const flood = Array.from({ length: 11 }, () => tcpTo(story.url).end(health));
+    await Promise.race(flood.map(leave));
+    expect(flood.map(({ bytesRead }) => bytesRead)).toEqual(Array(11).fill(0));
+    expect(guardEvents(story.lines).at(-1)).toBe("rejected");
   });
 
-  test("a revoked certificate counts, except for a minute after it was cut off", async () => {
+  test.each([
+    ["a port check that closes", (url: string) => tcpTo(url).end()],
+    [
+      "a port check that resets",
+      (url: string) =>
+        tcpTo(url).on("connect", function (this: Socket) {
+          this.resetAndDestroy();
+        }),
+    ],
+    ["half a greeting", (url: string) => tcpTo(url).end("\x16\x03\x01")],
+    ["a handshake that is given up", givingUp],
+  ])("%s is not held against its address", async (_, begin) => {
     const story = await tlsStory({ isGuarded: true });
-    const open = story.http2();
-    await open.ask("/healthz");
-    story.reload({ denied: [user.serial] });
-    await open.closed();
-    for (let tries = 0; tries < 6; tries += 1) await story.visit(presenting(user));
-    expect(await story.visit(presenting(await ca.client()))).toBe("served");
-    await story.clock.advance(60_000);
-    await story.visit(presenting(user));
-    await story.logged({ event: "lockd.connguard.suspicious" });
-    await story.server.stop();
-    expect(guardEvents(story.lines)).toEqual(["suspicious"]);
+    for (let count = 0; count < 6; count += 1) await leave(begin(story.url));
+    expect(await story.visit(presenting(user))).toBe("served");
+    expect(guardEvents(story.lines)).toEqual([]);
   });
+
+  /** Sends the greeting of a good client, and leaves when the server's answer comes. */
+  function givingUp(url: string): Socket {
+    const socket = tcpTo(url).once("data", () => socket.destroy());
+    const line = new Duplex({ read() {}, write: (bytes, _, done) => socket.write(bytes, done) });
+    const client = connectTls({ ...presenting(user), socket: line }).on("error", () => {});
+    return socket.once("close", () => client.destroy());
+  }
 
   test.each(["", "\x16\x03\x01"])("a handshake that stops at %j blocks nobody", async (bytes) => {
     const story = await tlsStory({ isGuarded: true });
@@ -99,15 +122,17 @@ describe("without TLS", () => {
     return { clock, lines, accepted };
   }
 
-  test("silence is dropped and counted, and so is a port check", async () => {
+  test("silence is dropped, but neither it nor a port check blocks anybody", async () => {
     const { clock, lines, accepted } = await plainStory();
-    const silent = await accepted();
-    await clock.advance(250);
-    await silent.closed();
-    (await accepted()).hangUp();
-    await until(() =>
-      expect(lines.map(({ reason }) => reason)).toEqual(["zero_connect", "zero_connect"]),
-    );
+    for (let count = 0; count < 6; count += 1) {
+      const silent = await accepted();
+      await clock.advance(250);
+      await silent.closed();
+      const check = await accepted();
+      check.hangUp();
+      await check.closed();
+    }
+    expect(guardEvents(lines)).toEqual(Array(6).fill("deadline"));
   });
 
   test("a first byte in time is not lost, even if the server stood still meanwhile", async () => {

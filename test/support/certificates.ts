@@ -92,7 +92,20 @@ export class TestCa {
 }
 
 /** A CA that may have CAs below it, as companies have them; lockd makes none. */
-export async function authority(name: string, issuer?: Issued): Promise<Issued> {
+export function authority(name: string, issuer?: Issued): Promise<Issued> {
+  return generated(name, issuer, (x509) => [
+    new x509.BasicConstraintsExtension(true, undefined, true),
+  ]);
+}
+
+/** A certificate as other tools may write it: with these extensions, and no key identifiers. */
+export function bareLeaf(issuer: Issued, extensions: Extensions = () => []): Promise<Issued> {
+  return generated("bare", issuer, extensions);
+}
+
+type Extensions = (x509: typeof import("@peculiar/x509")) => import("@peculiar/x509").Extension[];
+
+async function generated(name: string, issuer: Issued | undefined, extensions: Extensions) {
   const x509 = await import("@peculiar/x509");
   const { privateKey: key, publicKey } = generateKeyPairSync("ed25519");
   const der = new Uint8Array(keyBlock(issuer?.key ?? key).bytes);
@@ -103,7 +116,7 @@ export async function authority(name: string, issuer?: Issued): Promise<Issued> 
       notBefore: new Date(Date.now() - 3_600_000),
       publicKey: new Uint8Array(publicKey.export({ type: "spki", format: "der" })),
       signingKey: await webcrypto.subtle.importKey("pkcs8", der, "Ed25519", false, ["sign"]),
-      extensions: [new x509.BasicConstraintsExtension(true, undefined, true)],
+      extensions: extensions(x509),
     },
     webcrypto as never,
   );

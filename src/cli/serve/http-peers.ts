@@ -4,7 +4,7 @@ import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
 import { HttpCarrier } from "../../http/http-carrier.ts";
-import { TlsRefusal } from "../../http/tls-refusal.ts";
+import { namesakeAdvice, TlsRefusal } from "../../http/tls-refusal.ts";
 
 /** What a server presents to others; each also names the CAs that it trusts in them. */
 export interface PeerCredentials {
@@ -146,12 +146,14 @@ class Link {
 }
 
 /** The advice for clients, to get another bundle, is wrong between islands. */
-function inServersWords({ by, message }: TlsRefusal, { identity, source }: Credentials): string {
+function inServersWords(refusal: TlsRefusal, { identity, source }: Credentials): string {
+  const { by, message, cause } = refusal;
   const trust = (from: string, to: string): string =>
     `run 'lockd tc ca-export' ${from} and 'lockd tc trust add' ${to}, then send SIGHUP ${to}`;
   if (by === undefined) return message;
+  const more = namesakeAdvice(cause);
   return by === "us"
-    ? `this server does not trust that server's CA; ${trust("there", "here")}`
+    ? `this server does not trust that server's CA; ${trust("there", "here")}${more}`
     : `that server does not trust the CA of ${identity} in ${source}, or has revoked the ` +
         `certificate; ${trust("here", "there")}`;
 }

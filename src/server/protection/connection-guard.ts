@@ -1,13 +1,22 @@
 /**
- * Keeps the books on addresses whose connections fail, and says which are blocked. The listener
- * owns the sockets. There are no timers: windows and blocks end when an address is next seen.
+ * Limits the TLS handshakes of addresses whose handshakes keep being refused. Good and bad clients
+ * may share an address, and only a handshake tells them apart. So a blocked address still gets a
+ * few, and an accepted certificate ends its block.
+ *
+ * There are no timers: windows and blocks end when an address is next seen.
  */
 import type { Clock } from "../../engine/ports/clock.ts";
 import type { LogFields, Telemetry } from "../../engine/ports/telemetry.ts";
 import type { LockdMetrics } from "../metrics/lockd-metrics.ts";
 
-/** Addresses remembered; beyond that, the one that failed longest ago is forgotten. */
+/** Addresses remembered; beyond that, the one that was seen longest ago is forgotten. */
 const addressesMax = 10_000;
+
+/** Time between two handshakes of a blocked address. */
+const turnMs = 100;
+
+/** The longest wait for a turn; well below the clients' time limits. */
+const waitMsMax = 1_000;
 
 /** Log lines in one period, for all addresses together; the metric counts every event. */
 const linesMax = 100;
@@ -31,18 +40,17 @@ export interface GuardParts {
   readonly measures?: Pick<LockdMetrics, "count"> | undefined;
 }
 
-/** A failed TLS handshake, or a plain connection that sent nothing. */
-export type Suspicion = "tls_handshake" | "zero_connect";
-
 type Standing =
   | { readonly kind: "suspect"; readonly failedAtMs: readonly number[] }
-  | { readonly kind: "blocked"; readonly untilMs: number; rejected: number };
+  | { readonly kind: "blocked"; readonly untilMs: number; nextTurnMs: number; rejected: number };
 
 export class ConnectionGuard {
   readonly limits: GuardLimits;
   readonly #parts: GuardParts;
   /** In the order of the last failure. */
   readonly #addresses = new Map<string, Standing>();
+  /** Addresses from which a certificate was accepted, in the order of the last time. */
+  readonly #good = new Set<string>();
   #period = { endsAtMs: -Infinity, lines: 0 };
 
   constructor(parts: GuardParts) {
@@ -50,20 +58,37 @@ export class ConnectionGuard {
     this.#parts = parts;
   }
 
-  /** Whether a new connection from `ip` may go on; if not, close it without a byte. */
-  admits(ip: string): boolean {
+  /** Milliseconds until a handshake of `ip` may begin; undefined: close it without a byte. */
+  waitMs(ip: string): number | undefined {
     const remote = plainAddress(ip);
     const standing = this.#standingOf(remote);
-    if (standing?.kind !== "blocked") return true;
+    if (standing?.kind !== "blocked") return 0;
+    const nowMs = this.#parts.clock.monotonicMs();
+    const waitMs = Math.max(0, standing.nextTurnMs - nowMs);
+    if (waitMs <= waitMsMax) {
+      standing.nextTurnMs = nowMs + waitMs + turnMs;
+      return waitMs;
+    }
+    if (this.#good.has(remote)) return waitMsMax;
     this.#count("rejected");
     standing.rejected += 1;
     // One line for each block; the line at its end has the total.
     if (standing.rejected === 1) this.#log("rejected", { remote, reason: "blocked" });
-    return false;
+    return undefined;
   }
 
-  /** Counts a failed connection of `ip`. `detail` says more in the log, such as a TLS error. */
-  suspect(ip: string, reason: Suspicion, detail?: string): void {
+  /** Notes that a certificate from `ip` was accepted, and forgets its failures. */
+  accepted(ip: string): void {
+    const remote = plainAddress(ip);
+    this.#forget(remote);
+    this.#good.delete(remote);
+    this.#good.add(remote);
+    dropOldest(this.#good);
+  }
+
+  /** Counts a handshake of `ip` that one side refused. `detail` says why, for the log. */
+  suspect(ip: string, detail?: string): void {
+    const reason = "tls_handshake";
     const remote = plainAddress(ip);
     const standing = this.#standingOf(remote);
     // Connections that were admitted before the block do not prolong it.
@@ -78,14 +103,15 @@ export class ConnectionGuard {
       this.#log("suspicious", { remote, reason, count, threshold, detail });
       return;
     }
-    this.#remember(remote, { kind: "blocked", untilMs: nowMs + blockMs, rejected: 0 });
+    const untilMs = nowMs + blockMs;
+    this.#remember(remote, { kind: "blocked", untilMs, nextTurnMs: nowMs + turnMs, rejected: 0 });
     this.#count("blocked");
     const times = { window: `${windowMs}ms`, duration: `${blockMs}ms` };
     this.#log("engaged", { remote, threshold, ...times, reason, detail });
     this.#log("blocked", { remote, threshold, ...times, reason, detail });
   }
 
-  /** Notes a handshake that ran out of time. It is not held against `ip`: networks can be slow. */
+  /** Notes a connection that ran out of time. It is not held against `ip`: networks can be slow. */
   timedOut(ip: string): void {
     this.#log("deadline", { remote: plainAddress(ip) });
   }
@@ -95,17 +121,21 @@ export class ConnectionGuard {
     const standing = this.#addresses.get(remote);
     if (standing?.kind !== "blocked") return standing;
     if (this.#parts.clock.monotonicMs() < standing.untilMs) return standing;
-    this.#addresses.delete(remote);
-    this.#log("disengaged", { remote, rejected: standing.rejected });
+    this.#forget(remote);
     return undefined;
+  }
+
+  #forget(remote: string): void {
+    const standing = this.#addresses.get(remote);
+    this.#addresses.delete(remote);
+    if (standing?.kind !== "blocked") return;
+    this.#log("disengaged", { remote, rejected: standing.rejected });
   }
 
   #remember(remote: string, standing: Standing): void {
     this.#addresses.delete(remote);
     this.#addresses.set(remote, standing);
-    if (this.#addresses.size <= addressesMax) return;
-    const [oldest = ""] = this.#addresses.keys();
-    this.#addresses.delete(oldest);
+    dropOldest(this.#addresses);
   }
 
   #count(event: "suspicious" | "blocked" | "rejected"): void {
@@ -125,6 +155,12 @@ export class ConnectionGuard {
       });
     }
   }
+}
+
+function dropOldest(addresses: Set<string> | Map<string, Standing>): void {
+  if (addresses.size <= addressesMax) return;
+  const [oldest = ""] = addresses.keys();
+  addresses.delete(oldest);
 }
 
 /** A listener for both IP versions reports 10.0.0.1 as `::ffff:10.0.0.1`. */

@@ -1,7 +1,9 @@
 /** Which client certificates are accepted. OpenSSL validates the chain; this judges the rest. */
 import type { X509Certificate } from "node:crypto";
+import { createSecureContext } from "node:tls";
+import { orUndefined } from "../../api/or-undefined.ts";
 import type { ClientBundle } from "../../security/bundle.ts";
-import { mayBeUsedFor, serialOf } from "../../security/certificate.ts";
+import { extensionIds, extensionsOf, mayBeUsedFor, serialOf } from "../../security/certificate.ts";
 import type { Trust } from "../access.ts";
 
 /** All that a TLS listener needs from files. */
@@ -48,11 +50,15 @@ export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict
   const refused = (reason: string): Verdict => ({ kind: "refused", reason });
   // OpenSSL objects to a leaf that is trusted by itself, because it knows no issuer.
   const isListed = material.trusted.some(({ raw }) => raw.equals(leaf.raw));
-  if (chainError !== undefined && !isListed) return refused(chainRefusal(chainError));
+  const isMistaken = chainError === "CERT_SIGNATURE_FAILURE" && isOfNamesake(leaf, material, nowMs);
+  if (chainError !== undefined && !isListed && !isMistaken) {
+    return refused(chainRefusal(chainError));
+  }
   if (material.denied.has(serialOf(leaf))) return { kind: "revoked" };
   if (!mayBeUsedFor(leaf, "clientAuth")) return refused(notForClients);
   if (nowMs < leaf.validFromDate.getTime()) return refused(notYetValid);
-  const path = chainError === undefined ? pathOf(peer) : [];
+  const direct = isMistaken ? [leaf] : [];
+  const path = chainError === undefined ? pathOf(peer) : direct;
   const ownUntilMs = trustedUntilMs(path, material.bundle.cas);
   const tcUntilMs = isListed ? endOf(leaf) : trustedUntilMs(path, material.trusted);
   const running = [ownUntilMs, tcUntilMs].filter((untilMs) => untilMs > nowMs);
@@ -61,6 +67,28 @@ export function judge(peer: Peer, material: TlsMaterial, nowMs: number): Verdict
   }
   const trust = { isOwnCa: ownUntilMs > nowMs, isTcTrusted: tcUntilMs > nowMs };
   return { kind: "accepted", trust, untilMs: Math.min(...running) };
+}
+
+/**
+ * True if a trusted CA has signed the leaf, although OpenSSL tried another CA of that name. Its
+ * objection hides any other one, so only a leaf that leaves no room for another one passes.
+ */
+function isOfNamesake(leaf: X509Certificate, material: TlsMaterial, nowMs: number): boolean {
+  const issuer = [...material.bundle.cas, ...material.trusted].find((ca) => hasSigned(ca, leaf));
+  if (issuer === undefined || nowMs < issuer.validFromDate.getTime()) return false;
+  const { keyUsage, altNames, basicConstraints, extendedKeyUsage } = extensionIds;
+  const understood: string[] = [keyUsage, altNames, basicConstraints, extendedKeyUsage];
+  const restricting: string[] = [extensionIds.nameConstraints, extensionIds.netscapeType];
+  const isPlain = [leaf, issuer]
+    .flatMap(extensionsOf)
+    .every(({ id, isCritical }) =>
+      isCritical ? understood.includes(id) : !restricting.includes(id),
+    );
+  // The first bit of the key usage, behind three bytes of DER, allows signatures.
+  const usage = extensionsOf(leaf).find(({ id }) => id === keyUsage)?.value[3] ?? 0x80;
+  // OpenSSL loads no certificate whose key or digest is too weak.
+  const isStrong = orUndefined(() => createSecureContext({ cert: `${leaf}${issuer}` }));
+  return isPlain && usage >= 0x80 && isStrong !== undefined;
 }
 
 /** The leaf, its issuer, that one's issuer and so on, as far as the client presented them. */

@@ -1,23 +1,19 @@
-/** Takes TCP connections through the TLS handshake, and tells the guard of those that fail. */
+/** Takes TCP connections through the TLS handshake, and tells the guard of refusals. */
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { createServer, type DetailedPeerCertificate, type Server, type TLSSocket } from "node:tls";
-import type { Clock, ScheduledCall } from "../../engine/ports/clock.ts";
+import type { Clock } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
 import { tlsOptionsOf } from "../../security/bundle.ts";
-import { identityOf } from "../../security/certificate.ts";
+import { identityOf, shareAName } from "../../security/certificate.ts";
 import { formatPem } from "../../security/pem.ts";
 import type { ConnectionGuard } from "../protection/connection-guard.ts";
 import { endLingering } from "../refusals.ts";
 import { chainRefusal, type Peer, type TlsMaterial } from "./client-trust.ts";
-import { StallWatch } from "./stall-watch.ts";
 
 export const sys = "api.http.server";
 
 const handshakeMsMax = 10_000;
-
-/** How long clients get to find out that their certificate is no longer accepted. */
-const excuseMs = 60_000;
 
 /** Certificates looked at behind a leaf; real chains have one or two. */
 const issuersMax = 8;
@@ -51,15 +47,11 @@ export class Handshakes {
   /** By their addresses, which are all that a TLS socket shows of its TCP socket. */
   readonly #pending = new Map<string, { readonly socket: Socket; readonly settle: () => void }>();
   readonly #presented = new WeakMap<TLSSocket, Presented>();
-  readonly #stalls: StallWatch;
-  /** Addresses whose failures do not count, each with the timer that ends that. */
-  readonly #excused = new Map<string, ScheduledCall>();
   #server: Server;
 
   constructor(material: TlsMaterial, parts: HandshakeParts) {
     this.#parts = parts;
     this.#server = this.#serverOf(material);
-    this.#stalls = new StallWatch(parts.clock);
   }
 
   /** For the handshakes that begin from now on. */
@@ -75,35 +67,26 @@ export class Handshakes {
       socket.destroy();
       guard?.timedOut(remote);
     });
-    const failed = (): void => {
-      settle();
-      if (this.#stalls.hasStalled || this.#excused.has(remote)) return;
-      guard?.suspect(remote, "tls_handshake");
-    };
     const settle = (): void => {
       deadline.cancel();
-      socket.off("close", failed);
+      socket.off("close", settle);
       this.#pending.delete(key);
     };
     this.#pending.set(key, { socket, settle });
-    socket.once("close", failed);
+    // A client that just leaves is not suspect: it is a health check, or its line is slow.
+    socket.once("close", settle);
     socket.on("error", () => socket.destroy());
-    socket.once("readable", () => this.#begin(socket));
+    socket.once("readable", () => {
+      if (socket.readableLength === 0) return void socket.destroy();
+      const waitMs = guard === undefined ? 0 : guard.waitMs(remote);
+      if (waitMs === undefined) socket.destroy();
+      else if (waitMs === 0) this.#begin(socket);
+      else clock.schedule(waitMs, () => socket.destroyed || this.#begin(socket));
+    });
   }
 
-  /**
-   * For an address whose connection the server has cut. Every process there will try again, and
-   * together they would get the clients with other certificates blocked.
-   */
-  excuse(remote: string): void {
-    this.#excused.get(remote)?.cancel();
-    const over = (): void => void this.#excused.delete(remote);
-    this.#excused.set(remote, this.#parts.clock.schedule(excuseMs, over));
-  }
-
-  /** Drops the handshakes in progress, and holds that against nobody. */
+  /** Drops the handshakes in progress. */
   close(): void {
-    this.#stalls.stop();
     for (const { socket, settle } of this.#pending.values()) {
       settle();
       socket.destroy();
@@ -111,11 +94,10 @@ export class Handshakes {
   }
 
   #begin(socket: Socket): void {
-    const first = socket.read() as Buffer | null;
-    if (first === null) socket.destroy();
+    const first = socket.read() as Buffer;
     // An HTTP request begins with its method, a TLS record with a control character.
-    else if (/[A-Z]/.test(first.toString("latin1", 0, 1))) {
-      this.#logRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
+    if (/[A-Z]/.test(first.toString("latin1", 0, 1))) {
+      this.#noteRefusal("the client speaks plain HTTP; it needs https://", socket.remoteAddress);
       endLingering(socket, notTlsAnswer);
     } else {
       socket.unshift(first);
@@ -128,13 +110,14 @@ export class Handshakes {
   #serverOf({ bundle, trusted }: TlsMaterial): Server {
     // Not imported: the build defers `node:crypto`, which works only for its functions.
     const { constants } = process.getBuiltinModule("node:crypto");
+    const cas = [...bundle.cas, ...trusted.filter(({ ca }) => ca)];
     const server = createServer({
       ...tlsOptionsOf(bundle),
-      ca: [...bundle.cas, ...trusted.filter(({ ca }) => ca)].map(asAnchor),
+      ca: cas.map(asAnchor),
       requestCert: true,
       // Only with this does a client without a certificate get an alert. But it would also refuse
-      // a leaf that is trusted by itself.
-      rejectUnauthorized: trusted.every(({ ca }) => ca),
+      // a leaf that is trusted by itself, and one that OpenSSL checks against the wrong CA.
+      rejectUnauthorized: trusted.every(({ ca }) => ca) && !shareAName(cas),
       // No resumption: a session does not keep the chain, so it could not be judged again.
       secureOptions: constants.SSL_OP_NO_TICKET,
       ALPNProtocols: ["h2", "http/1.1", "http/1.0"],
@@ -145,7 +128,7 @@ export class Handshakes {
     server.on("tlsClientError", (error, socket) => {
       const { remote = socket.remoteAddress, certificates } = this.#presented.get(socket) ?? {};
       const reason = reasonOf(error, socket);
-      if (reason !== undefined) this.#logRefusal(reason, remote, certificates?.[0]);
+      if (reason !== undefined) this.#noteRefusal(reason, remote, certificates?.[0]);
       socket.destroy();
     });
     return server;
@@ -158,7 +141,7 @@ export class Handshakes {
     this.#presented.set(socket, presented);
     socket.prependOnceListener("secure", () => {
       presented.certificates = certificatesOf(socket);
-      spareTheChain(socket, presented.certificates[0]);
+      if (leaksChains(process.versions.node)) spareTheChain(socket, presented.certificates[0]);
     });
   }
 
@@ -170,17 +153,24 @@ export class Handshakes {
     const pending = this.#pending.get(addressesOf(socket));
     const [leaf, ...issuers] = this.#presented.get(socket)?.certificates ?? [];
     const chainError = socket.authorized ? undefined : String(socket.authorizationError);
-    if (leaf === undefined) this.#logRefusal(noCertificate, socket.remoteAddress);
-    else if (pending !== undefined && this.#parts.admit(socket, { leaf, issuers, chainError })) {
+    const { admit, guard } = this.#parts;
+    const remote = socket.remoteAddress ?? "";
+    if (leaf === undefined) this.#noteRefusal(noCertificate, remote);
+    else if (pending !== undefined) {
       pending.settle();
-      return;
+      if (admit(socket, { leaf, issuers, chainError })) {
+        guard?.accepted(remote);
+        return;
+      }
+      guard?.suspect(remote);
     }
     socket.destroy();
   }
 
-  #logRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
+  #noteRefusal(reason: string, remote: string | undefined, leaf?: X509Certificate): void {
     const fields = { remote, client_identity: leaf && identityOf(leaf), reason };
     this.#parts.telemetry.warn(sys, "mtls.refused", fields);
+    if (remote !== undefined) this.#parts.guard?.suspect(remote, reason);
   }
 }
 
@@ -188,6 +178,7 @@ export class Handshakes {
 function reasonOf(error: Error & { code?: string; reason?: string }, socket: TLSSocket) {
   if (socket.authorizationError) return chainRefusal(String(socket.authorizationError));
   if (error.code === "ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE") return noCertificate;
+  if (/UNEXPECTED_EOF|USER_CANCEL|CLOSE_NOTIFY/.test(error.code ?? "")) return undefined;
   if (error.code?.includes("_ALERT_")) return `the client refused the handshake: ${error.reason}`;
   return error.reason && `the handshake failed: ${error.reason}`;
 }
@@ -202,8 +193,15 @@ function certificatesOf(socket: TLSSocket): X509Certificate[] {
   return certificates;
 }
 
+/** False from Node.js 22.24, 24.24 and 26.15 on, which need no `spareTheChain`. */
+function leaksChains(version: string): boolean {
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  if (major === 22 || major === 24) return minor < 24;
+  return major === 26 ? minor < 15 : major < 26;
+}
+
 /**
- * `getPeerX509Certificate` leaks every certificate behind the leaf, about 3 KB each, and Node 24.21
+ * `getPeerX509Certificate` leaks every certificate behind the leaf, about 3 KB each, and older Node
  * calls it for each connection only to ask whether there is a leaf. This answers in its place;
  * otherwise a command a second would cost the server 200 MB a day.
  */

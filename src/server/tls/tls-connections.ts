@@ -13,7 +13,7 @@ import type { Connections } from "../listener.ts";
 import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
 import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
 
-/** How long a connection may outlive its certificate. */
+/** Expiry is checked when it is due, and at least this often, as the wall clock may be set. */
 const expiryCheckMs = 60_000;
 
 /** Verdicts on named callers that are remembered; each takes signature checks to renew. */
@@ -54,7 +54,8 @@ export class TlsConnections implements Connections {
   /** Whose request a fellow server's connection carries, so that a revocation ends its stream. */
   readonly #lastNamed = new WeakMap<Socket, Welcome>();
   #material: TlsMaterial;
-  #expiryCheck: ScheduledCall;
+  #expiryCheck: { readonly call: ScheduledCall; readonly atMs: number } | undefined;
+  #isClosing = false;
 
   constructor({ material, rules, streamsMax }: TlsOptions, parts: Parts) {
     this.#parts = parts;
@@ -63,7 +64,6 @@ export class TlsConnections implements Connections {
     this.#http2 = http2Server({ ...parts, streamsMax });
     const admit = (socket: TLSSocket, peer: Peer): boolean => this.#admit(socket, peer);
     this.#handshakes = new Handshakes(material, { ...parts, admit });
-    this.#expiryCheck = this.#checkExpiryLater();
   }
 
   accept(socket: Socket): void {
@@ -71,7 +71,8 @@ export class TlsConnections implements Connections {
   }
 
   closeIdle(): void {
-    this.#expiryCheck.cancel();
+    this.#isClosing = true;
+    this.#expiryCheck?.call.cancel();
     this.#handshakes.close();
     this.#parts.http1.closeIdle();
     this.#http2.closeIdle();
@@ -89,6 +90,7 @@ export class TlsConnections implements Connections {
     const behind = this.#namedCaller(String(named), String(headers[callerChainHeader] ?? ""));
     if (behind === undefined) return refusedCaller(peer.leaf, "names a caller that cannot be read");
     this.#lastNamed.set(socket, behind);
+    this.#checkExpiryBy(behind.untilMs);
     return behind.caller;
   }
 
@@ -152,6 +154,7 @@ export class TlsConnections implements Connections {
         trust: verdict.trust,
         untilMs: verdict.untilMs,
       });
+      this.#checkExpiryBy(verdict.untilMs);
       return true;
     }
     const fields = { remote: socket.remoteAddress, client_identity: identityOf(leaf) };
@@ -177,17 +180,26 @@ export class TlsConnections implements Connections {
     for (const socket of this.#open) {
       const [own, named] = [this.#admissions.get(socket), this.#lastNamed.get(socket)];
       const isOwnWelcome = !isDue(own) || this.#apply(verdictOn(own.peer), socket, own.peer);
-      if (isOwnWelcome && (!isDue(named) || verdictOn(named.peer).kind === "accepted")) continue;
-      this.#handshakes.excuse(socket.remoteAddress ?? "");
-      socket.destroy();
+      if (!isOwnWelcome || (isDue(named) && verdictOn(named.peer).kind !== "accepted")) {
+        socket.destroy();
+        continue;
+      }
+      for (const one of [own, named]) {
+        if (one !== undefined && one.untilMs > byMs) this.#checkExpiryBy(one.untilMs);
+      }
     }
   }
 
-  #checkExpiryLater(): ScheduledCall {
+  #checkExpiryBy(untilMs: number): void {
+    if (this.#isClosing || untilMs >= (this.#expiryCheck?.atMs ?? Infinity)) return;
     const { clock } = this.#parts;
-    return clock.schedule(expiryCheckMs, () => {
+    const nowMs = clock.wallMs();
+    const atMs = Math.min(untilMs, nowMs + expiryCheckMs);
+    this.#expiryCheck?.call.cancel();
+    const call = clock.schedule(Math.max(0, atMs - nowMs), () => {
+      this.#expiryCheck = undefined;
       this.#review(clock.wallMs());
-      this.#expiryCheck = this.#checkExpiryLater();
     });
+    this.#expiryCheck = { call, atMs };
   }
 }

@@ -8,10 +8,10 @@ import path from "node:path";
 import { type ConnectionOptions, TLSSocket } from "node:tls";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Tracing } from "../../../src/engine/ports/tracing.ts";
-import { identityOf } from "../../../src/security/certificate.ts";
+import { identityOf, serialOf, usages } from "../../../src/security/certificate.ts";
 import { type Issued, issueLeaf } from "../../../src/security/issue.ts";
 import { tracedRequests } from "../../../src/server/observe/traced-requests.ts";
-import { authority, TestCa } from "../../support/certificates.ts";
+import { authority, bareLeaf, TestCa } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";
 import { post } from "../raw-chunks.ts";
 import { call } from "../raw-http.ts";
@@ -179,6 +179,59 @@ describe("the trust directory", () => {
   });
 });
 
+describe("a certificate that does not name the key of its CA, among CAs of one name", () => {
+  const trusted = [foreignCa.issued.certificate];
+
+  test("is served, whichever CA has signed it", async () => {
+    const story = await tlsStory({ trusted });
+    for (const { issued } of [ca, foreignCa]) {
+      expect(await story.visit(as(await bareLeaf(issued)))).toBe("served");
+    }
+  });
+
+  test("has the trust of the CA that signed it", async () => {
+    const story = await tlsStory({ trusted });
+    const uri = { type: "url", value: "spiffe://lockd/tc/x" } as const;
+    const errorFor = async ({ issued }: TestCa): Promise<unknown> => {
+      const leaf = await bareLeaf(issued, (x509) => [
+        new x509.SubjectAlternativeNameExtension([uri]),
+      ]);
+      const decision = { txn_id: "c0000000000000000000", state: "rollback", tc_term: 1 };
+      return (await story.http2(as(leaf)).ask("/v1/txn/rollback", decision)).json.error;
+    };
+    expect(await errorFor(ca)).toBe("tc_forbidden");
+    expect(await errorFor(foreignCa)).not.toBe("tc_forbidden");
+  });
+
+  test.each<[string, Parameters<typeof bareLeaf>[1]]>([
+    [
+      "an unknown critical extension",
+      (x509) => [new x509.Extension("1.2.3.4", true, new Uint8Array([5, 0]))],
+    ],
+    [
+      "a key that may not sign",
+      (x509) => [new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyEncipherment)],
+    ],
+    [
+      "a usage for servers only",
+      (x509) => [new x509.ExtendedKeyUsageExtension([usages.serverAuth])],
+    ],
+  ])("is refused with %s", async (_, extensions) => {
+    const story = await tlsStory({ trusted });
+    for (const { issued } of [ca, foreignCa]) {
+      expect(await story.visit(as(await bareLeaf(issued, extensions)))).toBe("");
+    }
+  });
+
+  test("is refused if it is revoked, or a third CA of that name has signed it", async () => {
+    const revoked = await bareLeaf(foreignCa.issued);
+    const story = await tlsStory({ trusted, denied: [serialOf(revoked.certificate)] });
+    const stranger = await TestCa.make();
+    expect(await story.visit(as(revoked))).toBe("");
+    expect(await story.visit(as(await bareLeaf(stranger.issued), stranger.issued))).toBe("");
+  });
+});
+
 describe("as time goes by", () => {
   test("a reload serves a newly trusted CA, and presents a renewed certificate", async () => {
     const story = await tlsStory();
@@ -231,14 +284,14 @@ describe("as time goes by", () => {
     },
   );
 
-  test("a connection ends within a minute of its certificate", async () => {
+  test("a connection ends when its certificate does", async () => {
     const story = await tlsStory();
     const brief = await ca.client({}, { validForMs: 150_000 });
     const [ending, staying] = [story.http2(presenting(brief)), story.http2()];
     await Promise.all([ending.ask("/healthz"), staying.ask("/healthz")]);
-    await story.clock.advance(120_000);
+    await story.clock.advance(brief.certificate.validToDate.getTime() - story.clock.wallMs() - 1);
     expect((await ending.ask("/healthz")).status).toBe(200);
-    await story.clock.advance(90_000);
+    await story.clock.advance(1);
     await ending.closed();
     expect((await staying.ask("/healthz")).status).toBe(200);
     await story.logged({
