@@ -1,7 +1,7 @@
 /** Nothing heavy is loaded by a command that does not need it. */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { globSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import type { Profiler } from "node:inspector";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -57,21 +57,40 @@ async function loadedByServer(words: readonly string[]): Promise<readonly string
   return loadedFiles(stderr);
 }
 
-const engine = /src\/(engine\/(?!ports|limits)|storage\/)|better-sqlite3/;
-const screen = /node_modules\/(ink|react|yoga-layout)|\.tsx$/;
-const rest = /src\/server|node_modules\/(yaml|typescript|undici|prom-client|@opentelemetry)/;
+/** Matches files by the start of their paths. Each path must exist, so that a rename is noticed. */
+function under(...starts: readonly string[]): (file: string) => boolean {
+  const missing = starts.filter((start) => globSync(`${start}*`, { cwd: root }).length === 0);
+  if (missing.length > 0) throw new Error(`no file begins with ${missing.join(", ")}`);
+  return (file) => starts.some((start) => file.includes(`/${start}`));
+}
+
+const packages = (...names: readonly string[]) =>
+  under(...names.map((one) => `node_modules/${one}`));
+
+const enginePorts = under("src/engine/ports", "src/engine/limits");
+const engineOrStore = under("src/engine/", "src/storage/", "node_modules/better-sqlite3");
+const engine = (file: string): boolean => engineOrStore(file) && !enginePorts(file);
+const drawing = packages("ink", "react", "yoga-layout");
+const screen = (file: string): boolean => drawing(file) || file.endsWith(".tsx");
+const observing = packages("prom-client", "@opentelemetry");
+const rest = [under("src/server"), packages("yaml", "typescript", "undici"), observing];
+
+/** The files that belong to one of the parts. */
+function among(files: readonly string[], parts: readonly ((file: string) => boolean)[]): string[] {
+  return files.filter((file) => parts.some((has) => has(file)));
+}
 
 test("a command against a server loads neither engine nor store", () => {
   const files = loadedBy(["status", "k", "-s", "http://127.0.0.1:1", "--retries", "-1"]);
   expect(files.some((file) => file.includes("node-dispatcher"))).toBe(true);
-  expect(files.filter((file) => [engine, rest, screen].some((one) => one.test(file)))).toEqual([]);
+  expect(among(files, [engine, screen, ...rest])).toEqual([]);
 });
 
 test("an inline command loads no HTTP library while nobody owns the store", () => {
   const files = loadedBy(["status", "k"]);
   expect(files.some((file) => file.includes("better-sqlite3"))).toBe(true);
-  expect(files.filter((file) => rest.test(file) || file.includes("node-dispatcher"))).toEqual([]);
-  expect(files.filter((file) => /engine\/(cluster\/|island\/island\.ts)/.test(file))).toEqual([]);
+  expect(among(files, [...rest, under("src/http/node-dispatcher")])).toEqual([]);
+  expect(among(files, [under("src/engine/cluster/", "src/engine/island/island.ts")])).toEqual([]);
 });
 
 /** Names of the classes of which lockd made an object while it ran with these words. */
@@ -101,25 +120,22 @@ test.each([
 test("one frame without a terminal loads neither Ink nor React", () => {
   const files = loadedBy(["tui", "--once"]);
   expect(files.some((file) => file.includes("src/tui/once"))).toBe(true);
-  expect(files.filter((file) => screen.test(file))).toEqual([]);
+  expect(among(files, [screen])).toEqual([]);
 });
 
 test("a server that nobody observes loads neither metrics nor traces", async () => {
   const files = await loadedByServer(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
   expect(files.some((file) => file.includes("src/server/server"))).toBe(true);
-  const parts = [/prom-client|@opentelemetry/, /src\/server\/(metrics|observe)/, /otlp\/open/];
-  expect(files.filter((file) => parts.some((part) => part.test(file)))).toEqual([]);
+  const own = under("src/server/metrics", "src/server/observe", "src/host/otlp/otlp-tracing");
+  expect(among(files, [observing, own, under("src/host/otlp/grpc-exporter")])).toEqual([]);
 });
 
 test("help, version and usage errors load nothing of either", () => {
   const help = [["--help"], ["acquire", "--help"]];
   for (const words of [...help, ["version"], ["status", "--nope"], ["acquire", "--ttl", "x"]]) {
     const files = loadedBy(words);
-    const more = /undici|src\/(local|tui)\//;
-    const heavy = files.filter(
-      (file) => engine.test(file) || rest.test(file) || screen.test(file) || more.test(file),
-    );
-    expect(heavy).toEqual([]);
+    expect(among(files, [under("src/cli/launch")])).toHaveLength(1);
+    expect(among(files, [engine, screen, ...rest, under("src/local/", "src/tui/")])).toEqual([]);
   }
 });
 

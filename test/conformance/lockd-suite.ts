@@ -86,6 +86,7 @@ export async function inTime<T>(work: (ttlSeconds: number) => Promise<T>): Promi
 
 export class Story {
   lockd!: Lockd;
+  countsWaiters = true;
 
   acquire(request: AcquireRequest = {}): Promise<AcquireResult> {
     return this.lockd.acquire({
@@ -103,11 +104,11 @@ export class Story {
     await until(async () => !(await this.lockd.status(lease)).held);
   }
 
-  /** Resolves when this many callers wait for the key, if the carrier can report that. */
+  /** Resolves when this many callers wait for the key; at once where they cannot be counted. */
   async waiters(key: string, count: number): Promise<void> {
     await until(async () => {
-      const { waiters = count } = await this.lockd.status({ key });
-      expect(waiters).toBe(count);
+      const { waiters } = await this.lockd.status({ key });
+      expect(waiters).toBe(this.countsWaiters ? count : undefined);
     });
   }
 
@@ -131,14 +132,16 @@ export class Story {
 
 type Cases = (story: Story) => void;
 
-/** Runs groups of cases against one opened carrier. */
+/** Runs groups of cases against one set-up. */
 export function describeLockd(
   name: string,
   open: () => Promise<OpenedLockd>,
   groups: readonly Cases[],
+  { countsWaiters = true } = {},
 ): void {
   describe.concurrent(name, () => {
     const story = new Story();
+    story.countsWaiters = countsWaiters;
     let opened: OpenedLockd | undefined;
     beforeAll(async () => {
       opened = await open();

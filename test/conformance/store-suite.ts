@@ -341,7 +341,7 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
     });
 
     test("a reader of changes misses no write, whatever is written between its pages", async () => {
-      if (store.changesSince === undefined) return;
+      if (store.changesSince === undefined) throw new Error("the query index needs changesSince");
       const prefix = changesPrefix + fresh();
       const seen = new Map<string, string>();
       let { cursor } = await allChanges(store, undefined, 1000);
@@ -365,8 +365,8 @@ export function describeStore(name: string, open: () => Promise<OpenedStore>): v
 
     snapshotCases(() => store);
 
-    test("what was acknowledged is there after closing and opening again", async () => {
-      if (opened.reopen === undefined) return;
+    test("what was acknowledged is there after closing and opening again", async ({ skip }) => {
+      if (opened.reopen === undefined) return skip();
       const key = fresh();
       const large = `${key}/large`;
       const bytes = randomBytes(100_000);

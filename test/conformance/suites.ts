@@ -1,0 +1,71 @@
+/** The groups of cases that make up each suite. */
+import { attachmentCases, uploadCases } from "./attachment-cases.ts";
+import { eligibilityCases } from "./eligibility-cases.ts";
+import { indexCases } from "./index-cases.ts";
+import { acquireCases, holdingCases } from "./lease-cases.ts";
+import { mutateCases, mutateRaceCases } from "./mutate-cases.ts";
+import { namesCases } from "./names-cases.ts";
+import { changeCases, overviewCases, queueChangeCases } from "./observation-cases.ts";
+import { namespaceCases, queryCases } from "./query-cases.ts";
+import { queryTxnCases } from "./query-txn-cases.ts";
+import { dequeueCases, enqueueCases, observerCases } from "./queue-delivery-cases.ts";
+import { deadLetterCases, settleCases } from "./queue-settle-cases.ts";
+import { extensionCases, stateCases, subscribeCases } from "./queue-state-cases.ts";
+import { indexedSelectorCases, selectorCases } from "./selector-cases.ts";
+import { stagedMessageCases } from "./staged-message-cases.ts";
+import { fusedCases, removalCases, updateCases } from "./state-cases.ts";
+import { txnApplyCases } from "./txn-apply-cases.ts";
+import { idempotencyCases, txnCommitCases, txnDecisionCases } from "./txn-cases.ts";
+import { txnQueueCases } from "./txn-queue-cases.ts";
+import { txnWatchCases } from "./txn-watch-cases.ts";
+
+export const suites = {
+  keys: [
+    acquireCases,
+    holdingCases,
+    updateCases,
+    removalCases,
+    fusedCases,
+    uploadCases,
+    attachmentCases,
+    queryCases,
+    eligibilityCases,
+    namespaceCases,
+    queryTxnCases,
+    selectorCases,
+    mutateCases,
+    mutateRaceCases,
+    namesCases,
+    overviewCases,
+    changeCases,
+  ],
+  queues: [
+    enqueueCases,
+    dequeueCases,
+    observerCases,
+    settleCases,
+    deadLetterCases,
+    subscribeCases,
+    stateCases,
+    extensionCases,
+  ],
+  transactions: [
+    txnCommitCases,
+    txnDecisionCases,
+    txnApplyCases,
+    idempotencyCases,
+    txnQueueCases,
+    stagedMessageCases,
+    txnWatchCases,
+  ],
+  "watching queues": [queueChangeCases],
+  "indexed queries": [
+    queryCases,
+    eligibilityCases,
+    namespaceCases,
+    indexCases,
+    indexedSelectorCases,
+  ],
+};
+
+export type SuiteName = keyof typeof suites;

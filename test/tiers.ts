@@ -1,0 +1,154 @@
+/**
+ * Which tests `npm test` runs (the fast tier), and which `npm run test:full` runs. Every test is in
+ * exactly one of the two. The conformance set-ups name their tier in `conformance/set-ups.ts`.
+ */
+import { globSync, readFileSync } from "node:fs";
+import path from "node:path";
+
+export type Tier = "fast" | "full";
+
+const root = path.join(import.meta.dirname, "..");
+
+/** The end-to-end files of the fast tier. */
+export const endToEndCore = [
+  "test/e2e/auth.test.ts",
+  "test/e2e/cli.test.ts",
+  "test/e2e/command-wire.test.ts",
+  "test/e2e/index.test.ts",
+  "test/e2e/node-version.test.ts",
+  "test/e2e/serve-tls.test.ts",
+];
+
+/** Files that start no program, but take more than about two seconds or mostly wait. */
+export const slowFiles = [
+  "test/cli/auth/revoke.test.ts",
+  "test/cli/connection/retries.test.ts",
+  "test/cli/doctor/credentials.test.ts",
+  "test/cli/serve/bootstrap.test.ts",
+  "test/conformance/other-set-ups.test.ts",
+  "test/conformance/stores.test.ts",
+  "test/conformance/wire/wire.test.ts",
+  "test/docs/model.test.ts",
+  "test/docs/programs.test.ts",
+  "test/docs/quickstart.test.ts",
+  "test/engine/attachment/algebra.test.ts",
+  "test/engine/cluster/churn.test.ts",
+  "test/engine/txn/crash.test.ts",
+  "test/engine/txn/large.test.ts",
+  "test/http/node-library.test.ts",
+  "test/indexing/engine-commits.test.ts",
+  "test/indexing/index-equals-scan.test.ts",
+  "test/indexing/limits.test.ts",
+  "test/indexing/log-index.test.ts",
+  "test/indexing/memory-index.test.ts",
+  "test/indexing/narrowing.test.ts",
+  "test/indexing/sealed-index.test.ts",
+  "test/local/shared-log.test.ts",
+  "test/local/streams-follow.test.ts",
+  "test/local/watch-storm.test.ts",
+  "test/lql/mutation/apply.test.ts",
+  "test/lql/selector-fuzz.test.ts",
+  "test/lql/selector-properties.test.ts",
+  "test/lql/streamed-match.test.ts",
+  "test/server/attachments.test.ts",
+  "test/server/broken-connections.test.ts",
+  "test/server/compressed-bodies.test.ts",
+  "test/server/failover.test.ts",
+  "test/server/forwarding.test.ts",
+  "test/server/http2/conformance.test.ts",
+  "test/server/http2/streams.test.ts",
+  "test/server/islands.test.ts",
+  "test/server/queue-old-clients.test.ts",
+  "test/server/refusals.test.ts",
+  "test/storage/beside-owner.test.ts",
+  "test/storage/disk/journal/changes.test.ts",
+  "test/storage/disk/journal/crash.test.ts",
+  "test/storage/disk/journal/faults.test.ts",
+  "test/storage/disk/store-directory.test.ts",
+  "test/storage/encryption/on-a-log.test.ts",
+  "test/storage/encryption/reencryption.test.ts",
+  "test/storage/log/cache.test.ts",
+  "test/storage/log/cache-equals-memory.test.ts",
+  "test/storage/log/costs.test.ts",
+  "test/tui/components.test.tsx",
+  "test/tui/view/frame.test.ts",
+  "test/tui/view/text.test.ts",
+];
+
+/** The supported lines of Node.js. The full tier tests the current release of each. */
+export const nodeMajors = ["22", "24", "26"];
+
+/** The files that run on each of them, besides their run on the version in package.json. */
+export const onEveryNode = [
+  "test/**/*{tls,certificate}*.test.ts",
+  "test/server/tls/**",
+  "test/server/guarded-connections.test.ts",
+  "test/e2e/{auth,cli,client-bundle,command-wire,islands,node-version,serve}.test.ts",
+];
+
+const startsPrograms = /(from |import\()"node:child_process"/;
+
+/** What changes or measures the whole process, or needs modules that are loaded anew. */
+const usesWholeProcess = [
+  /\bvi\.(mock|doMock|resetModules)\(/,
+  /\bprocess\.(chdir|emit|kill|memoryUsage|on|once|umask)\(/,
+  /\bprocess\.env\S* = |emitWarning/,
+  /import\(".*\.test\.tsx?"\)/,
+];
+
+/** In a shared process only the first importer of a helper would get such a hook. */
+const hookOnImport = /^(before|after)(Each|All)\(/m;
+
+const sources = new Map<string, string>();
+
+function source(file: string): string {
+  const text = sources.get(file) ?? readFileSync(path.join(root, file), "utf8");
+  sources.set(file, text);
+  return text;
+}
+
+/** The modules in `test/` that a file imports, directly or not. */
+export function helpersOf(file: string): string[] {
+  const found = new Set([file]);
+  for (const importer of found) {
+    for (const [, name = ""] of source(importer).matchAll(/^(?:import|\}).* from "(\..*)";$/gm)) {
+      const imported = path.posix.join(path.posix.dirname(importer), name);
+      if (imported.startsWith("test/")) found.add(imported);
+    }
+  }
+  return [...found].slice(1);
+}
+
+export function matches(file: string, patterns: readonly string[]): boolean {
+  return patterns.some((pattern) => path.posix.matchesGlob(file, pattern));
+}
+
+export function testFiles(): string[] {
+  return globSync("test/**/*.test.{ts,tsx}", { cwd: root }).sort();
+}
+
+export function tierOf(file: string): Tier {
+  if (endToEndCore.includes(file)) return "fast";
+  if (/^test\/(e2e|sim)\//.test(file) || slowFiles.includes(file)) return "full";
+  const isStarting = [file, ...helpersOf(file)].some((one) => startsPrograms.test(source(one)));
+  return isStarting ? "full" : "fast";
+}
+
+/** A shared process imports the sources once, which costs more than most files' tests do. */
+export function canShareProcess(file: string): boolean {
+  if (tierOf(file) === "full" || endToEndCore.includes(file)) return false;
+  const helpers = helpersOf(file).map(source);
+  if (helpers.some((text) => hookOnImport.test(text))) return false;
+  const text = [source(file), ...helpers].join("\n");
+  return !usesWholeProcess.some((pattern) => pattern.test(text));
+}
+
+/** A tier's part of a simulated world's seeds: the first tenth is fast. No tier: all of them. */
+export function seedRange(
+  tier: Tier | undefined,
+  { first, count }: { readonly first: number; readonly count: number },
+): { first: number; count: number } {
+  const tenth = Math.ceil(count / 10);
+  if (tier === "fast") return { first, count: tenth };
+  return tier === "full" ? { first: first + tenth, count: count - tenth } : { first, count };
+}
