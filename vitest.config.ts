@@ -1,46 +1,53 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { Untried } from "./test/support/needs.ts";
+import { canShareProcess, testFiles, tierOf } from "./test/tiers.ts";
 
 // A case fails by what it sees, or when nothing moves any more (test/support/until.ts). These only
 // end what hangs, on a machine with any load.
 const hangsMs = 600_000;
 
-const filesIn = (folders: string): string => `test/${folders}/**/*.test.{ts,tsx}`;
+/** Projects are named after their tier, so that `--project 'fast*'` selects a tier. */
+const projects = [
+  // Most of these cases wait for a lease or a delay, all in one process, so many can run at once.
+  { name: "fast-conformance", maxConcurrency: 16 },
+  { name: "full-conformance", maxConcurrency: 16 },
+  { name: "fast-shared", isolate: false, setupFiles: "test/support/shared-process.ts" },
+  { name: "fast" },
+  { name: "full" },
+];
 
-/** Most of these cases wait for a lease or a delay, all in one process, so many can run at once. */
-const conformance = filesIn("conformance");
-
-/** These change nothing in their process, and take less time than starting one for each. */
-const pure = filesIn("{api,engine,ids,lql,multipart}");
+function projectOf(file: string): string {
+  if (file.startsWith("test/conformance/")) return `${tierOf(file)}-conformance`;
+  return canShareProcess(file) ? "fast-shared" : tierOf(file);
+}
 
 /** The files that mostly wait for real leases come early and the shortest last: no core idles. */
 class ShortestLast extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const waiting = /\/(work|work-transaction|run-survivors|blocked-loop|\w+-set-ups)\.test/;
     const rank = ({ moduleId, project }: TestSpecification): number => {
-      if (project.name === "pure") return 2;
-      return /\/(work|work-transaction|run-survivors|blocked-loop)\.test/.test(moduleId) ? 0 : 1;
+      if (project.name === "fast-shared") return 2;
+      return waiting.test(moduleId) ? 0 : 1;
     };
     return (await super.sort(files)).toSorted((one, other) => rank(one) - rank(other));
   }
 }
 
-const limits = {
-  testTimeout: hangsMs,
-  hookTimeout: hangsMs,
-  // Two cores everywhere this runs; a third worker uses them while the tests of another wait.
-  maxWorkers: 3,
-};
+const filesByProject = Map.groupBy(testFiles(), projectOf);
 
 export default defineConfig({
   test: {
     globalSetup: "test/support/caches.ts",
     reporters: ["default", new Untried()],
     sequence: { sequencer: ShortestLast },
-    projects: [
-      { name: "conformance", include: [conformance], maxConcurrency: 16 },
-      { name: "isolated", include: [filesIn("**")], exclude: [conformance, pure] },
-      { name: "pure", include: [pure], isolate: false },
-    ].map((project) => ({ extends: false, test: { ...limits, ...project } })),
+    testTimeout: hangsMs,
+    hookTimeout: hangsMs,
+    // Two cores everywhere this runs; a third worker uses them while the tests of another wait.
+    maxWorkers: 3,
+    projects: projects.map((project) => ({
+      extends: true,
+      test: { ...project, include: filesByProject.get(project.name) ?? [] },
+    })),
   },
 });

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Real object stores on loopback, for tests and for trying lockd.
+# Real object stores on loopback, for tests and for trying lockd, and other versions of Node.js.
 #
 #   scripts/service.sh install minio|azurite       into tmp/services, or $TEST_SERVICES
+#   scripts/service.sh install node-MAJOR          the current release, into the same folder
 #   scripts/service.sh run minio|azurite|ceph PORT [--tied]
 #
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
@@ -31,6 +32,20 @@ install_azurite() {
   command -v azurite-blob >/dev/null && return
   npm install --prefix "$home/azurite" --ignore-scripts --no-audit --no-fund --loglevel error \
     azurite@3.35.0
+}
+
+install_node() {
+  local prefix=$home/$name
+  "$prefix/node_modules/node/bin/node" --version >/dev/null 2>&1 && return
+  mkdir -p "$prefix"
+  # The package's install script fetches the binary for this platform.
+  echo '{"private":true,"allowScripts":{"node":true}}' >"$prefix/package.json"
+  npm install --prefix "$prefix" --no-audit --no-fund --loglevel error "node@${name#node-}"
+}
+
+# CI installs in the background, while the first tests run.
+await_installation() {
+  while kill -0 "$(cat "$home/$name.installing" 2>/dev/null)" 2>/dev/null; do sleep 0.5; done
 }
 
 pids=()
@@ -110,15 +125,15 @@ end() {
 } 2>/dev/null
 
 case "$verb $name ${port:+port}" in
-  "install minio " | "install azurite ")
+  "install minio " | "install azurite " | "install node-"[0-9][0-9]" ")
+    await_installation
     mkdir -p "$home"
     echo $$ >"$home/$name.installing"
     trap 'rm -f "$home/$name.installing"' EXIT
-    "install_$name"
+    "install_${name%-*}"
     ;;
   "run minio port" | "run azurite port" | "run ceph port")
-    # CI installs in the background, while the first tests run.
-    while kill -0 "$(cat "$home/$name.installing" 2>/dev/null)" 2>/dev/null; do sleep 0.5; done
+    await_installation
     SECONDS=0
     data=$(mktemp -d "${TMPDIR:-/tmp}/lockd-$name-XXXXXX")
     trap end EXIT
@@ -126,7 +141,7 @@ case "$verb $name ${port:+port}" in
     if [ "${4:-}" = --tied ]; then while read -r _; do :; done; else wait; fi
     ;;
   *)
-    sed -n '2,10s/^# \{0,1\}//p' "$0" >&2
+    sed -n '2,11s/^# \{0,1\}//p' "$0" >&2
     exit 2
     ;;
 esac

@@ -1,14 +1,8 @@
-import { afterEach } from "vitest";
+import { onTestFinished } from "vitest";
 import type { HttpLibrary } from "../../src/http/connections.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
 import type { HttpLockdOptions } from "../../src/http/http-options.ts";
 import { type Script, ScriptedServer } from "../support/scripted-server.ts";
-
-const cleanups: (() => Promise<void>)[] = [];
-
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
-});
 
 let httpLibrary: HttpLibrary = "undici";
 
@@ -20,7 +14,7 @@ export function useHttpLibrary(used: HttpLibrary): void {
 /** Closed after the test. */
 export async function serve(script: Script): Promise<ScriptedServer> {
   const server = await ScriptedServer.start(script);
-  cleanups.push(() => server.close());
+  onTestFinished(() => server.close());
   return server;
 }
 
@@ -37,7 +31,7 @@ export function carrier(
     httpLibrary,
     ...options,
   });
-  cleanups.push(() => lockd.close());
+  onTestFinished(() => lockd.close());
   return lockd;
 }
 

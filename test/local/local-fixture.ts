@@ -1,21 +1,15 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach } from "vitest";
+import { onTestFinished } from "vitest";
 import { LocalLockd } from "../../src/local/local-lockd.ts";
 
 export const request = { key: "orders/1", owner: "w1", ttlSeconds: 600 };
 
-const cleanups: (() => Promise<unknown>)[] = [];
-
-afterEach(async () => {
-  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
-});
-
 /** A store directory that is removed after the test. */
 export async function storeDirectory(): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), "lockd-local-"));
-  cleanups.push(() => rm(directory, { recursive: true }));
+  onTestFinished(() => rm(directory, { recursive: true }));
   return directory;
 }
 
@@ -28,6 +22,6 @@ export function localLockd(directory: string): { lockd: LocalLockd; carriers: st
     // Limits a keepalive too: enough for a busy machine.
     owner: { closeTimeoutMs: 30_000 },
   });
-  cleanups.push(() => lockd.close());
+  onTestFinished(() => lockd.close());
   return { lockd, carriers };
 }

@@ -3,6 +3,7 @@
  * Ends with 1 when any seed violates a property, and prints how to replay it.
  */
 import { parseArgs } from "node:util";
+import { seedRange } from "../tiers.ts";
 import { bankCampaign, replayBank } from "./bank/main.ts";
 import { keptSeeds } from "./campaign.ts";
 import { runClockSeed } from "./clock/world.ts";
@@ -41,9 +42,16 @@ const { values } = parseArgs({
     "log-engines-seeds": { type: "string", default: "18" },
     islands: { type: "boolean", default: false },
     "islands-seeds": { type: "string", default: "60" },
+    tier: { type: "string" },
     trace: { type: "boolean", default: false },
   },
 });
+
+const { tier } = values;
+if (tier !== undefined && tier !== "fast" && tier !== "full") {
+  throw new Error("--tier takes fast or full");
+}
+const seedsOfTier = seedRange.bind(undefined, tier);
 
 function whole(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number.parseInt(text, 10);
@@ -143,13 +151,11 @@ const seedsMax = 1_000_000;
 
 /** Runs a number of seeds, or new seeds for a number of minutes. */
 function campaign({ flag, world, seeds }: Listed, minutes: number | undefined) {
-  const from = whole(values.first) ?? firstSeed;
-  return world.campaign({
-    kept: keptSeeds(flag),
-    first: minutes === undefined ? from : Date.now() % 1_000_000_000,
-    count: minutes === undefined ? Number(seeds) : seedsMax,
-    minutes,
-  });
+  const range =
+    minutes === undefined
+      ? seedsOfTier({ first: whole(values.first) ?? firstSeed, count: Number(seeds) })
+      : { first: Date.now() % 1_000_000_000, count: seedsMax };
+  return world.campaign({ kept: tier === "full" ? [] : keptSeeds(flag), ...range, minutes });
 }
 
 /** Runs the selected worlds, or all; a time limit is split evenly among them. */
