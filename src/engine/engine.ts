@@ -52,6 +52,7 @@ import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/s
 import { EngineTransactions } from "./txn/engine-transactions.ts";
 import type { IslandCode } from "./txn/island-code.ts";
 import { LeasedTxns } from "./txn/joining.ts";
+import { requireWriter } from "./txn/txn-rights.ts";
 
 const noCall: api.LockdCall = {};
 
@@ -208,12 +209,16 @@ export class Engine implements api.ServedLockd {
     return acquireLease(this.#parts, request, call);
   }
 
-  async keepAlive(request: api.KeepAliveRequest): Promise<api.KeepAliveResult> {
+  async keepAlive(
+    request: api.KeepAliveRequest,
+    { caller } = noCall,
+  ): Promise<api.KeepAliveResult> {
     const claim = checkKeepAlive(request, this.#options.defaultNamespace);
     const ttlSeconds = ttlSecondsOf(request.ttlSeconds, this.#options);
     const kept = await this.transactions.joining.transact(
       claim,
       (record, nowUnix, view) => {
+        requireWriter(caller, record, claim);
         const end = leaseEnd(view.nowMs, ttlSeconds, request.exact);
         return keepLeaseAlive(record, claim, end, nowUnix);
       },
@@ -234,10 +239,7 @@ export class Engine implements api.ServedLockd {
     const isJoined = this.#transactions.made?.isJoined(claim.txnId ?? "") ?? false;
     const name = recordName(claim.namespace, claim.key);
     const ended = await this.#shell.transact(name, (record, nowUnix) => {
-      // Readers see the ids of a lease, but must not commit or discard what a writer has staged.
-      if (record.staged !== undefined && record.lease?.id === claim.leaseId) {
-        caller?.require([{ access: "write", namespace: claim.namespace }]);
-      }
+      requireWriter(caller, record, claim);
       return releaseLease(record, { claim, rollback, isJoined }, nowUnix);
     });
     if (ended.released) return ended;

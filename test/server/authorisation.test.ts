@@ -226,6 +226,29 @@ describe("a transaction", () => {
     expect(story.state).toBe("pending");
   });
 
+  test("is neither joined nor ended by a holder that lacks one of its namespaces", async () => {
+    const [member, admin] = [clientOf(holders.member), clientOf(holders.admin)];
+    const txnId = random.xid();
+    const own = { namespace: "n", key: txnId, queue: txnId, owner: "w", txnId };
+    const body = Buffer.from("{}");
+    const lease = await member.acquire(own);
+    await member.update(lease, body);
+    await admin.queues.enqueue({ namespace: "n", queue: txnId }, body);
+    await admin.queues.enqueue({ namespace: "a", queue: txnId, txnId }, body);
+    for (const call of [
+      () => member.acquire({ ...own, key: "another" }),
+      () => member.queues.enqueue(own, body),
+      () => member.queues.dequeue(own),
+      () => member.remove(lease),
+      () => member.attachments.deleteAll(lease),
+      () => member.update({ ...lease, release: "commit" }, body),
+      () => member.release(lease),
+    ]) {
+      expect(await codeOf(call())).toBe("namespace_forbidden");
+    }
+    expect(await admin.transactions.explain({ txnId })).toMatchObject({ state: "pending" });
+  });
+
   test("that is unknown needs all namespaces, unless it is said to be local", async () => {
     const decide = (bundle: TestBundle, more: object) => {
       const body = JSON.stringify({ txn_id: random.xid(), state: "rollback", ...more });

@@ -5,6 +5,8 @@
  */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Caller } from "../../api/operations/operation.ts";
+import type { LeaseClaim } from "../lease/lease-rules.ts";
+import type { KeyRecord } from "../record/key-record.ts";
 import { isKey, type Participant } from "./txn-record.ts";
 
 /** What a transaction has in one namespace. */
@@ -33,4 +35,17 @@ export function requireStakes(caller: Caller, txnId: string, stakes: readonly St
     const rule = `joining or deciding transaction ${txnId} takes rights wherever it has a part`;
     throw failure(error.code, `${rule}, but ${error.detail}`, { cause: error });
   }
+}
+
+/**
+ * Readers see the ids of a lease. They must not use them to commit what a writer has staged, or to
+ * discard it by releasing or shortening the lease. @throws namespace_forbidden
+ */
+export function requireWriter(
+  caller: Caller | undefined,
+  { staged, lease }: KeyRecord,
+  { namespace, leaseId }: LeaseClaim,
+): void {
+  if (staged === undefined || lease?.id !== leaseId) return;
+  caller?.require([{ access: "write", namespace }]);
 }

@@ -112,7 +112,7 @@ test("a holder that was there first cannot end what a stronger certificate has a
   expect(await engine.transactions.explain({ txnId })).toMatchObject({ state: "pending" });
 });
 
-test("a reader may release another's lease, but not once a change is staged", async () => {
+test("a reader may end another's lease, but not once a change is staged", async () => {
   const { engine } = testEngine();
   const reader = callWith({ b: "r" });
   const idle = await engine.acquire({ namespace: "b", key: "idle", owner }, teamB);
@@ -121,6 +121,8 @@ test("a reader may release another's lease, but not once a change is staged", as
   for (const rollback of [false, true]) {
     await expect(engine.release({ ...lease, rollback }, reader)).rejects.toMatchObject(forbidden);
   }
+  const shortening = engine.keepAlive({ ...lease, ttlSeconds: 1 }, reader);
+  await expect(shortening).rejects.toMatchObject(forbidden);
 });
 
 test("a worker that reads one namespace and writes another commits both by its ack", async () => {
