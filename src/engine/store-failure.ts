@@ -12,6 +12,7 @@ import {
 
 const codeOfKind: Readonly<Record<StoreFailureKind, ErrorCode>> = {
   full: "store_full",
+  too_large: "document_too_large",
   read_only: "store_read_only",
   owned: "store_owned",
   unavailable: "store_unavailable",

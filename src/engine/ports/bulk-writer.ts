@@ -1,5 +1,12 @@
 /** Fills a store that nobody else uses, with several writes on their way at once. */
-import { planBytesMax, planStepsMax, type Step, type Store, StoreFailure } from "./store.ts";
+import {
+  nameBytesMax,
+  planBytesMax,
+  planStepsMax,
+  type Step,
+  type Store,
+  StoreFailure,
+} from "./store.ts";
 
 /** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
 const attemptsMax = 5;
@@ -26,6 +33,7 @@ export class BulkWriter {
 
   /** @throws StoreFailure */
   async add(step: Step): Promise<void> {
+    checkName(step.name);
     const bytes = step.kind === "put" ? step.bytes.length : 0;
     const isFull = this.#steps.length === planStepsMax || this.#stepBytes + bytes > planBytesMax;
     if (isFull) await this.#sendSteps();
@@ -35,6 +43,7 @@ export class BulkWriter {
 
   /** Reads the chunks to their end. @throws StoreFailure, and what the chunks throw */
   async addBody(name: string, size: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    checkName(name);
     if (size > heldBodyBytesMax) {
       await this.#store.putStream(name, chunks);
       return;
@@ -93,4 +102,10 @@ export class BulkWriter {
       throw new StoreFailure("unavailable", detail, { cause });
     }
   }
+}
+
+/** The names come from a file, and a store would write a far longer one as a damaged frame. */
+function checkName(name: string): void {
+  if (Buffer.byteLength(name) <= nameBytesMax) return;
+  throw new StoreFailure("too_large", `a name is longer than ${nameBytesMax} bytes`);
 }

@@ -63,10 +63,13 @@ export type Plan = readonly Step[];
 export const planStepsMax = 256;
 
 /**
- * Max bytes of all records in a plan; a plan of one step may exceed it. Adapters take 128 bytes
- * more for each step, which leaves room for encryption.
+ * Max bytes of all records in a plan; a plan of one step may have {@link recordBytesMax}.
+ * Adapters take 128 bytes more for each step, which leaves room for encryption.
  */
 export const planBytesMax = 4 * 1024 * 1024;
+
+/** Max bytes of one record: with its name and headers it fits into a segment of the journal. */
+export const recordBytesMax = 8 * 1024 * 1024 - 4 * 1024;
 
 /**
  * What became of a plan.
@@ -317,6 +320,8 @@ export interface Store {
 export type StoreFailureKind =
   /** No space, quota, or too many open files: reads still work. */
   | "full"
+  /** A record or its name is longer than this store can hold. */
+  | "too_large"
   /** The place is not writable (permissions, read-only mount). */
   | "read_only"
   /** Another process owns the store; `retryable` through that owner's socket only. */

@@ -17,6 +17,7 @@ import {
   type Precondition,
   planBytesMax,
   planStepsMax,
+  recordBytesMax,
   type Step,
   type VersionTag,
 } from "../ports/store.ts";
@@ -129,7 +130,7 @@ export class Change<Answer> implements View {
         cells.push(cell);
         steps.push(this.#step(write, cell));
       }
-      if (steps.length > 1 && !isWithinBounds(steps)) throw new PlanTooLarge(this.#names());
+      if (!isWithinBounds(steps)) throw new PlanTooLarge(this.#names());
       return { writeId: this.writeId, decision, steps, cells };
     } catch (error) {
       forgetNew(cells);
@@ -297,7 +298,9 @@ function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
 function isWithinBounds(steps: readonly Step[]): boolean {
   let bytes = 0;
   for (const step of steps) if (step.kind === "put") bytes += step.bytes.length;
-  return steps.length <= planStepsMax && bytes <= planBytesMax;
+  return (
+    steps.length <= planStepsMax && bytes <= (steps.length > 1 ? planBytesMax : recordBytesMax)
+  );
 }
 
 function hasAnswer({ decision }: Attempt<unknown>): boolean {

@@ -5,7 +5,6 @@
  * Life cycle: opening -> writing -> (failed) -> closed. `failed` is permanent: after a failed sync
  * the device cannot be trusted.
  */
-import assert from "node:assert";
 import { randomBytes } from "node:crypto";
 import { BusyMap } from "../../../bytes/busy-map.ts";
 import {
@@ -118,7 +117,10 @@ export class JournalWriter {
       return;
     }
     const bytes = bytesOfPlan(plan);
-    assert(bytes <= frameBytesLimit(this.#place), "a plan fits into a segment");
+    if (bytes > frameBytesLimit(this.#place)) {
+      const detail = `a write of ${bytes} bytes does not fit into a segment of the journal`;
+      throw new StoreFailure("too_large", `${this.#place.directory}: ${detail}`);
+    }
     if (this.#queuedBytes + bytes > queuedBytesMax) {
       throw new StoreFailure("unavailable", `${this.#place.directory}: too many waiting writes`);
     }
