@@ -40,7 +40,7 @@ export function parsePath(text: string): Path | undefined {
   if (trimmed === "" || trimmed === "/") return [];
   if (!trimmed.startsWith("/")) return undefined;
   const path: PathSegment[] = [];
-  for (const token of trimmed.slice(1).split("/")) {
+  for (const token of trimmed.slice(1).split("/", pathSegmentsMax + 1)) {
     addSegments(path, token);
     if (path.length > pathSegmentsMax) return undefined;
   }
@@ -60,7 +60,7 @@ function addSegments(path: PathSegment[], token: string): void {
   // "[][]" has no name in front: it is elements of elements; "*[]" has a wildcard there.
   if (wildcards.has(front)) addSegments(path, front);
   else if (nameEnd > 0 || elements === 0) path.push({ kind: "name", name: unescapeToken(front) });
-  for (let i = 0; i < elements; i += 1) path.push({ kind: "elements" });
+  for (let i = 0; i < elements && i <= pathSegmentsMax; i += 1) path.push({ kind: "elements" });
 }
 
 /** `~1` and `~0`, once, from left to right; any other tilde stays. */

@@ -66,7 +66,11 @@ export class StateWriter {
 
   /** @throws invalid_mutations, invalid_body, document_too_large, lease and CAS errors */
   async mutate(request: api.MutateRequest, call: api.LockdCall): Promise<api.MutateResult> {
-    const { clock, defaultNamespace } = this.#parts.options;
+    const { clock, defaultNamespace, jsonBytesMax } = this.#parts.options;
+    if (request.mutations.reduce((sum, { length }) => sum + length, 0) > jsonBytesMax) {
+      const detail = `the mutations are longer than json-max (${jsonBytesMax} bytes)`;
+      throw failure("document_too_large", detail);
+    }
     const checked = checkMutate(request, defaultNamespace, new Date(clock.wallMs()));
     const name = recordName(checked.claim.namespace, checked.claim.key);
     return this.#turns.run(name, () => {

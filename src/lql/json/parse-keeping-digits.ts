@@ -1,29 +1,39 @@
+import { failure } from "../../api/errors.ts";
+import { stringEnd } from "../../api/json-text.ts";
 import { canonicalNumber } from "../decimal.ts";
 
-/** Detects numbers that a double might not hold exactly; only then is the slow reviver needed. */
-const delicateNumber = /\d[.eE]|\d{16}/;
+/** Limit of numbers that are compared digit by digit: each is slow, and may grow to a kilobyte. */
+const delicateNumbersMax = 10_000;
 
-/** TypeScript's lib types do not have the reviver's third argument yet. */
-type Reviver = (name: string, value: unknown, context?: { readonly source?: string }) => unknown;
+/** Matches numbers that a double might not hold exactly. */
+const delicateNumber = /\d[eE]|\d[\d.]{15}/;
 
 /**
  * Like JSON.parse, but a number that would lose precision as a double becomes a string of its
  * canonical decimal, which means the same in a selector.
- * @throws SyntaxError
+ * @throws SyntaxError; invalid_selector for too many such numbers
  */
 export function parseKeepingDigits(text: string): unknown {
-  if (!delicateNumber.test(text)) return JSON.parse(text);
-  try {
-    return (JSON.parse as (text: string, reviver: Reviver) => unknown)(text, keepDigits);
-  } catch (error) {
-    // JSON.parse recurses to call a reviver, so deep nesting overflows the stack.
-    if (error instanceof RangeError) throw new SyntaxError("nested too deeply", { cause: error });
-    throw error;
+  const plain: unknown = JSON.parse(text);
+  const tokens = /"|-?\d[\d.eE+-]*/g;
+  let quoted = "";
+  let from = 0;
+  let count = 0;
+  for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
+    const { 0: literal, index } = found;
+    if (literal === '"') tokens.lastIndex = stringEnd(text, index);
+    if (!delicateNumber.test(literal)) continue;
+    const printed = String(Number(literal));
+    if (printed === literal) continue;
+    count += 1;
+    if (count > delicateNumbersMax) {
+      const what = "numbers with an exponent or with more digits than a double holds";
+      throw failure("invalid_selector", `a selector has at most ${delicateNumbersMax} ${what}`);
+    }
+    const exact = canonicalNumber(literal);
+    if (exact === undefined || exact === canonicalNumber(printed)) continue;
+    quoted += `${text.slice(from, index)}"${exact}"`;
+    from = tokens.lastIndex;
   }
+  return from === 0 ? plain : JSON.parse(quoted + text.slice(from));
 }
-
-const keepDigits: Reviver = (_name, value, context) => {
-  if (typeof value !== "number" || context?.source === undefined) return value;
-  const exact = canonicalNumber(context.source);
-  return exact === undefined || exact === canonicalNumber(String(value)) ? value : exact;
-};

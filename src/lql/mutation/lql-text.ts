@@ -15,6 +15,13 @@ export function syntaxError(piece: Piece, problem: string, rightForm: string): L
   return new LqlSyntaxError(message, { position: piece.at });
 }
 
+/** Expressions per request, counting each item of a block; the plan is held in memory. */
+export const mutationsMax = 10_000;
+
+export function tooMuch(what: string, most: number): LqlSyntaxError {
+  return new LqlSyntaxError(`more than ${most} ${what}; write several requests`, { position: 0 });
+}
+
 /** The piece without white space around it. */
 export function trimmed({ text, at }: Piece): Piece {
   const start = text.trimStart();
@@ -26,9 +33,14 @@ export function after({ text, at }: Piece, from: number): Piece {
   return { text: text.slice(from), at: at + from };
 }
 
+/** 1 for the codes of the characters that a walk looks at; a value may be megabytes of others. */
+const significant = Uint8Array.from({ length: 128 }, (_, code) =>
+  Number(`"'{}=,\n`.includes(String.fromCharCode(code))),
+);
+
 /**
- * Calls `visit` with each character outside quotes, its offset and its brace depth. Inside quotes,
- * a backslash escapes the next character.
+ * Calls `visit` with each `=`, comma and newline outside quotes, its offset and its brace depth.
+ * Inside quotes, a backslash escapes the next character.
  * @throws LqlSyntaxError for an unmatched quote or brace
  */
 export function walkOutsideQuotes(
@@ -39,6 +51,8 @@ export function walkOutsideQuotes(
   let depth = 0;
   let lastOpen = 0;
   for (let offset = 0; offset < text.length; offset += 1) {
+    const code = text.charCodeAt(offset);
+    if (code >= significant.length || significant[code] === 0) continue;
     const character = text[offset] ?? "";
     if (character === '"' || character === "'") {
       const end = closingQuote(text, offset);
@@ -51,11 +65,10 @@ export function walkOutsideQuotes(
     }
     if (character === "}") depth -= 1;
     if (depth < 0) throw syntaxError(after(piece, offset), 'a "}" too many', "/a{/b=1,/c=2}");
-    visit(character, offset, depth);
     if (character === "{") {
       depth += 1;
       lastOpen = offset;
-    }
+    } else if (character !== "}") visit(character, offset, depth);
   }
   if (depth > 0) {
     throw syntaxError(after(piece, lastOpen), 'a "{" without its partner', "/a{/b=1,/c=2}");
@@ -64,17 +77,18 @@ export function walkOutsideQuotes(
 
 /** Offset of the quote that closes the one at `from`, or -1. */
 export function closingQuote(text: string, from: number): number {
-  const quote = text[from];
+  const quote = text.charCodeAt(from);
   for (let offset = from + 1; offset < text.length; offset += 1) {
-    if (text[offset] === "\\") offset += 1;
-    else if (text[offset] === quote) return offset;
+    const code = text.charCodeAt(offset);
+    if (code === 0x5c) offset += 1;
+    else if (code === quote) return offset;
   }
   return -1;
 }
 
 /**
  * Splits at commas and newlines outside quotes and braces. Trims the parts and drops blank ones.
- * @throws LqlSyntaxError for an unmatched quote or brace
+ * @throws LqlSyntaxError for an unmatched quote or brace, and for too many parts
  */
 export function splitExpressions(piece: Piece): Piece[] {
   const pieces: Piece[] = [];
@@ -82,6 +96,7 @@ export function splitExpressions(piece: Piece): Piece[] {
   const cut = (to: number): void => {
     const part = trimmed({ text: piece.text.slice(from, to), at: piece.at + from });
     if (part.text !== "") pieces.push(part);
+    if (pieces.length > mutationsMax) throw tooMuch("expressions", mutationsMax);
     from = to + 1;
   };
   walkOutsideQuotes(piece, (character, offset, depth) => {

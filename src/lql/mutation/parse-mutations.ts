@@ -5,17 +5,16 @@ import {
   after,
   inferredJson,
   isFiniteNumber,
+  mutationsMax,
   type Piece,
   splitExpressions,
   syntaxError,
+  tooMuch,
   trimmed,
   unquoted,
   walkOutsideQuotes,
 } from "./lql-text.ts";
 import type { FileMode, Mutation } from "./mutation.ts";
-
-/** Expressions per request, counting each item of a block; the plan is held in memory. */
-const mutationsMax = 10_000;
 
 /** Segments per path. Deeper documents pass through, but cannot be built by a mutation. */
 const mutationPathSegmentsMax = 1_000;
@@ -32,6 +31,9 @@ export const wildcardSegmentsMax = 500;
 /** Nesting depth of blocks; each level rescans its text. */
 export const blockDepthMax = 100;
 
+/** Characters that are rescanned so: those of all blocks inside blocks, once for each level. */
+const nestedBlockLengthMax = 16 * 1024 * 1024;
+
 export interface ParseMutationsOptions {
   /** The time that `time:...=NOW` stands for, the same in all expressions. */
   readonly now: Date;
@@ -45,6 +47,7 @@ interface Context extends ParseMutationsOptions {
   readonly found: Mutation[];
   /** Segments so far: of all paths, and of those with wildcards. */
   readonly segments: { all: number; wild: number };
+  readonly nested: { length: number };
 }
 
 /** What the word before an expression, such as `rm:` or `file:`, stands for. */
@@ -76,6 +79,7 @@ export function parseMutations(
     depth: 0,
     found: [],
     segments: { all: 0, wild: 0 },
+    nested: { length: 0 },
   };
   if (typeof source === "string") {
     for (const piece of splitExpressions({ text: source, at: 0 })) parseOne(piece, context);
@@ -95,10 +99,6 @@ function parseElement(text: string, index: number, context: Context): void {
     const message = `expression ${index + 1}: ${error.message}`;
     throw new LqlSyntaxError(message, { position: error.position });
   }
-}
-
-function tooMuch(what: string, most: number): LqlSyntaxError {
-  return new LqlSyntaxError(`more than ${most} ${what}; write several requests`, { position: 0 });
 }
 
 function parseOne(piece: Piece, context: Context): void {
@@ -158,6 +158,10 @@ function equalsOffset(body: Piece): number {
 function parseBlock(piece: Piece, body: Piece, brace: number, context: Context): void {
   if (context.depth >= blockDepthMax) {
     throw syntaxError(piece, `blocks nested deeper than ${blockDepthMax}`, "whole paths instead");
+  }
+  if (context.depth > 0) context.nested.length += body.text.length;
+  if (context.nested.length > nestedBlockLengthMax) {
+    throw tooMuch("characters in blocks inside blocks", nestedBlockLengthMax);
   }
   const parent = pathOf({ text: body.text.slice(0, brace), at: body.at }, context);
   const inside = { text: body.text.slice(brace + 1, -1), at: body.at + brace + 1 };

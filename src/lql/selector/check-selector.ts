@@ -13,6 +13,7 @@ import {
   type SelectorNode,
   selectorClausesMax,
   selectorNestingMax,
+  selectorPartsMax,
   shown,
   type TermName,
   termNames,
@@ -31,6 +32,7 @@ export function checkSelector(json: unknown): CheckedSelector {
 
 class SelectorCheck {
   #clauses = 0;
+  #parts = 0;
 
   node(json: unknown, at: string, depth: number): SelectorNode {
     if (json === undefined || json === null) return all;
@@ -50,7 +52,7 @@ class SelectorCheck {
         throw invalid("", `a selector has at most ${selectorClausesMax} clauses`);
       }
       try {
-        nodes.push(checkClause(term, clause));
+        nodes.push(this.#counted(checkClause(term, clause)));
       } catch (error) {
         if (!(error instanceof SelectorFault)) throw error;
         const member = error.member === undefined ? term : `${term}.${error.member}`;
@@ -65,11 +67,22 @@ class SelectorCheck {
     return group("and", nodes);
   }
 
+  #counted(clause: Clause): Clause {
+    this.#parts += clause.path.length + (("any" in clause && clause.any?.length) || 0);
+    if (this.#parts > selectorPartsMax) throw tooManyParts();
+    return clause;
+  }
+
   #nodes(link: "and" | "or", json: unknown, at: string, depth: number): SelectorNode[] {
     if (json === undefined) return [];
     if (!Array.isArray(json)) throw invalid(place(at, link), "must be an array of selectors");
     return json.map((item: unknown, i) => this.node(item, place(at, `${link}[${i}]`), depth + 1));
   }
+}
+
+function tooManyParts(): SelectorFault {
+  const what = "path segments and listed values";
+  return new SelectorFault(`a selector has at most ${selectorPartsMax} ${what}`);
 }
 
 /** Combines nodes into a group, flattening nested groups of the same kind. */
@@ -198,10 +211,9 @@ function checkList(term: TermName, any: unknown): readonly string[] {
 
 /** The items of `a|b`: trimmed, without empty ones. */
 export function listOfText(term: TermName, text: string): readonly string[] {
-  const items = text
-    .split("|")
-    .map((item) => item.trim())
-    .filter((item) => item !== "");
+  const pieces = text.split("|", selectorPartsMax + 1);
+  if (pieces.length > selectorPartsMax) throw tooManyParts();
+  const items = pieces.map((item) => item.trim()).filter((item) => item !== "");
   if (items.length > 0) return items;
   throw new SelectorFault(`any of ${term} lists no value: any=a|b`, "any");
 }

@@ -22,11 +22,12 @@ import {
 export function selectorOfParameters(
   parameters: Iterable<readonly [name: string, value: string]>,
 ): Selector {
-  const groups = new Map<string, ParameterGroup>();
-  for (const [name, value] of sortedParameters(parameters)) addParameter(groups, name, value);
-  if (groups.size > selectorClausesMax) {
-    throw failure("invalid_selector", `a selector has at most ${selectorClausesMax} clauses`);
-  }
+  const own = [...parameters].filter(([name]) =>
+    startsAddress((name.split(/[.{]/, 1)[0] ?? "").toLowerCase()),
+  );
+  // Counted before they are sorted, which is slow.
+  groupsOf(own);
+  const groups = groupsOf(sortedParameters(own));
   const ordered = [...groups.values()];
   const clauses = ordered.map((group, at) => ({ ...readGroup(group), at }));
   return combineClauses(clauses, "and", (fault, { at }) => fail(fault, ordered[at]?.name ?? ""));
@@ -42,11 +43,21 @@ interface ParameterGroup {
   readonly members: { readonly name: string; readonly value: string }[];
 }
 
-function sortedParameters(
-  parameters: Iterable<readonly [name: string, value: string]>,
-): (readonly [string, string])[] {
-  return [...parameters]
-    .filter(([name]) => startsAddress((name.split(/[.{]/, 1)[0] ?? "").toLowerCase()))
+type Parameter = readonly [name: string, value: string];
+
+/** @throws invalid_selector for too many clauses */
+function groupsOf(parameters: readonly Parameter[]): Map<string, ParameterGroup> {
+  const groups = new Map<string, ParameterGroup>();
+  for (const [name, value] of parameters) {
+    addParameter(groups, name, value);
+    if (groups.size <= selectorClausesMax) continue;
+    throw failure("invalid_selector", `a selector has at most ${selectorClausesMax} clauses`);
+  }
+  return groups;
+}
+
+function sortedParameters(parameters: readonly Parameter[]): Parameter[] {
+  return parameters
     .map(([name, value]) => ({ bytes: Buffer.from(name), name, value }))
     .sort((a, b) => Buffer.compare(a.bytes, b.bytes))
     .map(({ name, value }) => [name, value]);

@@ -130,6 +130,9 @@ export const selectorNestingMax = 1_000;
 /** Each clause costs memory per document and time per value that it tests. */
 export const selectorClausesMax = 10_000;
 
+/** Path segments and listed values of all clauses together; each is an object in memory. */
+export const selectorPartsMax = 250_000;
+
 /** Characters of one selector text; far above what a URL or a shell carries. */
 export const selectorTextLengthMax = 4 * 1024 * 1024;
 
