@@ -58,6 +58,6 @@ export function parseQueryHidden(raw: boolean | string | undefined): boolean | u
 /** The etag condition without white space and quotes; undefined when blank. */
 export function parseEtag(raw: string | undefined): string | undefined {
   if (raw === undefined) return undefined;
-  const text = raw.replace(/^[\s"]+|[\s"]+$/g, "");
-  return text === "" ? undefined : text;
+  // A pattern that is anchored at the end would take quadratic time.
+  return /[^\s"](?:.*[^\s"])?/s.exec(raw)?.[0];
 }

@@ -13,6 +13,9 @@ export interface Exact {
   readonly exact?: boolean | undefined;
 }
 
+/** More than any request has fields of seconds. */
+const entriesMax = 16;
+
 type Members = Readonly<Record<string, unknown>>;
 
 /** Rounded, as 1.001 * 1000 is not 1001. */
@@ -45,7 +48,7 @@ export function joinExact(
 ): Members {
   if (exact === undefined) return request;
   request.exact = true;
-  for (const entry of String(exact).split(",")) {
+  for (const entry of typeof exact === "string" ? exact.split(",", entriesMax) : [""]) {
     const [wire = "", text] = entry.trim().split("=");
     const name = rowsOf(fields).find((row) => row.wire === wire)?.name ?? "";
     const seconds = Number(text);

@@ -80,6 +80,18 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   );
 }
 
+/** The text of each member of a valid JSON object; of duplicates, the last. */
+export function memberTexts(json: string): ReadonlyMap<string, string> {
+  const texts = new Map<string, string>();
+  for (let at = json.indexOf('"'); at !== -1; ) {
+    const nameEnd = stringEnd(json, at);
+    const { compact, end } = valueAt(json, json.indexOf(":", nameEnd) + 1);
+    texts.set(JSON.parse(json.slice(at, nameEnd)), compact);
+    at = json.indexOf('"', end);
+  }
+  return texts;
+}
+
 /** The value that begins at `from` in valid JSON, and where it ends. */
 function valueAt(text: string, from: number): { readonly compact: string; readonly end: number } {
   let compact = "";
@@ -93,7 +105,7 @@ function valueAt(text: string, from: number): { readonly compact: string; readon
     else if (depth === 0 && (character === "," || character === "}" || character === "]")) break;
     else if (character === "}" || character === "]") depth -= 1;
     else if (character <= " ") {
-      compact += text.slice(kept, at);
+      if (at > kept) compact += text.slice(kept, at);
       kept = at + 1;
     }
   }

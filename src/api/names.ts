@@ -11,6 +11,7 @@ export type Key = string & { readonly __brand: "key" };
 
 const namespaceBytesMax = 128;
 const keyBytesMax = 128;
+const queueBytesMax = 128;
 /** `q/<queue>/state/<message id>` with the longest queue name, and room to spare. */
 const queueStateKeyBytesMax = 256;
 
@@ -41,14 +42,15 @@ export function normalizeNamespace(raw: string | undefined, fallback: string): N
 
 /** Makes untrusted text short and printable for an error message. */
 export function shown(text: string): string {
-  const printable = text.replace(/[^\x20-\x7e]/g, "?");
+  const printable = text.slice(0, 81).replace(/[^\x20-\x7e]/g, "?");
   return printable.length > 80 ? `${printable.slice(0, 77)}...` : printable;
 }
 
 /** The normalised name of a queue. @throws invalid_queue */
 export function normalizeQueue(raw: string): string {
   const name = raw.trim().toLowerCase();
-  const isAllowedName = /^[a-z0-9._-]{1,128}$/.test(name) && name !== "." && name !== "..";
+  const isAllowedName =
+    name.length <= queueBytesMax && allowed.test(name) && !/^\.{0,2}$/.test(name);
   if (isAllowedName) return name;
   throw failure("invalid_queue", `queue "${shown(raw)}" must be 1 to 128 of a-z 0-9 . _ -`);
 }

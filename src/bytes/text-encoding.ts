@@ -162,12 +162,14 @@ function converter(encoding: Encoding, name: string): Convert {
 
 /** Little end first. What is no character becomes a lone surrogate, which the caller refuses. */
 function fromUtf32(units: Buffer): string {
-  let text = "";
+  const utf16 = new Uint16Array(units.length / 2);
+  let end = 0;
   for (let at = 0; at < units.length; at += 4) {
     const code = units.readUInt32LE(at);
-    text += String.fromCodePoint(code > 0x10ffff ? 0xdc00 : code);
+    if (code > 0xffff && code <= 0x10ffff) utf16[end++] = 0xd7c0 + (code >> 10);
+    utf16[end++] = code > 0xffff ? 0xdc00 + (code & 0x3ff) : code;
   }
-  return text;
+  return Buffer.from(utf16.buffer, 0, 2 * end).toString("utf16le");
 }
 
 /** Counted from 1, in characters. */
@@ -182,11 +184,12 @@ const newline = 0x0a;
 /** The position behind a piece of UTF-8 that begins at `from`. */
 export function positionAfter(utf8: Uint8Array, from = start): Position {
   let { line, column } = from;
-  let lineAt = 0;
-  for (let end = utf8.indexOf(newline); end !== -1; end = utf8.indexOf(newline, lineAt)) {
-    [line, column, lineAt] = [line + 1, 1, end + 1];
+  for (let at = 0; at < utf8.length; at += 1) {
+    if (utf8[at] === newline) {
+      line += 1;
+      column = 1;
+    } else if (!continues(utf8[at])) column += 1;
   }
-  for (let at = lineAt; at < utf8.length; at += 1) if (!continues(utf8[at])) column += 1;
   return { line, column };
 }
 
@@ -209,6 +212,12 @@ function characterBytes(first = 0): number {
 export function checkedUtf8(bytes: Uint8Array, name: string, from = start): Uint8Array {
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes;
   let at = 0;
+  // Whole blocks first: a character at a time, a long text would take seconds.
+  while (at + sampleBytes < bytes.length) {
+    const block = bytes.subarray(at, at + wholeLength(bytes.subarray(at, at + sampleBytes)));
+    if (!isUtf8(block) || block.includes(0)) break;
+    at += block.length;
+  }
   for (; bytes[at] !== 0; at += characterBytes(bytes[at])) {
     const isAscii = (bytes[at] as number) < 0x80;
     if (!isAscii && !isUtf8(bytes.subarray(at, at + characterBytes(bytes[at])))) break;

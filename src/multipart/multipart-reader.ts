@@ -49,11 +49,6 @@ export class MultipartReader {
       yield event.bytes;
     }
   }
-
-  /** Discards the rest of the current part. */
-  async skip(): Promise<void> {
-    while ((await this.next()).kind === "data");
-  }
 }
 
 function joined(parts: readonly Buffer[]): Buffer {

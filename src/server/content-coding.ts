@@ -17,6 +17,9 @@ const unpackers = {
  */
 const swelling = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
 
+/** Each unpacked chunk is a trip through the thread pool. */
+const chunkSize = 128 * 1024;
+
 type Coding = keyof typeof unpackers;
 
 /** Undefined for a body that is not compressed. @throws unsupported_encoding */
@@ -45,7 +48,7 @@ export function unsupportedEncoding(header: string, value: string): Error {
  */
 export async function* unpacked(request: HttpRequest, coding: Coding): AsyncGenerator<Uint8Array> {
   const source = new RequestChunks(request);
-  const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]();
+  const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]({ chunkSize });
   let broken: unknown;
   let packedBytes = 0;
   let bytes = 0;

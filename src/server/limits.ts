@@ -18,5 +18,17 @@ export const lingerMs = 1_000;
 /** Milliseconds for a header block to be complete once its first byte arrived. */
 export const headersTimeoutMs = 10_000;
 
-/** Limit of the JSON body of a queue call, and of the meta part of an enqueue. */
-export const queueBodyBytesMax = 1024 * 1024;
+/** Limit of a JSON body whose call names no other, and of the meta part of an enqueue. */
+export const bodyBytesMaxDefault = 1024 * 1024;
+
+/** Limit of the nesting of a JSON body; the deepest selector has about 2,000 levels. */
+export const bodyDepthMax = 10_000;
+
+/** Limit of values and member names in a JSON body; a mutate has 10,000, a page of votes 25,000. */
+export const bodyValuesMax = 50_000;
+
+/** Limit of the characters of any text field, or of an item of a list of texts. */
+export const textLengthMax = 4_096;
+
+/** Limit of the items of any list field. */
+export const listItemsMax = 10_000;

@@ -1,12 +1,16 @@
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
+import { type Access, somewhere } from "../api/operations/operation.ts";
 import { freeBytes } from "../bytes/free-bytes.ts";
-import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
+import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../bytes/text-encoding.ts";
+import { utf8Text } from "../bytes/utf8-text.ts";
 import { codingOf, unpacked } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
 import { type HttpRequest, hasNoBody } from "./http-messages.ts";
-import { collectedBodyBytesMax } from "./limits.ts";
+import { checkOutline, JsonOutline, type OutlineRules } from "./json-outline.ts";
+import { bodyValuesMax, collectedBodyBytesMax } from "./limits.ts";
+import { nonBlank } from "./query-string.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
 /** The announced length; undefined for a body that ends when the client says so. */
@@ -41,14 +45,16 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
 }
 
 async function collectAll(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
-  const parts: Uint8Array[] = [];
+  return Buffer.concat(await Array.fromAsync(limited(chunks, bytesMax, code)));
+}
+
+async function* limited(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
   let size = 0;
   for await (const chunk of chunks) {
     size += chunk.length;
     if (size > bytesMax) throw tooLarge(bytesMax, code);
-    parts.push(chunk);
+    yield chunk;
   }
-  return Buffer.concat(parts, size);
 }
 
 function tooLarge(bytesMax: number, code: ErrorCode): Error {
@@ -94,24 +100,79 @@ function join(parts: readonly Buffer[]): Buffer {
 }
 
 /**
- * The body as text. A release or a nack must not fail for a garbled byte in a remark, so only
- * `isExact` refuses what is not Unicode: for text that is stored or searched for.
+ * A JSON body as text. A release or a nack must not fail for a garbled byte in a remark, so bytes
+ * that are not UTF-8 become U+FFFD.
  */
 export async function collectText(
   exchange: Exchange,
   bytesMax: number,
   code: ErrorCode,
-  { isExact = false } = {},
 ): Promise<string> {
-  return bodyText(await collect(exchange, bytesMax, code), code, isExact);
+  return bodyText(await collect(exchange, bytesMax, code), code, false);
 }
 
-/** See {@link collectText}. @throws `code` */
+/** `isExact` refuses what is not Unicode, for text that is stored. @throws `code` */
 export function bodyText(bytes: Uint8Array, code: ErrorCode, isExact: boolean): string {
   try {
-    return (isExact ? readText : lenientText)(bytes, "the body");
+    const utf8 = toUtf8(bytes, "the body");
+    checkOutline(utf8, { code, valuesMax: bodyValuesMax });
+    return utf8Text(isExact ? checkedUtf8(utf8, "the body") : utf8);
   } catch (error) {
-    throw error instanceof NotText ? failure(code, error.message) : error;
+    throw asRefusal(error, code);
+  }
+}
+
+function asRefusal(error: unknown, code: ErrorCode): unknown {
+  return error instanceof NotText ? failure(code, error.message) : error;
+}
+
+interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
+  readonly bytesMax: number;
+  /** The code for a body beyond `bytesMax`. */
+  readonly tooLargeCode: ErrorCode;
+  /** What the call needs in its namespace. */
+  readonly access: Access;
+}
+
+/**
+ * The exact text of a JSON body that may be long, in a call whose URL overrides the body's
+ * `namespace`. Rights, depth and count are checked as early as the bytes allow.
+ * @throws invalid_body, `tooLargeCode`, and what a missing right throws
+ */
+export async function collectLongText(exchange: Exchange, rules: LongBodyRules): Promise<string> {
+  const { request, query } = exchange;
+  const { bytesMax, tooLargeCode, valuesMax, access } = rules;
+  let isPermitted = false;
+  const permit = (namespace: string | undefined): void => {
+    exchange.permit([{ access, namespace }]);
+    isPermitted = true;
+  };
+  const inUrl = nonBlank(query.get("namespace"));
+  if (inUrl !== undefined) permit(inUrl);
+  const [length = 0, coding] = [announcedLength(request), codingOf(request)];
+  if (length > bytesMax && coding === undefined) throw tooLarge(bytesMax, tooLargeCode);
+  const isShort = length > 0 && length <= collectedBodyBytesMax && coding === undefined;
+  if (isShort || hasNoBody(request)) {
+    return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
+  }
+  if (!isPermitted) exchange.permit([{ access, namespace: somewhere }]);
+  const code = "invalid_body";
+  const outline = new JsonOutline({
+    code,
+    valuesMax,
+    ...(!isPermitted && { onNamespace: permit }),
+  });
+  const source = coding === undefined ? new RequestChunks(request) : unpacked(request, coding);
+  const parts: Uint8Array[] = [];
+  try {
+    for await (const chunk of toUtf8Chunks(limited(source, bytesMax, tooLargeCode), "the body")) {
+      outline.add(chunk);
+      parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
+    }
+    if (!isPermitted) permit(undefined);
+    return utf8Text(checkedUtf8(Buffer.concat(parts), "the body"));
+  } catch (error) {
+    throw asRefusal(error, code);
   }
 }
 

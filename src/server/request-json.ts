@@ -1,9 +1,10 @@
 /** Decodes the JSON bodies of requests as the operation table describes them. */
 import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
-import { isJsonObject, JsonText, parseJson } from "../api/json-text.ts";
+import { isJsonObject, JsonText, keptJson, memberTexts } from "../api/json-text.ts";
 import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts";
 import { isFrameBytes } from "../api/wire/frame-bytes.ts";
+import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 
 type Json = Record<string, unknown>;
 
@@ -22,21 +23,25 @@ export interface Manner {
  */
 export function decodeBody(text: string, fields: AnyFields, manner: Manner = {}): Json {
   const { code = "invalid_body", lenient = false } = manner;
-  const value = lenient ? firstValue(text, fields) : onlyValue(text, code);
+  const [value, json] = lenient ? firstValue(text, fields) : [onlyValue(text, code), text];
   if (value === null) return {};
   if (!isJsonObject(value)) throw failure(code, "the body must be one JSON object");
-  const members = checkedMembers(value, fields, manner);
-  const free = bodyFields(fields).free.filter((name) => name in members);
-  if (free.length === 0) return members;
-  // Pass-through values belong to the caller and keep their original text.
-  let kept: Json;
-  try {
-    kept = parseJson(text, free) as Json;
-  } catch (error) {
-    // Happens only if a name occurs twice, once spelled with escapes.
-    throw failure(code, "a member of the body is there twice", { cause: error });
+  const { known, free } = bodyFields(fields);
+  let texts: ReadonlyMap<string, string> | undefined;
+  const textOf = (name: string): string => {
+    texts ??= memberTexts(json);
+    return texts.get(name) ?? "";
+  };
+  if (!lenient && suspiciousNumber.test(json)) {
+    for (const [name, field] of known) {
+      const member = value[name];
+      if (typeof member === "number" && !isFree(field))
+        value[name] = asWritten(member, textOf(name));
+    }
   }
-  for (const name of free) members[name] = kept[name] ?? undefined;
+  const members = checkedMembers(value, fields, manner);
+  // Pass-through values belong to the caller and keep their original text.
+  for (const name of free) if (members[name] !== undefined) members[name] = keptJson(textOf(name));
   return members;
 }
 
@@ -141,7 +146,7 @@ function wrongValue(
 }
 
 /**
- * Matches a possible fraction, exponent or long integer; then every number literal is checked,
+ * Matches a possible fraction, exponent or long integer; then the number literals are checked,
  * which is slow. Only where a value can begin: the `3e` in a lease id is no exponent.
  */
 const suspiciousNumber = /[:,[]\s*-?(?:\d+[.eE]|\d{16})/;
@@ -154,7 +159,7 @@ const notAnInt64 = Symbol("more than 64 bits");
 
 function onlyValue(text: string, code: NonNullable<Manner["code"]>): unknown {
   try {
-    return suspiciousNumber.test(text) ? JSON.parse(text, integerLiterals) : JSON.parse(text);
+    return JSON.parse(text);
   } catch (error) {
     if (text.trim() === "") throw failure(code, "the body is empty; send one JSON object");
     const reason = error instanceof Error ? error.message : String(error);
@@ -163,42 +168,31 @@ function onlyValue(text: string, code: NonNullable<Manner["code"]>): unknown {
 }
 
 /** `5.0` and `1e1` parse to integers but are not integer literals. */
-function integerLiterals(
-  _name: string,
-  value: unknown,
-  context?: { readonly source?: string },
-): unknown {
-  if (typeof value !== "number") return value;
-  const literal = context?.source ?? "";
+function asWritten(value: number, literal: string): unknown {
   if (!/^-?\d+$/.test(literal)) return notAnInteger;
   return Number.isSafeInteger(value) || isInt64(literal) ? value : notAnInt64;
 }
 
-/** Matches braces, and whole strings so that braces inside them are skipped. */
-const bracesAndStrings = /"(?:[^"\\]|\\.)*"|[{}]/gsu;
-
-function firstValue(text: string, fields: AnyFields): unknown {
+/** The value that the text starts with, and its own text. */
+function firstValue(text: string, fields: AnyFields): [value: unknown, json: string] {
   if (text.trim() === "") {
     const [first] = rowsOf(fields);
     throw failure("invalid_body", `the body is empty; send {"${first?.wire}": "..."}`);
   }
+  const json = firstObject(text) ?? text;
   try {
-    return JSON.parse(text);
+    return [JSON.parse(json), json];
   } catch (cause) {
-    const end = objectEnd(text);
-    if (end !== undefined && end < text.length) return firstValue(text.slice(0, end), fields);
     throw failure("invalid_body", "the body does not start with one JSON object", { cause });
   }
 }
 
-/** The end of the object at the start of the text; undefined if there is none. */
-function objectEnd(text: string): number | undefined {
-  if (!/^\s*\{/.test(text)) return undefined;
-  let depth = 0;
-  for (const { 0: found, index } of text.matchAll(bracesAndStrings)) {
-    if (found === "{") depth += 1;
-    else if (found === "}") depth -= 1;
-    if (depth === 0) return index + 1;
-  }
-  return undefined;
+/** The text up to the end of the object at its start; undefined if there is none. */
+function firstObject(text: string): string | undefined {
+  if (!text.trimStart().startsWith("{")) return undefined;
+  const bytes = Buffer.from(text);
+  const skip = new ValueSkip();
+  skip.start(openBraceByte);
+  const end = skip.run(bytes, bytes.indexOf(openBraceByte) + 1, bytes.length);
+  return end < bytes.length ? bytes.toString("utf8", 0, end) : text;
 }

@@ -69,10 +69,10 @@ test("limits count the unpacked bytes", async () => {
 });
 
 test("where there is no limit, a body still cannot swell without end", async () => {
-  const head = gzipSync('--b\r\nContent-Disposition: form-data; name="skipped"\r\n\r\n');
+  const head = gzipSync('--b\r\nContent-Disposition: form-data; name="payload"\r\n\r\n');
   const members = Array<Buffer>(129).fill(gzipSync(Buffer.alloc(1024 * 1024)));
   const answer = await post(
-    "/v1/queue/enqueue",
+    "/v1/queue/enqueue?queue=swelling",
     "gzip",
     Buffer.concat([head, ...members]),
     multipart,

@@ -224,7 +224,7 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
     ...conditions,
     ...change,
     namespace: { ...is.textInQuery, orBody: true },
-    mutations: is.texts,
+    mutations: { ...is.texts, ownLimit: true },
   },
   answer: updated,
 };

@@ -3,6 +3,9 @@ import type * as api from "../queries.ts";
 import * as is from "./fields.ts";
 import { type AnyOperation, carried, type Operation, plain } from "./operation.ts";
 
+const flushBodyBytesMax = 8 * 1024;
+const configBodyBytesMax = 32 * 1024;
+
 const orBody = { ...is.textInQuery, orBody: true } as const;
 
 const config: is.Fields<api.NamespaceConfig> = {
@@ -23,7 +26,7 @@ const plainCalls = {
     changes: false,
     bare: true,
     mayBeEmpty: true,
-    bodyBytesMax: 8 * 1024,
+    bodyBytesMax: flushBodyBytesMax,
     request: { namespace: orBody, mode: orBody },
     answer: {
       namespace: is.text,
@@ -58,7 +61,7 @@ const plainCalls = {
     access: "read and write",
     changes: true,
     bare: true,
-    bodyBytesMax: 32 * 1024,
+    bodyBytesMax: configBodyBytesMax,
     request: {
       namespace: is.textOrQuery,
       query: is.objectOf<NonNullable<api.SetNamespaceConfigRequest["query"]>>({

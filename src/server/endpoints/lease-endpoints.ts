@@ -3,19 +3,17 @@ import { failure } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../exchange.ts";
+import { bodyBytesMaxDefault } from "../limits.ts";
 import { bodyReader, headerFlag, jsonOf, sendResult } from "../operation-endpoint.ts";
 import { nonBlank } from "../query-string.ts";
 import { collectText } from "../request-body.ts";
 import type { Route } from "../route.ts";
 
-/** Limit of the JSON body of a lease call; far above any real one, far below json-max. */
-const leaseBodyBytesMax = 1024 * 1024;
-
 const readAcquire = bodyReader(keyCalls.acquire);
 
 /** In a function of its own, so that nothing of the body is held while the caller waits. */
 async function acquireRequest(exchange: Exchange): Promise<AcquireRequest> {
-  const text = await collectText(exchange, leaseBodyBytesMax, "invalid_body");
+  const text = await collectText(exchange, bodyBytesMaxDefault, "invalid_body");
   const request = readAcquire(text, exchange);
   return {
     ...request,
@@ -71,7 +69,7 @@ async function leaseRequest<Request>(
   read: (text: string, exchange: Exchange) => Request,
 ): Promise<Request> {
   try {
-    return read(await collectText(exchange, leaseBodyBytesMax, "invalid_body"), exchange);
+    return read(await collectText(exchange, bodyBytesMaxDefault, "invalid_body"), exchange);
   } catch (error) {
     const token = exchange.header("x-fencing-token");
     if (parseDecimal(token, "invalid_fencing_token", "the fencing token") === undefined) {

@@ -2,19 +2,25 @@
 
 import { failure } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
+import { queryCalls } from "../../api/operations/queries.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseReturnMode, type QueryRequest } from "../../api/queries.ts";
 import { parseKeepingDigits } from "../../lql/json/parse-keeping-digits.ts";
 import { selectorOfParameters } from "../../lql/selector/selector-parameters.ts";
 import type { Exchange } from "../exchange.ts";
+import { withinLimits } from "../field-limits.ts";
+import { checkOutline } from "../json-outline.ts";
 import { nonBlank, type Query } from "../query-string.ts";
-import { collectText } from "../request-body.ts";
+import { collectLongText } from "../request-body.ts";
 
 /**
  * Limit of a query's body. Far above any real selector; with json-max as the limit, a few callers
  * could exhaust the memory.
  */
 const queryBodyBytesMax = 16 * 1024 * 1024;
+
+/** Limit of its values and member names: room for the most clauses, or for a long `in` list. */
+const queryValuesMax = 250_000;
 
 /**
  * The request and its return mode. An unknown mode in the URL is passed on, so that the engine
@@ -23,11 +29,19 @@ const queryBodyBytesMax = 16 * 1024 * 1024;
  */
 export async function askedQuery(exchange: Exchange) {
   const { query } = exchange;
-  const text = await collectText(exchange, queryBodyBytesMax, "invalid_body", { isExact: true });
+  const text = await collectLongText(exchange, {
+    bytesMax: queryBodyBytesMax,
+    tooLargeCode: "invalid_body",
+    valuesMax: queryValuesMax,
+    access: "read",
+  });
   const body = bodyOf(text);
   const returnMode = nonBlank(query.get("return"));
+  const namespace = nonBlank(query.get("namespace")) ?? body.namespace;
+  // The URL may hold a megabyte of selector.
+  exchange.permit([{ access: "read", namespace }]);
   const request: QueryRequest = {
-    namespace: nonBlank(query.get("namespace")) ?? body.namespace,
+    namespace,
     selector: selectorOf(query, body.selector),
     limit: limitOf(query.get("limit")) ?? body.limit,
     cursor: nonBlank(query.get("cursor")) ?? body.cursor,
@@ -36,6 +50,7 @@ export async function askedQuery(exchange: Exchange) {
     refresh: query.get("refresh"),
     returnMode,
   };
+  withinLimits(queryCalls.keys.request, request);
   return { request, returns: knownMode(returnMode) ?? body.returnMode };
 }
 
@@ -57,6 +72,7 @@ function objectOf(text: string): Readonly<Record<string, unknown>> {
   try {
     value = parseKeepingDigits(text);
   } catch (cause) {
+    if (!(cause instanceof SyntaxError)) throw cause;
     throw failure("invalid_body", "the body is not one JSON value", { cause });
   }
   if (value === null) return {};
@@ -80,9 +96,11 @@ function integerOf(name: string, value: unknown): number | undefined {
 function selectorOf(query: Query, selector: unknown): unknown {
   const parameter = nonBlank(query.get("selector"));
   if (parameter !== undefined) {
+    checkOutline(Buffer.from(parameter), { code: "invalid_selector", valuesMax: queryValuesMax });
     try {
       return parseKeepingDigits(parameter);
     } catch (cause) {
+      if (!(cause instanceof SyntaxError)) throw cause;
       const form = '{"eq":{"field":"/status","value":"open"}}';
       const detail = `the selector parameter is not the JSON form of a selector: ${form}`;
       throw failure("invalid_selector", detail, { cause });
@@ -100,6 +118,7 @@ function isEmpty(selector: unknown): boolean {
 function fieldsOf(text: string | undefined): unknown {
   const given = nonBlank(text);
   if (given === undefined) return undefined;
+  checkOutline(Buffer.from(given), { code: "invalid_fields", valuesMax: queryValuesMax });
   try {
     return JSON.parse(given);
   } catch {

@@ -2,6 +2,7 @@
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import type { Exchange } from "../exchange.ts";
+import { bodyValuesMax } from "../limits.ts";
 import {
   bodyReader,
   headersOf,
@@ -10,12 +11,12 @@ import {
   routesOf,
   sendResult,
 } from "../operation-endpoint.ts";
-import { collectText, stateBody } from "../request-body.ts";
+import { collectLongText, collectText, stateBody } from "../request-body.ts";
 import { decodeBody } from "../request-json.ts";
 import { sendBody } from "../send-stream.ts";
 import { leaseRoutes } from "./lease-endpoints.ts";
 
-/** Limit of a mutate's body; the same as the default of json-max. */
+/** Limit of a mutate's body; the engine applies json-max to its mutations. */
 const mutateBodyBytesMax = 100 * 1024 * 1024;
 
 const metadataBodyBytesMax = 4096;
@@ -44,7 +45,12 @@ async function update(exchange: Exchange): Promise<void> {
 const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
-  const text = await collectText(exchange, mutateBodyBytesMax, "invalid_body", { isExact: true });
+  const text = await collectLongText(exchange, {
+    bytesMax: mutateBodyBytesMax,
+    tooLargeCode: "document_too_large",
+    valuesMax: bodyValuesMax,
+    access: "write",
+  });
   // A missing key is reported before any error in the body.
   const hasKey = (exchange.query.get("key") ?? "").trim() !== "";
   const { mutations = [], ...rest } = readMutate(hasKey ? text : "{}", exchange);

@@ -4,11 +4,14 @@ import { MultipartDecoder } from "../../multipart/multipart-decoder.ts";
 import { MultipartReader } from "../../multipart/multipart-reader.ts";
 import { MalformedMultipart, parseHeaderValue } from "../../multipart/part-headers.ts";
 import { isPlainCoding, unsupportedEncoding } from "../content-coding.ts";
-import { collectedBodyBytesMax, queueBodyBytesMax } from "../limits.ts";
+import { bodyBytesMaxDefault, collectedBodyBytesMax } from "../limits.ts";
 import { bodyText } from "../request-body.ts";
 
 /** Limit of parts before the payload; only `meta` is used, but other clients may add a few. */
 const enqueuePartsMax = 100;
+
+/** Limit of the bytes of those that are skipped; they are read before rights can be checked. */
+const skippedBytesMax = 4 * 1024 * 1024;
 
 /** Characters of a boundary (RFC 2046). */
 const boundaryLengthMax = 70;
@@ -59,6 +62,7 @@ export async function readEnqueueForm(
 
 async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
   let meta: string | undefined;
+  let skippedBytes = 0;
   for (let parts = 0; parts < enqueuePartsMax; parts += 1) {
     const event = await reader.next();
     if (event.kind === "end") return { meta, payload: new Uint8Array(0) };
@@ -67,15 +71,21 @@ async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
     if (!isPlainCoding(coding)) throw unsupportedEncoding("a part's Content-Encoding", coding);
     if (name === "payload") return { meta, payload: await payloadOf(reader) };
     if (name === "meta" && meta === undefined) meta = await metaOf(reader);
-    else await reader.skip();
+    else {
+      for await (const { length } of reader.rest()) {
+        skippedBytes += length;
+        if (skippedBytes <= skippedBytesMax) continue;
+        throw new MalformedMultipart(`the unknown parts have more than ${skippedBytesMax} bytes`);
+      }
+    }
   }
   throw new MalformedMultipart(`more than ${enqueuePartsMax} parts come before the payload`);
 }
 
 async function metaOf(reader: MultipartReader): Promise<string> {
-  const { whole, bytes } = await reader.collect(queueBodyBytesMax);
+  const { whole, bytes } = await reader.collect(bodyBytesMaxDefault);
   if (whole) return bodyText(bytes, "invalid_body", true);
-  throw failure("invalid_body", `the meta part is larger than ${queueBodyBytesMax} bytes`);
+  throw failure("invalid_body", `the meta part is larger than ${bodyBytesMaxDefault} bytes`);
 }
 
 /** Reads a small payload whole, so that it is known to be complete; streams a larger one. */

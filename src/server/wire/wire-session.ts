@@ -3,6 +3,7 @@ import type { IncomingMessage } from "node:http";
 import type { WebSocket } from "ws";
 import { failure } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import {
   closedInOrder,
   type Frame,
@@ -11,6 +12,7 @@ import {
   Outbox,
 } from "../../api/wire/protocol.ts";
 import { BusyMap } from "../../bytes/busy-map.ts";
+import { checkOutline } from "../json-outline.ts";
 import { idleConnectionMs } from "../limits.ts";
 import type { Router } from "../router.ts";
 import { FrameCall } from "./frame-call.ts";
@@ -18,6 +20,15 @@ import { frameRoutes } from "./frame-routes.ts";
 
 /** With this many bytes unsent, calls and streams stand still until the client has taken them. */
 const unsentBytesMax = 4 * 1024 * 1024;
+
+/** Limit of values and member names in a message; the library's longest has about 75,000. */
+export const messageValuesMax = 100_000;
+
+/** Limit of calls in a message, unless more may be open: each one beyond gets a refusal. */
+export const messageCallsMax = 4_096;
+
+/** With this many bytes received in one turn of the event loop, other connections go first. */
+const turnBytesMax = 64 * 1024;
 
 /** WebSocket's close code for a message that breaks the rules. */
 const protocolError = 1002;
@@ -38,14 +49,15 @@ export class WireSession {
   readonly #calls = new BusyMap<number, FrameCall>();
   readonly #outbox = new Outbox((message) => this.#write(message));
   /** Messages of this turn of the event loop. */
-  #unread: string[] = [];
+  #unread: Buffer[] = [];
+  #unreadBytes = 0;
   #isOver = false;
   #saidDraining = false;
 
   constructor(parts: SessionParts) {
     this.#parts = parts;
     const { webSocket, request, callsMax } = parts;
-    webSocket.on("message", (data: Buffer) => this.#arrived(data.toString()));
+    webSocket.on("message", (data: Buffer) => this.#arrived(data));
     // Each ping is answered, and so adds to what is unsent.
     webSocket.on("ping", () => this.#holdIfClogged());
     const gone = (): void => {
@@ -81,21 +93,38 @@ export class WireSession {
     this.#outbox.add(JSON.stringify([0, notice]));
   }
 
-  #arrived(text: string): void {
-    if (this.#unread.push(text) === 1) void this.#parts.router.endOfTurn().then(this.#readAll);
+  #arrived(message: Buffer): void {
+    if (this.#unread.push(message) === 1) void this.#parts.router.endOfTurn().then(this.#readAll);
+    this.#unreadBytes += message.length;
+    if (this.#unreadBytes >= turnBytesMax) this.#parts.webSocket.pause();
   }
 
   readonly #readAll = (): void => {
-    for (const text of this.#unread.splice(0)) this.#read(text);
+    for (const message of this.#unread.splice(0)) if (!this.#isOver) this.#read(message);
+    if (this.#unreadBytes >= turnBytesMax && !this.isClogged) this.#parts.webSocket.resume();
+    this.#unreadBytes = 0;
   };
 
-  #read(text: string): void {
-    const frames = framesIn(text);
+  /** Undefined for a message that is no array of frames, or exceeds a limit. */
+  #framesOf(message: Buffer): readonly Frame[] | undefined {
+    const frames = orUndefined(() => {
+      checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
+      return framesIn(message.toString());
+    });
+    const calls = frames?.filter(([, what]) => typeof what === "string").length ?? 0;
+    return calls <= Math.max(messageCallsMax, this.#parts.callsMax) ? frames : undefined;
+  }
+
+  #read(message: Buffer): void {
+    const frames = this.#framesOf(message);
     const isValid = frames?.every((frame) => this.#isOver || this.#take(frame));
     if (isValid) return;
     this.#outbox.flush();
     this.#abandon();
-    this.#parts.webSocket.close(protocolError, "a message is an array of frames; see docs/wire.md");
+    this.#parts.webSocket.close(
+      protocolError,
+      "a message is an array of frames (docs/wire.md) within the limits (docs/limits.md)",
+    );
   }
 
   /** False for a frame that cannot be understood. */

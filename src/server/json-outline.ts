@@ -1,0 +1,101 @@
+/**
+ * Scans JSON before it is parsed. `JSON.parse` cannot be interrupted, and a few compressed bytes
+ * can stand for millions of values, so depth and count are refused on the bytes.
+ */
+import type { ErrorCode } from "../api/error-registry.ts";
+import { failure } from "../api/errors.ts";
+import { orUndefined } from "../api/or-undefined.ts";
+import * as scan from "../lql/json/scan-json.ts";
+import { bodyDepthMax } from "./limits.ts";
+
+/** Bytes of a string that are kept: enough for a namespace with every character escaped. */
+const keptBytesMax = 1024;
+
+export interface OutlineRules {
+  readonly code: ErrorCode;
+  /** Limit of values and member names together. */
+  readonly valuesMax: number;
+  /** Gets the member `namespace` of the outermost object as soon as it has been read. */
+  readonly onNamespace?: (namespace: string) => void;
+}
+
+/** Checks a whole text. @throws as `JsonOutline.add` */
+export function checkOutline(utf8: Uint8Array, rules: OutlineRules): void {
+  // Nearly every request is too short to exceed a limit.
+  if (utf8.length > bodyDepthMax) new JsonOutline(rules).add(utf8);
+}
+
+/** Takes UTF-8 in chunks. Whether it is valid JSON is left to the parser. */
+export class JsonOutline {
+  readonly #rules: OutlineRules;
+  #values = 0;
+  #depth = 0;
+  /** Where an open string goes on in the next chunk: 1 after a backslash; -1 outside strings. */
+  #resumeAt = -1;
+  /** The beginning of an open string that may be the name or the value of `namespace`. */
+  #kept: Uint8Array | undefined;
+  #isValue = false;
+  #isNamespace = false;
+
+  constructor(rules: OutlineRules) {
+    this.#rules = rules;
+  }
+
+  /** @throws `code` for too great a depth or too many values; what `onNamespace` throws */
+  add(bytes: Uint8Array): void {
+    let at = this.#resumeAt === -1 ? 0 : this.#string(bytes, 0, this.#resumeAt);
+    for (;;) {
+      at = scan.tokenFrom(bytes, at, bytes.length);
+      if (at >= bytes.length) return;
+      const byte = bytes[at];
+      at += 1;
+      if (byte === scan.commaByte || byte === scan.colonByte) {
+        this.#isValue = byte === scan.colonByte;
+      } else if (byte === scan.closeBraceByte || byte === scan.closeBracketByte) this.#depth -= 1;
+      else at = this.#value(bytes, at);
+    }
+  }
+
+  /** Counts the value that begins just before `at`, and skips it unless it is a container. */
+  #value(bytes: Uint8Array, at: number): number {
+    const { code, valuesMax, onNamespace } = this.#rules;
+    const first = bytes[at - 1];
+    this.#values += 1;
+    if (this.#values > valuesMax) {
+      throw failure(code, `the JSON has more than ${valuesMax} values and member names`);
+    }
+    if (first === scan.quoteByte) {
+      const isWanted = onNamespace && this.#depth === 1 && (!this.#isValue || this.#isNamespace);
+      this.#kept = isWanted ? new Uint8Array(0) : undefined;
+      return this.#string(bytes, at, at);
+    }
+    if (first !== scan.openBraceByte && first !== scan.openBracketByte) {
+      return scan.scalarEndFrom(bytes, at, bytes.length);
+    }
+    this.#depth += 1;
+    if (this.#depth <= bodyDepthMax) return at;
+    throw failure(code, `the JSON is nested more than ${bodyDepthMax} levels deep`);
+  }
+
+  /** Returns the offset behind the string, or one beyond the chunk. */
+  #string(bytes: Uint8Array, begin: number, from: number): number {
+    const end = scan.closingQuoteFrom(bytes, from, bytes.length);
+    this.#resumeAt = end < bytes.length ? -1 : end - bytes.length;
+    if (this.#kept !== undefined) this.#keep(this.#kept, bytes.subarray(begin, end));
+    return end + 1;
+  }
+
+  #keep(before: Uint8Array, bytes: Uint8Array): void {
+    const kept = Buffer.concat([before, bytes.subarray(0, keptBytesMax - before.length)]);
+    this.#kept = kept;
+    if (this.#resumeAt !== -1) return;
+    const text = orUndefined((): string => JSON.parse(`"${kept}"`));
+    if (!this.#isValue) this.#isNamespace = text === "namespace";
+    else if (text !== undefined) this.#rules.onNamespace?.(text);
+    // A body has few members, and each of them costs far more here than any other value.
+    this.#values += memberWeight;
+  }
+}
+
+/** What a member of the outermost object counts for while `namespace` is looked for. */
+const memberWeight = 100;

@@ -1,0 +1,217 @@
+/** What a request may cost before it is refused: rights, depth, counts and lengths come first. */
+import { brotliCompressSync, constants } from "node:zlib";
+import { describe, expect, test } from "vitest";
+import { rowsOf } from "../../src/api/operations/fields.ts";
+import { JsonOutline } from "../../src/server/json-outline.ts";
+import * as limits from "../../src/server/limits.ts";
+import { everyRoute } from "../../src/server/router.ts";
+import { frameRoutes } from "../../src/server/wire/frame-routes.ts";
+import { messageCallsMax, messageValuesMax } from "../../src/server/wire/wire-session.ts";
+import { RawWire } from "../support/raw-wire.ts";
+import { fc } from "../support/seeded-fc.ts";
+import { until } from "../support/until.ts";
+import { ca, tlsStory, user } from "./tls/tls-story.ts";
+import { type Http2Client, presenting } from "./tls-clients.ts";
+
+const tenant = presenting(await ca.client({ own: "rw" }));
+const tooLong = "x".repeat(limits.textLengthMax + 1);
+const brotli = { "content-encoding": "br", "content-type": "multipart/related; boundary=b" };
+
+const packed = (text: string | Buffer): Buffer =>
+  brotliCompressSync(text, { params: { [constants.BROTLI_PARAM_QUALITY]: 1 } });
+
+const part = (name: string, text: string): string =>
+  `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n${text}\r\n`;
+
+/** The answer to a request whose body never ends. */
+async function beforeTheEnd(client: Http2Client, path: string, beginning: string) {
+  const call = client.begin(path);
+  call.stream.write(beginning);
+  return until(() => call.json);
+}
+
+async function leaseOf(client: Http2Client) {
+  const { json } = await client.ask("/v1/acquire", { key: "k", owner: "o", ttl_seconds: 1_800 });
+  const { lease_id: leaseId, txn_id: txnId } = json as Record<string, string>;
+  return { "x-lease-id": leaseId, "x-txn-id": txnId, "x-fencing-token": "1" };
+}
+
+describe.each(["/v1/mutate?key=k", "/v1/query?limit=1"])("%s", (path) => {
+  test.each([
+    ["the URL", "&namespace=other", "{"],
+    ["the body", "", '{"x":{"namespace":"own"},"n\\u0061mespace" : "other",'],
+  ])("is refused for a namespace in %s before the rest is read", async (_, search, beginning) => {
+    const answer = await beforeTheEnd((await tlsStory()).http2(tenant), path + search, beginning);
+    expect(answer.detail).toContain('no access to namespace "other"');
+  });
+
+  test.each([
+    ["levels", "[".repeat(limits.bodyDepthMax + 1)],
+    ["values", `[${"1,".repeat(250_001)}`],
+  ])("is refused for too many %s before the rest is read", async (what, beginning) => {
+    const answer = await beforeTheEnd((await tlsStory()).http2(), path, beginning);
+    expect(answer).toEqual({ error: "invalid_body", detail: expect.stringContaining(what) });
+  });
+
+  test("is refused for the default namespace before it is parsed", async () => {
+    const { json } = await (await tlsStory()).http2(tenant).ask(path, "{no JSON");
+    expect(json.detail).toContain('no access to namespace "default"');
+  });
+});
+
+test("every JSON body is scanned before it is parsed, also packed or in UTF-16", async () => {
+  const client = (await tlsStory()).http2();
+  // Neither is JSON: a parser would report that first.
+  const texts = { levels: "[".repeat(10_001), values: `[${"0,".repeat(250_001)}` };
+  for (const { operation } of everyRoute) {
+    const { path, name, method, sends, bodyBytesMax = Infinity } = operation;
+    const isForm = sends === "multipart/related";
+    if (method || (sends && !isForm) || ["health", "get", "remove", "metadata"].includes(name))
+      continue;
+    for (const [what, text] of Object.entries(texts)) {
+      if (2 * text.length > bodyBytesMax) continue;
+      const body = isForm ? `${part("meta", text)}--b--\r\n` : Buffer.from(text, "utf16le");
+      const { json } = await client.ask(path, packed(body), { ...brotli, "x-fencing-token": "1" });
+      expect(json.detail, path).toContain(what);
+    }
+  }
+});
+
+test("the scan finds the namespace wherever the chunks are cut", () => {
+  const bodies = fc.tuple(fc.jsonValue(), fc.string({ unit: "grapheme" }), fc.nat(40));
+  const property = fc.property(bodies, ([other, namespace, size]) => {
+    const seen: string[] = [];
+    const onNamespace = (found: string): void => void seen.push(found);
+    const outline = new JsonOutline({ code: "invalid_body", valuesMax: 1e6, onNamespace });
+    const body = { a: "namespace", b: [{ namespace: '\\"' }, other], namespace, c: "d" };
+    const bytes = Buffer.from(JSON.stringify(body));
+    for (let at = 0; at < bytes.length; at += size + 1) {
+      outline.add(bytes.subarray(at, at + size + 1));
+    }
+    expect(seen).toEqual([namespace]);
+  });
+  fc.assert(property);
+});
+
+describe("a text that is too long is refused in every field", () => {
+  const textsOf = (fields: object) =>
+    rowsOf(fields).filter(({ field }) => field.kind === "string" && field.words === undefined);
+
+  test("of a body, a URL or the headers", async () => {
+    const client = (await tlsStory()).http2();
+    for (const { operation } of everyRoute) {
+      const { path, method = "POST", request, sends } = operation;
+      for (const { wire, header, field } of textsOf(request)) {
+        const isInUrl = header === undefined && (method !== "POST" || field.inQuery);
+        const json = JSON.stringify(header || isInUrl ? {} : { [wire]: tooLong });
+        const body = sends === "multipart/related" ? `${part("meta", json)}--b--\r\n` : json;
+        const headers = {
+          ":method": method,
+          "content-type": brotli["content-type"],
+          "x-fencing-token": "1",
+          ...(header && { [header]: tooLong }),
+        };
+        const target = `${path}?${isInUrl ? `${wire}=${tooLong}` : ""}&key=k`;
+        const answer = await client.ask(target, body, headers);
+        expect(answer.json.detail, `${path} ${wire}`).toMatch(/too long|must be 1 to 128/);
+      }
+    }
+  });
+
+  test("of a frame", async () => {
+    const wire = await RawWire.open((await tlsStory()).url, presenting(user) as object);
+    for (const [name, { form }] of frameRoutes) {
+      for (const { wire: field } of textsOf(form.request)) {
+        const { detail } = await wire.call(name, { [field]: tooLong });
+        expect(detail, name).toContain(`"${field}" is far too long`);
+      }
+    }
+  });
+
+  test("of the items of a list, which has a limit too", async () => {
+    const client = (await tlsStory()).http2();
+    const decide = (participants: object[]) => client.ask("/v1/txn/decide", { participants });
+    expect((await decide([{ namespace: "a", key: tooLong }])).json.error).toBe("invalid_key");
+    expect((await decide(Array(10_001).fill({}))).json.detail).toContain("10000 items");
+  });
+});
+
+test("long requests within the limits work", async () => {
+  const client = (await tlsStory()).http2(presenting(await ca.client({ default: "rw" })));
+  const value = 'é,[{"'.repeat(300_000);
+  const mutations = [`/a='${value}'`, ...Array(9_999).fill("/n++")];
+  const headers = { ...(await leaseOf(client)), "x-lockd-release": "commit" };
+  const mutated = await client.ask("/v1/mutate?key=k", { mutations, namespace: "" }, headers);
+  expect(mutated.json.bytes).toBe(Buffer.byteLength(JSON.stringify({ a: value, n: 9_999 })));
+  const any = Array.from({ length: 100_000 }, (_, at) => String(at));
+  const found = await client.ask("/v1/query", { selector: { in: { field: "/n", any } } });
+  expect(found.json.keys).toEqual(["k"]);
+});
+
+test("a mutate obeys json-max, whatever its result", async () => {
+  const story = await tlsStory({ jsonBytesMax: 1_000 });
+  const wire = await RawWire.open(story.url, presenting(user) as object);
+  const mutations = Array(300).fill("/a=1");
+  expect((await wire.call("mutate", { key: "k", mutations })).error).toBe("document_too_large");
+});
+
+test.each([
+  ["many parameters", "a&".repeat(40_001), "malformed_request"],
+  ["many malformed parameters", "%&".repeat(102), "malformed_request"],
+  ["a deep selector", `selector=${"[".repeat(10_001)}${"]".repeat(10_001)}`, "invalid_selector"],
+])("a URL with %s is refused", async (_, search, error) => {
+  const { json } = await (await tlsStory()).http2().ask(`/v1/query?${search}`);
+  expect(json).toEqual({ error, detail: expect.stringContaining("more than") });
+});
+
+test.each([
+  ["numbers", `{"x":[${"1e999,".repeat(10_001)}1]}`],
+  ["listed values", `{"in":{"field":"/a","any":"${"a|".repeat(250_001)}"}}`],
+  ["path segments", `{"or":[${`{"exists":"${"/a".repeat(9_000)}"},`.repeat(30)}{}]}`],
+])("a selector with too many %s is refused", async (what, selector) => {
+  const { json } = await (await tlsStory()).http2().ask("/v1/query", `{"selector":${selector}}`);
+  expect(json).toEqual({ error: "invalid_selector", detail: expect.stringContaining(what) });
+});
+
+test("the text of nested blocks in mutations has a limit", async () => {
+  const client = (await tlsStory()).http2();
+  const mutations = [`${"/a{".repeat(99)}/b=${"x".repeat(200_000)}${"}".repeat(99)}`];
+  const { json } = await client.ask("/v1/mutate?key=k", { mutations }, await leaseOf(client));
+  expect(json.detail).toContain("characters in blocks inside blocks");
+});
+
+test("the unknown parts of an enqueue have a limit together", async () => {
+  const form = `${part("other", "x".repeat(1024 * 1024)).repeat(5)}--b--\r\n`;
+  const client = (await tlsStory()).http2();
+  const { json } = await client.ask("/v1/queue/enqueue?queue=q", packed(form), brotli);
+  expect(json.error).toBe("multipart_error");
+});
+
+describe("on the WebSocket", () => {
+  const open = async () => RawWire.open((await tlsStory()).url, presenting(user) as object);
+
+  test.each([
+    ["values", [[1, "describe", { x: Array(messageValuesMax).fill(0) }]]],
+    ["calls", Array.from({ length: messageCallsMax + 1 }, (_, at) => [at + 1, "x"])],
+  ])("a message with too many %s closes the connection unanswered", async (_, frames) => {
+    const wire = await open();
+    wire.socket.send(JSON.stringify(frames));
+    await until(() => wire.of(1).length > 0 || wire.socket.readyState === wire.socket.CLOSED);
+    expect(wire.of(1)).toEqual([]);
+    expect(await wire.closed).toBe(1002);
+  });
+
+  test("reading goes on after a turn that was full", async () => {
+    const wire = await open();
+    const padded = (id: number) => `[[${id},"describe",{"key":"k"}]${" ".repeat(70_000)}]`;
+    for (let id = 1; id <= 20; id += 1) wire.socket.send(padded(id));
+    expect((await wire.answer(20)).key).toBe("k");
+  });
+
+  test("a list may be text, as in a URL, and a context may be anything", async () => {
+    const wire = await open();
+    expect((await wire.call("x.overview", { namespaces: "a,b" })).mode).toBe("server");
+    const context = { exact_seconds: { toString: 1 } };
+    expect((await wire.call("describe", { key: "k" }, context)).error).toBe("invalid_body");
+  });
+});
