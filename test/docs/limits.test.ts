@@ -1,0 +1,113 @@
+/** Every number in the table of limits is the one in the source. */
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { runInNewContext } from "node:vm";
+import { expect, test } from "vitest";
+
+const read = (file: string): string =>
+  readFileSync(path.join(import.meta.dirname, "../..", file), "utf8");
+
+/**
+ * The beginning of each row, then a file below `src/` and its constants in the row's order. Most
+ * constants are private to their file, so they are read from its text.
+ */
+const sources = `
+a namespace | api/names namespaceBytesMax
+a key; | api/names keyBytesMax queueStateKeyBytesMax
+an owner | engine/limits ownerLengthMax
+an idempotency key | engine/lease/idempotency idempotencyKeyLengthMax
+a lease or | engine/limits leaseTtlSecondsMaxDefault
+a state | engine/limits jsonBytesMaxDefault jsonDepthMax
+the body and the result | engine/limits jsonBytesMaxDefault
+one stored record | engine/ports/store recordBytesMax
+attachments of | engine/attachment/stage-attachment attachmentsPerKeyMax
+an attachment | engine/attachment/checked-attachment attachmentBytesMaxDefault
+its name; | engine/attachment/checked-attachment attachmentNameBytesMax attachmentTypeLengthMax
+the name of a queue | api/names queueBytesMax
+attributes; | engine/queue/requests attributesBytesMax contentTypeLengthMax
+a group; | engine/queue/requests groupBytesMax dedupeKeyBytesMax dedupeWindowSecondsMax
+a priority | engine/queue/requests priorityMax
+a last error | api/last-error lastErrorBytesMax
+messages of one | engine/queue/requests deliveryPageMax
+rows in a list of queues | engine/queue/requests queueRowsMax
+participants | engine/txn/decide-txn txnParticipantsMax
+a backend hash | engine/txn/checked-txn backendHashLengthMax
+rows in a list of transactions | engine/txn/checked-txn txnListMax
+the endpoint | api/endpoints endpointLengthMax
+clauses | lql/selector/selector selectorClausesMax selectorNestingMax
+segments of one of its paths; seg | lql/path pathSegmentsMax lql/selector/selector selectorPartsMax
+its numbers | lql/json/parse-keeping-digits delicateNumbersMax
+rows in a page | engine/query/query-request queryRowsMax
+expressions | lql/mutation/lql-text mutationsMax
+segments of one of its paths; in | lql/mutation/parse-mutations mutationPathSegmentsMax \
+  mutationSegmentsMax wildcardSegmentsMax
+its nesting | lql/mutation/parse-mutations blockDepthMax nestedBlockLengthMax
+leases in a page | api/observation overviewLeasesMax namesMax
+a filter | engine/observe/overview overviewFilterLengthMax \
+  engine/observe/stored-names prefixLengthMax
+any text | server/limits textLengthMax
+any list | server/limits listItemsMax
+the JSON body | server/limits bodyBytesMaxDefault
+the body of a call | api/operations/transactions bodyBytesMax
+the body of a query | server/endpoints/query-request queryBodyBytesMax
+the body of an index | api/operations/queries flushBodyBytesMax configBodyBytesMax
+the body of a change | server/endpoints/state-endpoints metadataBodyBytesMax
+values and member | server/limits bodyValuesMax server/endpoints/query-request queryValuesMax
+nesting of a JSON | server/limits bodyDepthMax
+growth | server/content-coding factorMax freeBytes
+parts before | server/multipart/enqueue-form enqueuePartsMax skippedBytesMax
+the headers of a part | multipart/multipart-decoder partHeaderBytesMax \
+  server/multipart/enqueue-form boundaryLengthMax
+parameters | server/query-string parametersMax malformedParametersMax
+URL and headers | server/limits headerBytesMax server/http2/http2-server headerListBytesMax
+time for the headers | server/limits headersTimeoutMs
+requests pipelined | server/pipelines pipelinedRequestsMax
+open calls | server/wire/upgrade callsMaxDefault
+a WebSocket message | api/wire/protocol messageBytesMax \
+  server/wire/wire-session messageValuesMax messageCallsMax
+a body that is read | api/wire/protocol frameBodyBytesMax
+callers that wait | engine/lease/waiting-room waitersPerKeyMax waitersMax
+consumers that wait | cli/serve/serve-plan consumersMaxDefault
+subscriptions | engine/queue/queue-directory queueStreamsMax
+streams of changes | engine/observe/engine-observation changeStreamsMax
+running queries | engine/query/engine-queries queriesRunningMax
+index flushes | engine/query/index-flushes backgroundFlushesMax
+one certificate's | engine/pool certificateShare
+time that a stream | engine/pool stalledMsMax
+`;
+
+/** In the units of the constants; bits are a property of the number types, and have none. */
+const units: Readonly<Record<string, number>> = {
+  ...{ KiB: 2 ** 10, MiB: 2 ** 20, TiB: 2 ** 40 },
+  ...{ s: 1_000, min: 60, days: 86_400, "%": 0.01 },
+};
+
+function numbersIn(cell: string): number[] {
+  return [...cell.matchAll(/(\d+(?:,\d{3})*)(?: ([\w%]+))?/g)]
+    .filter(([, , unit]) => unit !== "bits")
+    .map(([, digits = "", unit = ""]) => Number(digits.replaceAll(",", "")) * (units[unit] ?? 1));
+}
+
+function constantsOf(words: string): number[] {
+  let source = "";
+  return words.split(/ +/).flatMap((word) => {
+    if (word.includes("/")) source = read(`src/${word}.ts`);
+    const value = new RegExp(`\\b${word}(?: =|:) (\\d[\\d_. *-]*)`).exec(source)?.[1];
+    return word.includes("/") ? [] : [Number(runInNewContext(value ?? "NaN"))];
+  });
+}
+
+test("the table has the numbers of the source, and no others", () => {
+  const rows = [...read("docs/limits.md").matchAll(/^\| (.+?) \| (.+?) \|/gm)]
+    .map(([, what = "", limit = ""]) => ({ what, numbers: numbersIn(limit) }))
+    .filter(({ numbers }) => numbers.length > 0);
+  const expected = sources
+    .trim()
+    .split("\n")
+    .map((line) => line.split(" | "))
+    .map(([begin = "", words = ""]) => ({
+      what: expect.stringMatching(`^${begin}`),
+      numbers: constantsOf(words),
+    }));
+  expect(rows).toEqual(expected);
+});
