@@ -85,7 +85,7 @@ export class Transfer {
   async take(server: Server): Promise<boolean> {
     const { txnId, ttlSeconds: visibilityTimeoutSeconds } = this;
     const { losses } = server;
-    const terms = { txnId, txnLocal: false, txnBound: true, withState: true, waitSeconds: 1 };
+    const terms = { txnId, txnLocal: false, withState: true, waitSeconds: 1 };
     const request = { ...terms, queue, owner: txnId, visibilityTimeoutSeconds };
     const taken = await this.#call(server, "dequeue", async (engine, signal) => {
       const [found] = await engine.queues.dequeue(request, { signal });
