@@ -11,8 +11,11 @@ export class Grantor {
   readonly #parts: NodeParts;
   readonly #changed: () => void;
   #grant = table.noGrant();
-  /** The last lease that its holder gave up. Servers that have not heard of that still name it. */
-  #givenUp: table.Claim | undefined;
+  /**
+   * The last lease that its holder gave up. Servers that have not heard of that still name it, for
+   * one lease time. If they do so for longer, the release was late and its sender leads again.
+   */
+  #givenUp: (table.Claim & { readonly untilMs: number }) | undefined;
 
   constructor(parts: NodeParts, changed: () => void) {
     this.#parts = parts;
@@ -65,7 +68,9 @@ export class Grantor {
   release(request: api.LeaderReleaseRequest): { released: true } {
     const claim = claimOf(request);
     const verdict = table.released(this.#grant, claim, this.#nowMs);
-    if (verdict.refusal === undefined && verdict.next.isObserved) this.#givenUp = claim;
+    if (verdict.refusal === undefined && verdict.next.isObserved) {
+      this.#givenUp = { ...claim, untilMs: this.#nowMs + this.#parts.leaseMs };
+    }
     this.#settle(verdict, claim);
     return { released: true };
   }
@@ -74,7 +79,8 @@ export class Grantor {
   follow(info: api.LeaderInfo, source: string): boolean {
     const { clock, leaseMs } = this.#parts;
     const { leaderId: id = "", term = 0, expiresAtMs = 0 } = info;
-    if (id === this.#givenUp?.id && term === this.#givenUp.term) return false;
+    const givenUp = this.#givenUp;
+    if (id === givenUp?.id && term === givenUp.term && this.#nowMs < givenUp.untilMs) return false;
     const endpoint = normalEndpoint(info.leaderEndpoint ?? "") ?? "";
     // The two clocks may differ. A server names itself only while it leads, and renews soon.
     const leastMs = endpoint === source ? leaseMs / 2 : 0;

@@ -260,3 +260,13 @@ test("a grant shows no leader until it is renewed", async () => {
   await node.renewLead({ ...lease, leaderId: "x" });
   expect(await node.leader()).toEqual({ ...shown, leaderId: "x", leaderEndpoint: "https://x" });
 });
+
+test("a server follows the leader again after a late release from its earlier run", async () => {
+  const rig = await Islands.founded({ servers: three });
+  const leader = await rig.elected();
+  const follower = three.find((name) => name !== leader) ?? "";
+  const { leaderId, term } = await rig.node(leader).leader();
+  await rig.node(follower).releaseLead({ leaderId, term });
+  expect(rig.node(follower).liveLeader()).toBeUndefined();
+  expect(await rig.elected(three, 10_000)).toBe(leader);
+});
