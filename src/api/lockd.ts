@@ -334,6 +334,8 @@ export interface Lockd {
  */
 export interface ServedLockd extends Lockd {
   readonly queues: ServedQueues;
+  /** The limit of a state, and of the body of a mutate. */
+  readonly jsonBytesMax: number;
   /**
    * Makes every acquire, waiting ones included, fail with `shutdown_draining`; the retry hint of
    * those errors counts down from `graceMs`. All other calls keep working. Idempotent.
