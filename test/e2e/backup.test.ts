@@ -1,11 +1,14 @@
 /** `lockd backup` and `lockd restore`, end to end. */
-import { createReadStream, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { createReadStream, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
+import { openStore } from "../../src/storage/open.ts";
+import { stage } from "../engine/island/story.ts";
+import { Islands } from "../support/islands.ts";
 import { AnswerCutter } from "../support/answer-cutter.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
@@ -180,4 +183,52 @@ test("an interrupted restore can be rerun; until then the store is refused", asy
   const whole = await place.runScript(`lockd restore copy ${store}; ${look}`);
   expect(whole.code).toBe(0);
   expect(whole.stdout).toContain('"n": 1');
+});
+
+test("a store that does not exist is neither saved nor created", async () => {
+  mkdirSync(fileIn("unmounted"));
+  const stores = ["typo", "typo?shared=1", "unmounted"].map((name) => `disk://${fileIn(name)}`);
+  const commands = [
+    ["backup", "copy"],
+    ["backup", "copy", "--store", "mem://"],
+    ...stores.map((store) => ["backup", "copy", "--store", store]),
+    ["index", "rebuild", "--all", "--store", `disk://${fileIn("typo")}`],
+  ];
+  for (const words of commands) {
+    const ended = await place.run(words);
+    expect(ended).toMatchObject({ code: 3, stderr: expect.stringMatching(/no store|memory/) });
+  }
+  expect(readdirSync(place.directory, { recursive: true })).toEqual(["unmounted"]);
+});
+
+test("an empty backup gets a warning when it is saved and when it is restored", async () => {
+  const server = await place.serve();
+  const commands = [
+    ["backup", "copy"],
+    ["backup", "copy", "--force", "--json", "--server", server.url],
+    ["restore", "copy", "--store", `disk://${fileIn("again")}`],
+  ];
+  for (const words of commands) {
+    const stderr = expect.stringContaining("warning: the backup is empty");
+    expect(await place.run(words)).toMatchObject({ code: 0, stderr });
+  }
+  server.child.kill("SIGTERM");
+  await server.ended;
+});
+
+test("backup and restore name a transaction that other islands may commit", async () => {
+  const rig = await Islands.founded({ servers: ["a1", "b1"] });
+  const txnId = rig.txnId();
+  await stage(rig, "b1", txnId);
+  const store = await openStore(place.storeUrl, { gear: "shared" });
+  for (const [name, { bytes }] of rig.store("b1").objects) {
+    await store.apply([{ kind: "put", name, bytes, when: { kind: "any" } }]);
+  }
+  await store.close();
+  const again = ["--store", `disk://${fileIn("again")}`];
+  for (const words of [["backup", "copy"], ["restore", "copy", ...again]]) {
+    const { code, stdout, stderr } = await place.run([...words, "--json"]);
+    expect([code, JSON.parse(stdout).undecided]).toEqual([0, [txnId]]);
+    expect(stderr).toMatch(new RegExp(`^warning: .* may commit them:\n  ${txnId}\n`));
+  }
 });

@@ -1,5 +1,7 @@
 /** Damaged backup files and interrupted restores. */
 import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+import path from "node:path";
 import { crc32 } from "node:zlib";
 import { beforeAll, describe, expect, test } from "vitest";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
@@ -8,6 +10,9 @@ import {
   readRestoreMark,
   unfinished,
 } from "../../../src/engine/backup/restore-mark.ts";
+import { named } from "../../../src/engine/backup/backup-format.ts";
+import { sealedJson } from "../../../src/engine/records/frame.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
@@ -31,26 +36,97 @@ function restoring(store: ScriptedStore, bytes: Uint8Array) {
   return restoreBackup(ports, inPieces(bytes, 65_537));
 }
 
-/** A part as the format describes it. */
-function part(kind: string, content: string): Buffer {
-  const head = Buffer.alloc(12);
-  head.write(kind);
-  head.writeUInt32LE(content.length, 4);
-  head.writeUInt32LE(crc32(content, crc32(head.subarray(0, 8))), 8);
-  return Buffer.concat([head, Buffer.from(content)]);
+type Part = readonly [kind: string, content: Buffer];
+
+function partsOf(backup: Buffer): Part[] {
+  const parts: Part[] = [];
+  for (let at = 16; at < backup.length; at += 12 + backup.readUInt32LE(at + 4)) {
+    const content = backup.subarray(at + 12, at + 12 + backup.readUInt32LE(at + 4));
+    parts.push([backup.toString("latin1", at, at + 1), content]);
+  }
+  return parts;
 }
 
-/** The backup with an extra part after its header, and a matching checksum. */
-function withPart(kind: string): Buffer {
-  const header = 16 + 12 + whole.readUInt32LE(20);
-  let end = 16;
-  for (let next = end; next < whole.length; next += 12 + whole.readUInt32LE(next + 4)) end = next;
-  const [first, rest] = [whole.subarray(0, header), whole.subarray(header, end)];
-  const before = Buffer.concat([first, part(kind, "news"), rest]);
-  const counts = JSON.parse(whole.toString("utf8", end + 12)) as object;
-  const sha256 = createHash("sha256").update(before).digest("hex");
-  return Buffer.concat([before, part("E", JSON.stringify({ ...counts, sha256 }))]);
+/** A backup of these parts as the format describes it, with correct checksums. */
+function sealed(parts: readonly Part[]): Buffer {
+  let bytes = whole.subarray(0, 16);
+  for (const [kind, given] of parts) {
+    const sha256 = createHash("sha256").update(bytes).digest("hex");
+    const content = kind === "E" ? Buffer.from(`${given}`.replace(/[\da-f]{64}/, sha256)) : given;
+    const head = Buffer.alloc(12);
+    head.write(kind);
+    head.writeUInt32LE(content.length, 4);
+    head.writeUInt32LE(crc32(content, crc32(head.subarray(0, 8))), 8);
+    bytes = Buffer.concat([bytes, head, content]);
+  }
+  return bytes;
 }
+
+/** The backup with an extra part after its header. */
+function withPart(kind: string): Buffer {
+  return sealed(partsOf(whole).toSpliced(1, 0, [kind, Buffer.from("news")]));
+}
+
+describe("malformed content under correct checksums", () => {
+  const replaced = (kind: string, change: (content: Buffer) => Buffer | string): Buffer =>
+    sealed(partsOf(whole).map((one) => (one[0] === kind ? [kind, Buffer.from(change(one[1]))] : one)));
+  const withMember = (members: object) => (content: Buffer) =>
+    JSON.stringify({ ...JSON.parse(`${content}`), ...members });
+
+  test.each<[string, string, (content: Buffer) => Buffer | string]>([
+    ["H", "header is not a JSON object", () => "{"],
+    ["H", "header is not a JSON object", () => "null"],
+    ["H", "no valid createdAtMs", withMember({ createdAtMs: 1e300 })],
+    ["H", "no valid tokenFloor", withMember({ tokenFloor: "1" })],
+    ["H", "no valid namespaces", withMember({ namespaces: 5 })],
+    ["E", "end is not a JSON object", () => ""],
+    ["E", "no valid damaged", withMember({ damaged: null })],
+    ["E", "no valid proof", withMember({ proof: 1 })],
+    ["B", "no valid size", (content) => content.subarray(0, -1)],
+    ["R", "longer than 512 bytes", () => Buffer.from(named(`k/${"x".repeat(600)}`))],
+  ])("part %s is refused: %s", async (kind, detail, change) => {
+    await expect(restoring(new ScriptedStore(), replaced(kind, change))).rejects.toMatchObject({
+      code: "backup_damaged",
+      detail: expect.stringContaining(detail),
+    });
+  });
+
+  test("a changed record of any kind is restored, or refused by its name", async () => {
+    const parts = partsOf(readFileSync(path.join(import.meta.dirname, "first-format.backup")));
+    const records = parts.filter(([kind]) => kind === "R");
+    const ends = parts.filter(([kind]) => "HE".includes(kind));
+    const change = fc.tuple(fc.constantFrom(...records), fc.nat(), fc.constantFrom(...'"[]{}0x,'));
+    const outcomes = new Set<string>();
+    const tried = fc.asyncProperty(change, async ([[, original], at, character]) => {
+      const content = Buffer.from(original);
+      const name = content.toString("utf8", 2, 2 + content.readUInt16LE());
+      const record = content.subarray(2 + content.readUInt16LE());
+      record.write(character, 8 + (at % (record.length - 8)));
+      if (!name.startsWith("n/")) record.writeUInt32LE(crc32(record.subarray(8)), 4);
+      await restoring(new ScriptedStore(), sealed(ends.toSpliced(1, 0, ["R", content]))).then(
+        () => outcomes.add("restored"),
+        (error: unknown) => {
+          outcomes.add("refused");
+          const detail = expect.stringContaining(name);
+          expect(error).toMatchObject({ code: "backup_damaged", detail });
+        },
+      );
+    });
+    await fc.assert(tried, { numRuns: 500 });
+    expect(outcomes.size).toBe(2);
+  });
+
+  test("a malformed record in the store is named, and the others are saved", async () => {
+    const { engine, store } = testEngine();
+    await engine.acquire({ key: "a", owner });
+    const bytes = sealedJson({ letter: "T", noun: "transaction" }, {});
+    await store.apply([{ kind: "put", name: "t/x", bytes, when: { kind: "any" } }]);
+    for (const namespaces of [undefined, ["default"]]) {
+      const { result } = await restored(await backupOf(engine, namespaces));
+      expect(result).toMatchObject({ keys: 1, damaged: ["t/x"] });
+    }
+  });
+});
 
 describe("a damaged backup", () => {
   test("is refused wherever it is truncated", async () => {

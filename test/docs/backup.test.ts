@@ -1,0 +1,123 @@
+/** Every recipe of docs/backup.md runs as printed, on a directory and on a bucket. */
+import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { type Ended, Place, type Started } from "../e2e/lockd-process.ts";
+import { freePort } from "../storm/storm-server.ts";
+import { S3Server } from "../support/s3-server.ts";
+import { shellBlocks } from "./documented-commands.ts";
+import { pages } from "./pages.ts";
+
+const recipes = shellBlocks(pages().get("docs/backup.md") ?? "");
+const [first = "", nightly = "", remote = "", newMachine = "", moving = ""] = recipes;
+
+let place: Place;
+let s3: S3Server;
+let servers: Started[];
+
+beforeEach(async () => {
+  place = new Place();
+  s3 = await S3Server.start();
+  servers = [];
+  Object.assign(place.env, s3.env, place.named());
+  for (const folder of ["backups", "etc"]) mkdirSync(at(folder));
+});
+
+afterEach(async () => {
+  for (const { child } of servers) child.kill("SIGKILL");
+  await Promise.all(servers.map(({ ended }) => ended));
+  await s3.stop();
+  place.remove();
+});
+
+const at = (name: string): string => path.join(place.directory, name);
+
+/** Only places and hosts are replaced. */
+function here(recipe: string, places: Readonly<Record<string, string>> = {}): string {
+  const all = {
+    ...places,
+    "disk:///var/lib/lockd": `disk://${at("var")}`,
+    "aws://my-bucket/lockd": `'${s3.awsUrl("target")}'`,
+    "/etc/lockd": at("etc"),
+    "cd /backups": `cd ${at("backups")}`,
+  };
+  return Object.entries(all).reduce((text, [name, own]) => text.replaceAll(name, own), recipe);
+}
+
+async function succeeds(script: string): Promise<Ended> {
+  const ended = await place.runScript(script);
+  expect(ended.code, ended.stderr).toBe(0);
+  return ended;
+}
+
+/** Runs a script whose last line is `lockd serve`; resolves with the server's address. */
+async function serving(script: string): Promise<string> {
+  const address = `127.0.0.1:${await freePort()}`;
+  const own = `set -e; export LOCKD_LISTEN=${address} LOCKD_SELF=https://${address}`;
+  const text = `${own}\n${script.replace(/^lockd serve/m, "exec $&")}`;
+  const server = place.startProgram(["/bin/sh", "-c", text]);
+  servers.push(server);
+  await server.says("listening");
+  return address;
+}
+
+/** A CA, a server bundle, and an encrypted store with a key in each of two namespaces. */
+async function filled(store: string): Promise<void> {
+  await succeeds(`lockd auth new ca; lockd auth new server
+    export LOCKD_BUNDLE=$LOCKD_CONFIG_DIR/server.pem LOCKD_STORE='${store}'
+    for name in orders billing; do lockd run k -n $name -- lockd set /n=1; done`);
+}
+
+test("no recipe is left out", () => {
+  expect(recipes).toHaveLength(5);
+});
+
+describe.each(["directory", "bucket"])("on a %s", (kind) => {
+  const storeAt = (name: string): string =>
+    kind === "bucket" ? s3.awsUrl(name) : `disk://${at(name)}`;
+
+  test("the first recipe saves and restores", async () => {
+    await filled(storeAt("source"));
+    writeFileSync(at("ssh"), '#!/bin/sh\ncd "$1" && exec sh -c "$2"\n', { mode: 0o755 });
+    const { stdout } = await succeeds(`export LOCKD_STORE='${storeAt("source")}'\n${here(first)}`);
+    expect(stdout.match(/2 keys/g)).toHaveLength(4);
+    expect(readdirSync(at("backups"))).toEqual(["lockd.backup"]);
+  });
+
+  test("a new machine is restored, and then saved every night and from elsewhere", async () => {
+    await filled(`disk://${at("old")}`);
+    await succeeds(`lockd backup lockd.backup --store disk://${at("old")}`);
+    copyFileSync(at("config/ca.pem"), at("etc/ca.pem"));
+    const store = { "disk:///var/lib/lockd": `'${storeAt("new")}'` };
+    const locks = await serving(here(newMachine, store));
+
+    writeFileSync(at("backups/lockd-old.backup"), "");
+    utimesSync(at("backups/lockd-old.backup"), 0, 0);
+    expect((await succeeds(here(nightly))).stdout).toContain("2 keys");
+    expect(readdirSync(at("backups"))).toEqual([expect.stringMatching(/^lockd-2.*\.backup$/)]);
+
+    rmSync(at("lockd.backup"));
+    const spare = await serving(`lockd serve --store '${storeAt("spare")}'`);
+    const hosts = { "--server locks": `--server ${locks}`, "--server spare": `--server ${spare}` };
+    expect((await succeeds(here(remote, hosts))).stdout).toContain("restored 2 keys");
+  });
+
+  test("the nightly script keeps old backups when the store is missing or empty", async () => {
+    writeFileSync(at("etc/config.yaml"), `store: "${storeAt("source")}"\n`);
+    writeFileSync(at("backups/lockd-old.backup"), "");
+    utimesSync(at("backups/lockd-old.backup"), 0, 0);
+    const missing = await place.runScript(here(nightly));
+    expect(missing).toMatchObject({ code: 3, stderr: expect.stringContaining("no store") });
+    expect([readdirSync(place.directory).includes("source"), s3.objects.size]).toEqual([false, 0]);
+    await succeeds(`lockd status --store '${storeAt("source")}'`);
+    const empty = await place.runScript(here(nightly));
+    expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
+    expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);
+  });
+});
+
+test("a store is moved from a directory to a bucket", async () => {
+  await filled(`disk://${at("var")}`);
+  const get = "lockd get k -n orders --public --store aws://my-bucket/lockd";
+  expect((await succeeds(here(moving + get))).stdout).toContain('"n": 1');
+});
