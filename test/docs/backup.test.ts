@@ -35,11 +35,11 @@ const at = (name: string): string => path.join(place.directory, name);
 /** Only places and hosts are replaced. */
 function here(recipe: string, places: Readonly<Record<string, string>> = {}): string {
   const all = {
-    ...places,
     "disk:///var/lib/lockd": `disk://${at("var")}`,
     "aws://my-bucket/lockd": `'${s3.awsUrl("target")}'`,
     "/etc/lockd": at("etc"),
     "cd /backups": `cd ${at("backups")}`,
+    ...places,
   };
   return Object.entries(all).reduce((text, [name, own]) => text.replaceAll(name, own), recipe);
 }
@@ -95,6 +95,10 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
     expect((await succeeds(here(nightly))).stdout).toContain("2 keys");
     expect(readdirSync(at("backups"))).toEqual([expect.stringMatching(/^lockd-2.*\.backup$/)]);
+    // A bundle that is named is not replaced; only the owner of a bucket asks for one.
+    const named = here(nightly.replace("--force", "--force --bundle /etc/lockd/client.pem"));
+    const { code, stderr } = await place.runScript(named);
+    expect(code, stderr).toBe(kind === "bucket" ? 7 : 0);
 
     rmSync(at("lockd.backup"));
     const spare = await serving(`lockd serve --store '${storeAt("spare")}'`);
@@ -109,7 +113,7 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     const missing = await place.runScript(here(nightly));
     expect(missing).toMatchObject({ code: 3, stderr: expect.stringContaining("no store") });
     expect([readdirSync(place.directory).includes("source"), s3.objects.size]).toEqual([false, 0]);
-    await succeeds(`lockd status --store '${storeAt("source")}'`);
+    await succeeds(`lockd queue ls --store '${storeAt("source")}'`);
     const empty = await place.runScript(here(nightly));
     expect(empty).toMatchObject({ code: 3, stderr: expect.stringContaining("backup is empty") });
     expect(readdirSync(at("backups"))).toEqual(["lockd-old.backup"]);
