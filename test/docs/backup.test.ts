@@ -95,10 +95,11 @@ describe.each(["directory", "bucket"])("on a %s", (kind) => {
     utimesSync(at("backups/lockd-old.backup"), 0, 0);
     expect((await succeeds(here(nightly))).stdout).toContain("2 keys");
     expect(readdirSync(at("backups"))).toEqual([expect.stringMatching(/^lockd-2.*\.backup$/)]);
-    // A bundle that is named is not replaced; only the owner of a bucket asks for one.
-    const named = here(nightly.replace("--force", "--force --bundle /etc/lockd/client.pem"));
-    const { code, stderr } = await place.runScript(named);
-    expect(code, stderr).toBe(kind === "bucket" ? 7 : 0);
+    if (kind === "bucket") {
+      // The owner does check rights, and a bundle that is named is not replaced.
+      const named = nightly.replace("--force", "--force --bundle /etc/lockd/client.pem");
+      expect((await place.runScript(here(named))).stderr).toContain("namespace_forbidden");
+    }
 
     rmSync(at("lockd.backup"));
     const spare = await serving(`lockd serve --store '${storeAt("spare")}'`);

@@ -1,5 +1,12 @@
 /** `lockd backup` and `lockd restore`, end to end. */
-import { createReadStream, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  createReadStream,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
@@ -8,8 +15,8 @@ import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { stage } from "../engine/island/story.ts";
-import { Islands } from "../support/islands.ts";
 import { AnswerCutter } from "../support/answer-cutter.ts";
+import { Islands } from "../support/islands.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
@@ -226,7 +233,10 @@ test("backup and restore name a transaction that other islands may commit", asyn
   }
   await store.close();
   const again = ["--store", `disk://${fileIn("again")}`];
-  for (const words of [["backup", "copy"], ["restore", "copy", ...again]]) {
+  for (const words of [
+    ["backup", "copy"],
+    ["restore", "copy", ...again],
+  ]) {
     const { code, stdout, stderr } = await place.run([...words, "--json"]);
     expect([code, JSON.parse(stdout).undecided]).toEqual([0, [txnId]]);
     expect(stderr).toMatch(new RegExp(`^warning: .* may commit them:\n  ${txnId}\n`));

@@ -4,17 +4,17 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { beforeAll, describe, expect, test } from "vitest";
+import { named } from "../../../src/engine/backup/backup-format.ts";
 import { restoreBackup } from "../../../src/engine/backup/restore-backup.ts";
 import {
   onlyRestorable,
   readRestoreMark,
   unfinished,
 } from "../../../src/engine/backup/restore-mark.ts";
-import { named } from "../../../src/engine/backup/backup-format.ts";
 import { sealedJson } from "../../../src/engine/records/frame.ts";
-import { fc } from "../../support/seeded-fc.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
+import { fc } from "../../support/seeded-fc.ts";
 import { countingRandom, testEngine } from "../../support/test-engine.ts";
 import { backupOf, inPieces, restored } from "./restored-store.ts";
 
@@ -69,7 +69,9 @@ function withPart(kind: string): Buffer {
 
 describe("malformed content under correct checksums", () => {
   const replaced = (kind: string, change: (content: Buffer) => Buffer | string): Buffer =>
-    sealed(partsOf(whole).map((one) => (one[0] === kind ? [kind, Buffer.from(change(one[1]))] : one)));
+    sealed(
+      partsOf(whole).map((one) => (one[0] === kind ? [kind, Buffer.from(change(one[1]))] : one)),
+    );
   const withMember = (members: object) => (content: Buffer) =>
     JSON.stringify({ ...JSON.parse(`${content}`), ...members });
 

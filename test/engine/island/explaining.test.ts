@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { islandTroubles } from "../../../src/api/island-health.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
+import { explainShared } from "../../../src/engine/txn/explain-shared.ts";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
 import { decide, roles, stage } from "./story.ts";
 
@@ -139,6 +140,81 @@ describe("explain", () => {
     const call = { caller: { identity: "user", require } };
     const txn = await rig.run(rig.engine("a1").transactions.explain({ txnId }, call));
     expect(txn.participants.map(({ owner }) => owner)).toEqual(["test", undefined]);
+  });
+});
+
+describe("explain claims only what it knows", () => {
+  const followed = "every known participant has followed";
+
+  test("an overdue one is not promised to end while the leader does not answer", async () => {
+    const { rig, explain, leader, other } = await begun({ servers: ["a1", "b1", "c1"] }, 5);
+    const { transactions, islands } = rig.engine(other);
+    const found = await explain(other);
+    const status = await islands.status({});
+    const own = await transactions.explain({ ...found, clusterId: status.config?.clusterId });
+    const silent = { backendHash: hashOf(leader), failure: "connection reset" };
+    const { story } = explainShared({
+      ...{ txnId: found.txnId, status, voters: [], nowUnix: found.expiresAtUnix },
+      islands: [{ backendHash: hashOf(other), found: own }, silent],
+    });
+    expect(story.at(-1)).toContain("asks through the leader, which does not answer it");
+  });
+
+  test("an island that is silent may hold participants that nobody else knows", async () => {
+    const rig = await Islands.founded({ servers: ["a1", "b1", "c1"] });
+    const { leader, other } = await roles(rig);
+    const txnId = rig.txnId();
+    await stage(rig, leader, txnId);
+    await decide(rig, leader, txnId, "commit");
+    rig.abort(other);
+    const txn = await rig.run(rig.engine(leader).transactions.explain({ txnId }));
+    expect([txn.record, txn.story.at(-1)]).toEqual([
+      "finished",
+      `island ${hashOf(other)} gave no answer, and may hold participants that wait`,
+    ]);
+  });
+
+  test("an island that was forced the other way does not change the outcome", async () => {
+    const { rig, txnId, explain, leader, other } = await begun();
+    rig.abort(other);
+    await rig.elected();
+    await decide(rig, leader, txnId, "commit");
+    rig.abort(leader);
+    rig.down("witness");
+    await rig.run(rig.start(other));
+    const force = { txnId, state: "rollback", force: true };
+    await rig.run(rig.engine(other).transactions.resolve(force));
+    expect((await explain(other)).story).toContain(
+      "it is rollback here, and no voter confirms that now",
+    );
+    rig.heal();
+    await rig.run(rig.start(leader));
+    await rig.agreed();
+    const txn = await explain(other);
+    expect(txn).toMatchObject({ state: "commit", waitsFor: "an operator" });
+    expect(txn.story).not.toContain(followed);
+  });
+
+  test("a store that has taken an island's address does not answer for that island", async () => {
+    const { rig, txnId, leader, other } = await begun();
+    await decide(rig, leader, txnId, "commit");
+    const { transactions, islands } = rig.engine(leader);
+    const before = await islands.status({});
+    const found = await transactions.explain({ txnId, clusterId: before.config?.clusterId });
+    const moved = before.islands.flatMap((one) =>
+      one.backendHash === hashOf(other)
+        ? [
+            { ...one, reachable: false },
+            { ...one, backendHash: "island-new" },
+          ]
+        : one,
+    );
+    const { story } = explainShared({
+      ...{ txnId, status: { ...before, islands: moved }, voters: [], nowUnix: 0 },
+      islands: [{ backendHash: hashOf(leader), found }, { backendHash: hashOf(other) }],
+    });
+    expect(story.join("\n")).toContain("does not answer: island island-new has taken its address");
+    expect(story.at(-1)).toContain(`${hashOf(other)} was replaced by another store`);
   });
 });
 

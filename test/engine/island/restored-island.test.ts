@@ -133,7 +133,21 @@ describe("a backup with a commit", () => {
     expect((await explain(other)).story).toContain(followed);
   });
 
-  test("so does a restored store that is no island", async () => {
+  test("a commit that had not reached another island is told to it after the restore", async () => {
+    const { rig, leader, other, txnId } = await cluster();
+    await stage(rig, other, txnId);
+    rig.abort(other);
+    expect(await decide(rig, leader, txnId, "commit")).toBe("txn_fanout_failed");
+    const backup = await backupOf(rig.engine(leader));
+    rig.abort(leader);
+    await rig.run(rig.start(other));
+    expect((await restore(rig, backup, leader)).undecided).toEqual([]);
+    const { transactions } = rig.engine(leader);
+    await rig.until(async () => (await transactions.list({})).transactions.length === 0);
+    expect([await shown(rig, leader), await shown(rig, other)]).toEqual([txnId, txnId]);
+  });
+
+  test("a restored store that is no island confirms a repeated commit", async () => {
     const { txnId, backup } = await committed();
     const { transactions } = (await restored(backup)).engine;
     expect((await transactions.decide({ txnId, state: "commit" })).state).toBe("commit");
