@@ -2,14 +2,18 @@
 import { mkdirSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { crc32 } from "node:zlib";
-import { afterEach, describe, expect, test } from "vitest";
-import type { Store } from "../../../../src/engine/ports/store.ts";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { type Store, StoreFailure } from "../../../../src/engine/ports/store.ts";
 import { checkStoredData } from "../../../../src/storage/disk/disk-checks.ts";
-import { recoverJournal } from "../../../../src/storage/disk/journal/recover-journal.ts";
+import {
+  recoverJournal,
+  refuseGaps,
+} from "../../../../src/storage/disk/journal/recover-journal.ts";
 import { systemFiles } from "../../../../src/storage/disk/journal/segment-file.ts";
 import {
   encodeSegmentHeader,
   segmentPath,
+  segmentsIn,
 } from "../../../../src/storage/disk/journal/segment-format.ts";
 import type { SqliteRows } from "../../../../src/storage/disk/sqlite-rows.ts";
 import { encodeFrame } from "../../../../src/storage/frames/entry-frame.ts";
@@ -348,6 +352,19 @@ describe("segments that do not fit together", () => {
     writeFileSync(segmentPath(directory, 2), bytes);
     await recoverJournal({ directory, rows });
     expect(await textOf(rows, "a")).toBe("2");
+  });
+
+  test("a write that was refused leaves no gap", async () => {
+    const directory = cleanUps.directory("refused");
+    const rows = cleanUps.rows(directory);
+    const { store } = await openJournal({ directory, rows });
+    cleanUps.add(() => store.close());
+    vi.spyOn(rows, "refuseIfReplaced").mockImplementationOnce(() => {
+      throw new StoreFailure("full", "no room");
+    });
+    expect(await outcomeOf(put(store, "a", "1"))).toBe("full");
+    await put(store, "a", "2");
+    expect(() => refuseGaps(segmentsIn(directory), 0)).not.toThrow();
   });
 
   test("a missing newest one fails the open", async () => {
