@@ -4,7 +4,7 @@ import { UsageError } from "../../src/cli/usage-error.ts";
 import { protectionOf, type SettingFlags } from "../support/protection-settings.ts";
 
 const off = { soft: 0, hard: 0 };
-const guard = { threshold: 5, windowMs: 30_000, blockMs: 300_000, probeMs: 250 };
+const guard = { threshold: 5, windowMs: 30_000, blockMs: 300_000, probeMs: 10_000 };
 
 test("the defaults, of which none counts as chosen", () => {
   const plan = protectionOf();
