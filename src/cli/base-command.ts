@@ -11,7 +11,7 @@ import {
   ownWords,
 } from "./output/eval-output.ts";
 import { failureReport, parseFailure } from "./output/failure-report.ts";
-import { note } from "./output/output.ts";
+import { note, noteLines } from "./output/output.ts";
 import { plainWords } from "./plain-words.ts";
 import { refuseBytes } from "./run/given-bytes.ts";
 import { interruption } from "./run/signals.ts";
@@ -153,7 +153,8 @@ export abstract class BaseCommand {
     // What follows `--` belongs to another program.
     const asJson = this.argv.find((word) => word === "--json" || word === "--") === "--json";
     process.exitCode = exitCode ?? report.exitCode;
-    note(asJson ? printJson({ ...report.json, exit_code: process.exitCode }) : report.text);
+    if (asJson) note(printJson({ ...report.json, exit_code: process.exitCode }));
+    else noteLines(report.text);
   }
 
   protected async parse<

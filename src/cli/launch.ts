@@ -6,7 +6,7 @@ import type { Outline } from "./completion/plan.ts";
 import { homeDirectory, loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
-import { note, quietOnClosedPipe, writeOut } from "./output/output.ts";
+import { note, noteLines, quietOnClosedPipe, writeOut } from "./output/output.ts";
 import { withoutSecrets } from "./output/plain-text.ts";
 import { leavePipesBlocking } from "./output/shared-pipe.ts";
 import {
@@ -34,7 +34,8 @@ export async function launch(given: readonly string[], root: string): Promise<vo
     await dispatch(words, readProgram(root));
   } catch (error) {
     const report = failureReport(error);
-    note(words.includes("--json") ? JSON.stringify(report.json) : report.text);
+    if (words.includes("--json")) note(JSON.stringify(report.json));
+    else noteLines(report.text);
     process.exitCode = report.exitCode;
   }
 }
@@ -97,7 +98,8 @@ async function withHome<T>(load: () => Promise<T>): Promise<T> {
 
 async function showHelp(program: Program, id: string, depth?: "full"): Promise<void> {
   const { helpPage, styledFor } = await import("./help-page.ts");
-  await writeOut(styledFor(1, helpPage(program.root, id, depth), process.env));
+  // As bytes, to keep the bold headings.
+  await writeOut(Buffer.from(styledFor(1, helpPage(program.root, id, depth), process.env)));
 }
 
 /** No arguments: serve if a store is configured (container images rely on this), else show help. */
@@ -107,7 +109,7 @@ async function startOrHelp(program: Program): Promise<void> {
   if (store !== "") return runCommand(program, "serve", { words: [] });
   process.exitCode = 2;
   const { helpPage } = await import("./help-page.ts");
-  note(helpPage(program.root, ""));
+  noteLines(helpPage(program.root, ""));
 }
 
 async function helpOrSuggest(program: Program, words: readonly string[]): Promise<void> {

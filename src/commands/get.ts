@@ -2,7 +2,7 @@ import { failure } from "../api/errors.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags } from "../cli/flags.ts";
 import { readerOf } from "../cli/lease/read-as.ts";
-import { note, noteIfForm } from "../cli/output/output.ts";
+import { memberLines, note, noteIfForm, noteLines } from "../cli/output/output.ts";
 import { printState, type StateType, stateTypes } from "../cli/state/state-format.ts";
 
 export default class Get extends BaseCommand {
@@ -41,6 +41,6 @@ export default class Get extends BaseCommand {
     if (flags.quiet) return;
     const version = state.exists ? String(state.version) : "";
     note(JSON.stringify({ bytes: written, etag: state.exists ? state.etag : undefined, version }));
-    if (flags["show-meta"]) note(`version: ${version}\netag: ${state.etag}`);
+    if (flags["show-meta"]) noteLines(memberLines({ version, etag: String(state.etag) }));
   }
 }

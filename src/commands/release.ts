@@ -11,6 +11,7 @@ import {
   wouldReleaseText,
 } from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
+import { asLines } from "../cli/output/plain-text.ts";
 import { noteReleased, noteRollback, refuseToDecide } from "../cli/run/own-transaction.ts";
 import { dryRunText } from "../cli/state/change-output.ts";
 
@@ -56,7 +57,7 @@ export default class Release extends BaseCommand {
     await noteReleased(request, env);
     const result = await releaseLease(lockd, request, this.call);
     if (output === "env") await writeOut(releaseLines());
-    else await writeResult(flags, result, `released: ${result.released}\n`);
+    else await writeResult(flags, result, asLines(`released: ${result.released}`));
     if (result.lost === true) throw changesLost(request);
   }
 }

@@ -1,6 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { jsonText, writeOut } from "../cli/output/output.ts";
+import { asLines } from "../cli/output/plain-text.ts";
 
 export default class Version extends BaseCommand {
   static override summary = "Print the version";
@@ -16,7 +17,7 @@ export default class Version extends BaseCommand {
     const { version } = this.context;
     const bare = /^v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)/.exec(version)?.[1] ?? version;
     if (flags.json) await writeOut(jsonText({ version, semver: bare }));
-    else if (flags.semver) await writeOut(`${bare}\n`);
-    else await writeOut(flags.version ? `${version}\n` : `pkt.systems/lockd ${version}\n`);
+    else if (flags.semver) await writeOut(asLines(bare));
+    else await writeOut(asLines(flags.version ? version : `pkt.systems/lockd ${version}`));
   }
 }

@@ -1,3 +1,4 @@
+import { escapeControls } from "../api/control-characters.ts";
 import { printJson } from "../api/json-text.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../engine/ports/telemetry.ts";
 
@@ -33,8 +34,10 @@ export function openTelemetry(options: TelemetryOptions): Telemetry {
     options.mode === "console" ? consoleLine : options.verboseFields ? verboseLine : jsonLine;
   return telemetryOf((lvl) => {
     if (logLevels.indexOf(lvl) < logLevels.indexOf(options.level)) return () => {};
-    return (sys, event, fields) =>
-      write(`${render({ ts: new Date().toISOString(), lvl, msg: event }, { sys, ...fields })}\n`);
+    return (sys, event, fields) => {
+      const line = render({ ts: new Date().toISOString(), lvl, msg: event }, { sys, ...fields });
+      write(`${escapeControls(line)}\n`);
+    };
   });
 }
 

@@ -1,5 +1,7 @@
 /** Detects the terminal's capabilities from the environment, and restores it on exit. */
+
 import process from "node:process";
+import { noteLines } from "../cli/output/output.ts";
 
 export interface TerminalLooks {
   readonly hasColour: boolean;
@@ -39,7 +41,7 @@ export function guardTerminal(onSignal: (name: (typeof ending)[number]) => void)
   };
   const onCrash = (error: unknown): void => {
     restore();
-    process.stderr.write(`lockd: internal: ${error instanceof Error ? error.stack : error}\n`);
+    noteLines(`lockd: internal: ${error instanceof Error ? error.stack : error}\n`);
     process.exit(1);
   };
   for (const name of ending) process.on(name, onSignal);

@@ -47,8 +47,8 @@ test("values are JSON, or plain on the console; undefined ones are omitted", () 
   };
   expect(told({ mode: "json" })).toBe(
     '{"ts":"T","lvl":"trace","msg":"100 %s","app":"lockd","sys":"sys.a","n":1.5,"yes":true,' +
-      '"text":"a \\"b\\"\\n\\u001b[31m\u2028\ufffd"}\n',
+      '"text":"a \\"b\\"\\n\\u001b[31m\\u2028\ufffd"}\n',
   );
-  const plain = `n=1.5 yes=true text=${fields.text}`;
+  const plain = 'n=1.5 yes=true text=a "b"\\n\\u001b[31m\\u2028\ud800';
   expect(told({ mode: "console" })).toBe(`T TRACE 100 %s sys=sys.a ${plain}\n`);
 });

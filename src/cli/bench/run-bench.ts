@@ -3,7 +3,7 @@
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { Connection } from "../connection/connect.ts";
 import { note } from "../output/output.ts";
-import { columns, withoutSecrets } from "../output/plain-text.ts";
+import { asLines, columns, withoutSecrets } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
 import type { BenchPlan, MeasureName } from "./bench-plan.ts";
 import { benchCycles } from "./cycles.ts";
@@ -123,7 +123,7 @@ export function benchText(result: BenchResult): string {
   ];
   const meaning =
     yardsticks.length === 0 ? "" : "x: calls a second (2, 3, 3 and 5 a cycle) ÷ the yardstick's\n";
-  return `${place}, ${clients} clients, ${seconds} s each\n${columns(rows)}${meaning}`;
+  return asLines(`${place}, ${clients} clients, ${seconds} s each`) + columns(rows) + meaning;
 }
 
 export function benchJson({ place, clients, seconds, yardsticks, measures }: BenchResult) {

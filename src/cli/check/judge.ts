@@ -1,5 +1,5 @@
 /** The verdict of a probe: the worst status found, one line of text, and performance data. */
-import { plainText } from "../output/plain-text.ts";
+import { asLines, plainText } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 
 /** The index is the exit code that monitoring systems expect. */
@@ -91,7 +91,7 @@ export function checkLine({ check, status, text, metrics }: CheckResult): string
       `${name}=${numberText(value)}${unit};${warning};${critical};0`,
   );
   const numbers = data.length === 0 ? "" : ` | ${data.join(" ")}`;
-  return `LOCKD ${check.toUpperCase()} ${status} - ${plain}${numbers}\n`;
+  return asLines(`LOCKD ${check.toUpperCase()} ${status} - ${plain}${numbers}`);
 }
 
 export function checkJson({ check, status, text, metrics }: CheckResult) {

@@ -1,7 +1,7 @@
 /** `--all-islands`: a reading command runs once for each island of the config file. */
 import { printJson } from "../../api/json-text.ts";
 import { failureReport } from "../output/failure-report.ts";
-import { collectOut, note, prettyJson, writeOut } from "../output/output.ts";
+import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 import { allIslandNames, type ConnectInput, clientConfig } from "./connect.ts";
@@ -35,7 +35,8 @@ export async function runOnAllIslands(
       process.exitCode ||= exitCode;
       add(printJson(json));
       const named = text.replace("lockd: ", () => `lockd: island ${plainText(name)}: `);
-      note(input.typed.has("json") ? printJson({ island: name, ...json }) : named);
+      if (input.typed.has("json")) note(printJson({ island: name, ...json }));
+      else noteLines(named);
       if (json.error === "interrupted") break;
     }
   }

@@ -1,7 +1,9 @@
 /** What `--verbose` and `--log-level` tell about the way to a store or server. */
+
 import { appendFileSync } from "node:fs";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note, writeOut } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { logLevels, parseLogLevel } from "../values.ts";
 import { clientValue, expandHome, type LoadedConfig } from "./config-file.ts";
@@ -27,7 +29,7 @@ export function clientLog(
 
 function writerTo(output: string, env: NodeJS.ProcessEnv): (line: string) => void {
   if (output === "stderr") return note;
-  if (output === "stdout" || output === "-") return (line) => void writeOut(`${line}\n`);
+  if (output === "stdout" || output === "-") return (line) => void writeOut(asLines(line));
   const append = (text: string): void => {
     try {
       appendFileSync(expandHome(output, env), text, { mode: 0o644 });
@@ -39,5 +41,5 @@ function writerTo(output: string, env: NodeJS.ProcessEnv): (line: string) => voi
     }
   };
   append("");
-  return (line) => append(`${new Date().toISOString()} ${line}\n`);
+  return (line) => append(asLines(`${new Date().toISOString()} ${line}`));
 }

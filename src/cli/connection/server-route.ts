@@ -31,7 +31,7 @@ export async function routeTo(
   const { credentials: found, source, problems } = findClientBundle(input, config, mode);
   const credentials = found && (input.present?.(found) ?? found);
   if (credentials === undefined) {
-    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("\n");
+    const bundleAdvice = ["no client bundle found; provide --bundle", ...problems].join("; ");
     return { endpoints, bundleAdvice, variables: {} };
   }
   clientLog(input, config)?.("debug", `client.bundle source=${source} ${credentials.source}`);

@@ -1,5 +1,5 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
-import { numbered, plainText, withoutSecrets } from "../output/plain-text.ts";
+import { asLines, numbered, plainText, withoutSecrets } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
 
@@ -40,7 +40,7 @@ export function diagnosisText({ findings, failures, warnings }: Diagnosis): stri
     ...(fix === undefined ? [] : [`${" ".repeat(6 + width)}  fix: ${plainText(fix)}`]),
   ]);
   const verdict = `${numbered(failures, "failure")}, ${numbered(warnings, "warning")}`;
-  return `${[...lines, verdict].join("\n")}\n`;
+  return asLines([...lines, verdict]);
 }
 
 export function diagnosisJson({ findings, failures, warnings }: Diagnosis) {

@@ -1,6 +1,8 @@
 /** Questions to the person at the terminal; they go to stderr, as stdout carries the result. */
+
 import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
+import { escapeControls } from "../../api/control-characters.ts";
 import { note } from "../output/output.ts";
 import { UsageError } from "../usage-error.ts";
 
@@ -12,7 +14,7 @@ export function canAsk(): boolean {
 export async function ask(question: string): Promise<string> {
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   try {
-    return (await terminal.question(`${question} `)).trim();
+    return (await terminal.question(`${escapeControls(question)} `)).trim();
   } catch (error) {
     if (!(error instanceof Error) || error.name !== "AbortError") throw error;
     note("");

@@ -1,5 +1,7 @@
 /** Converts states between YAML and JSON, preserving number literals, names and their order. */
+
 import type { Document, Node, Pair, ScalarTag, Tags, YAMLMap } from "yaml";
+import { escapeControls } from "../../api/control-characters.ts";
 import { emptyInput, reasonOf, UsageError } from "../usage-error.ts";
 
 /** A decimal number, without what YAML allows and JSON does not: `+1`, `01`, `1.` */
@@ -169,7 +171,9 @@ export async function jsonToYaml(json: string): Promise<string> {
     },
     Scalar: (_key, node) => {
       // Quoted only where YAML needs it; a plain `<<` would be read back as a merge.
-      if (typeof node.value === "string" && node.value !== "<<") delete node.type;
+      if (typeof node.value !== "string" || node.value === "<<") return;
+      // A control character is printed as an escape, which only double quotes give a meaning.
+      if (escapeControls(node.value, "\n\t") === node.value) delete node.type;
     },
   });
   return document.toString();

@@ -5,7 +5,14 @@ import { addedNames, addedVariable } from "../connection/hand-off.ts";
 import { placeOfVariable } from "../connection/kept-place.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";
-import { columns, isoTime, plainText, spanText, withoutToken } from "../output/plain-text.ts";
+import {
+  asLines,
+  columns,
+  isoTime,
+  plainText,
+  spanText,
+  withoutToken,
+} from "../output/plain-text.ts";
 import { eitherKind, txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 import { leaseEntry, leasesVariable, listedLeases } from "./listed-leases.ts";
 
@@ -27,7 +34,7 @@ export function acquireLines(lease: AcquireResult, mode: Mode, isStoreTyped: boo
     // From here on the whole shell is where its lease is.
     ...[placeOfVariable("BEGUN")].filter((name) => name in process.env).map(unsetLine),
   ];
-  return `${lines.join("\n")}\n`;
+  return asLines(lines);
 }
 
 /** Leads the shell's next command to the same server or store. */
@@ -51,7 +58,7 @@ export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.Proce
   const { clusterId, isEither, mode, name } = kind;
   if (clusterId === undefined) {
     const either = isEither ? [exportLine(txnIslandsVariable, eitherKind)] : [];
-    return [...islandNames(env).map(unsetLine), ...either].map((line) => `${line}\n`).join("");
+    return asLines([...islandNames(env).map(unsetLine), ...either]);
   }
   const entry = leaseEntry(lease, mode, name);
   const [own] = listedLeases({ [leasesVariable]: entry, LOCKD_CLIENT_TXN_ID: lease.txnId });
@@ -64,7 +71,7 @@ export function kindLines(lease: AcquireResult, kind: TxnKind, env: NodeJS.Proce
     exportLine(txnClusterVariable, clusterId),
     exportLine(leasesVariable, [...others.map((one) => one.entry), entry].join(" ")),
   ];
-  return `${lines.join("\n")}\n`;
+  return asLines(lines);
 }
 
 /** Those variables of a transaction over islands that are set. */
@@ -133,7 +140,7 @@ export function statusText(status: StatusResult): string {
   rows.push(["waiters", waiters === undefined ? "known to a server only" : String(waiters)]);
   rows.push(...waiterLines(status).map((text) => ["", text]));
   rows.push(["state", stateText(status)]);
-  const head = `${status.namespace}/${status.key}  ${headline(status)}\n`;
+  const head = asLines(`${status.namespace}/${status.key}  ${headline(status)}`);
   return head + columns(rows.map((row) => ["", ...row]));
 }
 

@@ -8,7 +8,7 @@ import { writeMembers } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
-import { plainText, spanText } from "../output/plain-text.ts";
+import { asLines, plainText, spanText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { isRefusal } from "../queue/reconnect.ts";
 
@@ -48,7 +48,8 @@ export async function topLoop(options: TopOptions): Promise<void> {
         const overview = await poll();
         begun = true;
         if (screen !== undefined) await screen.show(overview);
-        else await writeOut(`${asJson ? printJson(jsonOf(overview)) : overviewText(overview)}\n`);
+        else if (asJson) await writeOut(asLines(printJson(jsonOf(overview))));
+        else await writeOut(overviewText(overview) + asLines(""));
       } catch (error) {
         if (signal.aborted) break;
         if (!begun || !(error instanceof LockdError) || isRefusal(error)) throw error;
@@ -98,7 +99,8 @@ class TableScreen {
     const failure =
       this.#failure === undefined ? [] : wrapped(`! ${this.#failure}`, Math.max(1, columns));
     const text = overviewText(this.#shown, columns, rows - 1 - failure.length);
-    await writeOut(tableFrame([...failure, text].join("\n"), rows));
+    // As bytes, to keep the frame's own escape sequences.
+    await writeOut(Buffer.from(tableFrame(asLines(failure) + text, rows)));
   };
 }
 
@@ -237,7 +239,7 @@ export function overviewText(overview: Overview, width = Infinity, height = Infi
       ...(more > 0 && share > shown.length ? [`... and ${more} more`] : []),
     ];
   });
-  return `${[...head, ...parts].join("\n")}\n`;
+  return asLines([...head, ...parts]);
 }
 
 /** Equal shares of `room`; what one does not need goes to the others. */

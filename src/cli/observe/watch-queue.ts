@@ -7,6 +7,7 @@ import type { QueueAddress, Queues } from "../../api/queues.ts";
 import { Flags, type Given } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, note, writeOut } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { queueInput, wholeInput } from "../queue/queue-input.ts";
 import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
@@ -94,7 +95,7 @@ export async function watchQueue(
             last = state;
             seen += 1;
             const json = (): string => JSON.stringify(writeMembers(queueCalls.watch.answer, event));
-            await writeOut(`${asText ? `${changedAtUnix} ${state}` : json()}\n`);
+            await writeOut(asLines(asText ? `${changedAtUnix} ${state}` : json()));
           }
           if ((watched.untilAvailable && available) || seen >= count) return;
           // Who does not wait has now seen how things are.

@@ -7,7 +7,7 @@ import { observationCalls } from "../../api/operations/observation.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, formOf, note, writeOut } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
+import { asLines, plainText } from "../output/plain-text.ts";
 import { queueFlags } from "../queue/queue-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseTimeLimit, parseWhole } from "../values.ts";
@@ -100,7 +100,7 @@ export async function showChanges(
         const json = writeMembers(observationCalls.changes.answer, event);
         await writeOut(`${printJson({ id: event.id, ...json })}\n`);
       } else if (event.kind === "missed") note(missedText(event, keepsStates));
-      else await writeOut(`${changeLine(event)}\n`);
+      else await writeOut(asLines(changeLine(event)));
       if (event.kind !== "missed") shown += 1;
       if (shown === count) return;
     }

@@ -2,8 +2,11 @@
  * Output that a shell evaluates: `eval "$(lockd acquire orders)"`. That form discards the exit
  * code, so a failure has to be part of the evaluated text.
  */
+
 import { writeSync } from "node:fs";
 import { constants } from "node:os";
+import { controlCharacters } from "../../api/control-characters.ts";
+import { asLines } from "./plain-text.ts";
 
 /** Commands whose usual output is assignments; others print them with `--output env`. */
 const assigning: ReadonlySet<string> = new Set(["acquire", "dequeue", "txn:begin"]);
@@ -35,7 +38,7 @@ export function isEvaluated(id: string, words: readonly string[]): boolean {
 export function failEvaluation(exitCode: number): void {
   if (process.stdout.isTTY) return;
   try {
-    writeSync(1, `(exit ${exitCode})\n`);
+    writeSync(1, asLines(`(exit ${exitCode})`));
   } catch {
     // The pipe is closed, so nothing is evaluated either.
   }
@@ -78,7 +81,15 @@ const plain = /^[A-Za-z0-9_./:@%+,=-]*$/;
 /** `export NAME="value"`, with single quotes if the value has special characters. */
 export function exportLine(name: string, value: string | number): string {
   const text = String(value);
-  return plain.test(text) ? `export ${name}="${text}"` : `export ${name}=${shellWord(text)}`;
+  if (plain.test(text)) return `export ${name}="${text}"`;
+  if (text.search(controlCharacters) === -1) return `export ${name}=${shellWord(text)}`;
+  // The shell spells the control characters. The dot protects line breaks at the value's end.
+  const spelled = text.replaceAll("\\", "\\\\").replace(controlCharacters, octalBytes);
+  return `export ${name}="$(printf %b. ${shellWord(spelled)})"; ${name}="\${${name}%.}"`;
+}
+
+function octalBytes(text: string): string {
+  return [...Buffer.from(text)].map((byte) => `\\0${byte.toString(8).padStart(3, "0")}`).join("");
 }
 
 export function unsetLine(name: string): string {

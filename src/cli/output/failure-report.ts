@@ -3,7 +3,7 @@ import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.t
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import { flagFor } from "../suggestion.ts";
 import { Interrupted, UsageError } from "../usage-error.ts";
-import { plainLines, plainText, withoutSecrets } from "./plain-text.ts";
+import { asLines, plainText, withoutSecrets } from "./plain-text.ts";
 
 export interface FailureReport {
   readonly exitCode: number;
@@ -38,14 +38,14 @@ export function failureReport(error: unknown): FailureReport {
     // Report the cause, plus the progress made before it.
     const { cause, member, count } = error.part;
     const { exitCode, text, json } = failureReport(cause);
-    return { exitCode, text: `${text}${error.text}\n`, json: { ...json, [member]: count } };
+    return { exitCode, text: text + asLines(error.text), json: { ...json, [member]: count } };
   }
   const exitCode = exitCodeOf(error);
   if (!(error instanceof LockdError)) {
     const detail = withoutSecrets(error instanceof Error ? error.message : String(error));
     return {
       exitCode,
-      text: `lockd: internal: ${plainLines(detail)}\n`,
+      text: asLines(`lockd: internal: ${detail}`),
       json: { error: "internal", detail, exit_code: exitCode },
     };
   }
@@ -53,8 +53,7 @@ export function failureReport(error: unknown): FailureReport {
   // `detail` is the message without its code prefix.
   const detail = withoutSecrets(api === undefined ? error.message : api.detail || "no detail");
   const retryAfter = api?.retryAfterMs;
-  // A server's detail is untrusted and kept to one line; local messages may have several.
-  const shown = api === undefined ? plainLines(detail) : plainText(detail);
+  const shown = api === undefined ? detail : plainText(detail);
   // The API calls a held key `waiting`, as it does an empty queue; but by now nobody is waiting.
   const isBusy = error.code === "waiting" && /\bheld by | already held/.test(detail);
   const lines = [`lockd: ${isBusy ? "busy" : plainText(error.code)}: ${shown}`];
@@ -69,7 +68,7 @@ export function failureReport(error: unknown): FailureReport {
   if (next !== undefined && error.code !== "usage") lines.push(`next: ${next}`);
   return {
     exitCode,
-    text: `${lines.join("\n")}\n`,
+    text: asLines(lines),
     json: {
       error: error.code,
       detail,

@@ -1,14 +1,22 @@
-/** Writing results: stdout carries the result and nothing else. */
+/**
+ * The writers of all commands: stdout carries the result, stderr everything else. They escape the
+ * control characters in text, and write bytes as they are.
+ */
+
 import { AsyncLocalStorage } from "node:async_hooks";
+import { escapeControls } from "../../api/control-characters.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import { failure } from "../../api/errors.ts";
 import { printJson, stringEnd } from "../../api/json-text.ts";
-import { plainText } from "./plain-text.ts";
+import { asLines } from "./plain-text.ts";
 
 /** Two spaces of indent and one newline at the end. */
 export function jsonText(value: unknown): string {
   return prettyJson(printJson(value));
 }
+
+/** The control characters that a result or a report is laid out with; see `asLines`. */
+const layout = "\n\t";
 
 const collecting = new AsyncLocalStorage<Uint8Array[]>();
 
@@ -20,7 +28,8 @@ export async function collectOut(work: () => Promise<void>): Promise<string> {
 }
 
 /** Resolves once everything is written; a closed pipe is not an error. @throws output_failed */
-export function writeOut(text: string | Uint8Array): Promise<void> {
+export function writeOut(content: string | Uint8Array): Promise<void> {
+  const text = typeof content === "string" ? escapeControls(content, layout) : content;
   if (collecting.getStore()?.push(Buffer.from(text))) return Promise.resolve();
   return new Promise((resolve, reject) => {
     process.stdout.write(text, (error) => {
@@ -50,12 +59,13 @@ export async function writeResult(flags: FormFlags, json: unknown, text: string)
 
 /** The defined members as `name: value` lines. */
 export function memberLines(value: object): string {
-  return Object.entries(value)
+  const lines = Object.entries(value)
     .filter(([, member]) => member !== undefined)
-    .map(([name, member]) => {
-      return `${name}: ${typeof member === "object" ? JSON.stringify(member) : member}\n`;
-    })
-    .join("");
+    .map(
+      ([name, member]) =>
+        `${name}: ${typeof member === "object" ? JSON.stringify(member) : member}`,
+    );
+  return asLines(lines);
 }
 
 /** Prints a list; the note that it is empty goes to stderr, to keep stdout parseable. */
@@ -71,12 +81,18 @@ export async function writeList(
 
 /** Reports a list's unreadable entries on stderr, to keep stdout parseable. */
 export function noteDamaged(damaged: readonly (readonly [id: string, detail: string])[]): void {
-  for (const [id, detail] of damaged) note(plainText(`damaged: ${id} cannot be read (${detail})`));
+  for (const [id, detail] of damaged) note(`damaged: ${id} cannot be read (${detail})`);
   if (damaged.length > 0) note("next: see lockd verify store, and docs/operations.md");
 }
 
+/** One line on stderr, whatever the text holds. */
 export function note(text: string): void {
-  process.stderr.write(text.endsWith("\n") ? text : `${text}\n`);
+  noteLines(text.endsWith("\n") ? text : asLines(text));
+}
+
+/** Finished lines on stderr, as `asLines` and `jsonText` make them. */
+export function noteLines(lines: string): void {
+  process.stderr.write(escapeControls(lines, layout));
 }
 
 /** Most commands take a form with `-o`; where it names a file, `-o json` is likely a habit. */

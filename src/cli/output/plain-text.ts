@@ -1,17 +1,36 @@
-/**
- * Makes untrusted text (an owner, a reason, a server's message) safe to print on one line, by
- * replacing control characters and bidirectional overrides.
- */
+import { controlCharacters, escapeControls } from "../../api/control-characters.ts";
+
+/** Replaces each control character by `?`, for a cell or a field whose width matters. */
 export function plainText(text: string): string {
-  return text.replace(/[^\x20-\x7e\u00a0-\uffff]|[\u2028-\u202e\u2066-\u2069]/g, "?");
+  return text.replace(controlCharacters, "?");
 }
 
-/** As {@link plainText} for texts of several lines. */
-export function plainLines(text: string): string {
-  return text
-    .split("\n")
-    .map((line) => plainText(line.replaceAll("\t", "  ")))
-    .join("\n");
+/** Ends each text with a line break, and escapes those inside it: no value can forge a line. */
+export function asLines(lines: string | readonly string[]): string {
+  return [lines].flat().reduce((text, line) => `${text}${escapeControls(line)}\n`, "");
+}
+
+/** Blocks of finished lines, with an empty line between those that are not empty. */
+export function paragraphs(blocks: readonly string[]): string {
+  return blocks.filter(Boolean).join("\n");
+}
+
+/** In UTF-8 read as Latin-1: what may be a control character in JSON, and the start of one. */
+const suspect = /\x7f|[\xc2\xd8][\x80-\xbf]|\xe2[\x80\x81][\x80-\xbf]/g;
+const unfinished = /(?:[\xc2\xd8]|\xe2[\x80\x81]?)$/;
+
+/** Escapes the control characters in streamed JSON. Other bytes stay, also those not UTF-8. */
+export async function* escapedJson(chunks: AsyncIterable<Uint8Array | string>) {
+  const escaped = (bytes: string): string =>
+    Buffer.from(escapeControls(Buffer.from(bytes, "latin1").toString())).toString("latin1");
+  let held = "";
+  for await (const chunk of chunks) {
+    const bytes = held + Buffer.from(chunk).toString("latin1");
+    held = unfinished.exec(bytes.slice(-2))?.[0] ?? "";
+    const whole = bytes.slice(0, bytes.length - held.length);
+    yield Buffer.from(whole.replace(suspect, escaped), "latin1");
+  }
+  if (held !== "") yield Buffer.from(held, "latin1");
 }
 
 /** Masks the credentials of URLs and flags in a text that may quote what the user has typed. */
@@ -68,4 +87,9 @@ export function spanText(ms: number): string {
   const two = (value: number): string => String(value % 60).padStart(2, "0");
   if (minutes >= 60) return `${Math.floor(minutes / 60)}h ${two(minutes)}m`;
   return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
+}
+
+/** As {@link plainText} for texts of several lines. */
+export function plainLines(text: string): string {
+  return text.split("\n").map(plainText).join("\n");
 }

@@ -3,7 +3,7 @@
  * otherwise nothing.
  */
 import { Flags } from "../flags.ts";
-import { spanText } from "./plain-text.ts";
+import { asLines, plainText, spanText } from "./plain-text.ts";
 
 export type ProgressMode = "bar" | "json" | "off";
 
@@ -42,7 +42,8 @@ const barColumns = 24;
 
 /** One line for a terminal of `columns`. */
 export function progressLine(state: WorkState, columns: number): string {
-  const { label, done, elapsedMs, counted } = state;
+  const { done, elapsedMs, counted } = state;
+  const label = plainText(state.label);
   const perSecond = elapsedMs > 0 ? (done / elapsedMs) * 1_000 : 0;
   const amountText = counted === undefined ? sizeText : (n: number) => String(Math.round(n));
   const things = counted === undefined ? "" : ` ${counted}`;
@@ -161,7 +162,7 @@ export class Progress {
     if (elapsedMs < quietMs) return;
     const state = { ...this.#work, done: this.#done, elapsedMs };
     if (this.#mode === "json") {
-      this.#output.write(`${progressJson(state)}\n`);
+      this.#output.write(asLines(progressJson(state)));
       return;
     }
     this.#drawn = true;

@@ -1,6 +1,7 @@
 /** Writes the rows of a documents query to standard output, one file, or one file each. */
 import path from "node:path";
 import type { DocumentRow } from "../../api/queries.ts";
+import { escapedJson } from "../output/plain-text.ts";
 import { replaceFile, writing } from "../output/replace-file.ts";
 import { writeTo } from "../state/state-format.ts";
 
@@ -17,7 +18,10 @@ export async function writeRows(
   all: AsyncIterable<DocumentRow>,
   { file, directory, rows: whole }: RowsTarget,
 ): Promise<void> {
-  if (directory === undefined) return await writeTo(file, linesOf(all, whole));
+  if (directory === undefined) {
+    const lines = linesOf(all, whole);
+    return await writeTo(file, (file ?? "-") === "-" ? escapedJson(lines) : lines);
+  }
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   await writing(directory, () => makeDirectory(directory, 0o755));
   const names = new DocumentNames();

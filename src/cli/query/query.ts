@@ -1,9 +1,11 @@
 /** `lockd query`: builds the request and prints the result. */
+
 import type { NamespaceConfig, QueryEnd, QueryRequest } from "../../api/queries.ts";
 import { parseSelector } from "../../lql/selector/parse-selector.ts";
 import { allIslandsFlag, Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { writeTo } from "../state/state-format.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseWhole } from "../values.ts";
@@ -87,8 +89,7 @@ export async function printKeys(
   output: { readonly type: "json" | "text"; readonly file: string | undefined },
 ): Promise<void> {
   const keys = (await Array.fromAsync(pages.keys())).flat();
-  const text =
-    output.type === "json" ? `${JSON.stringify(keys)}\n` : keys.map((key) => `${key}\n`).join("");
+  const text = output.type === "json" ? `${JSON.stringify(keys)}\n` : asLines(keys);
   await writeTo(output.file, text);
 }
 
@@ -119,5 +120,5 @@ export async function writeNamespaceConfig(
     `Fallback query engine: ${fallbackEngine}`,
     ...(etag === undefined ? [] : [`ETag: ${etag}`]),
   ];
-  await writeResult(flags, { namespace, query, etag }, `${lines.join("\n")}\n`);
+  await writeResult(flags, { namespace, query, etag }, asLines(lines));
 }

@@ -9,6 +9,7 @@ import { commandInput } from "../input/input.ts";
 import { lineText, utf8Chunks } from "../input/input-text.ts";
 import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note, writeOut } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
@@ -55,7 +56,7 @@ export async function runBulk(
     });
     const summary = `enqueued=${enqueued} failed=${failed}`;
     if (asJson || error !== undefined) note(summary);
-    else await writeOut(`${summary}\n`);
+    else await writeOut(asLines(summary));
     if (error !== undefined) throw error;
   } finally {
     clearInterval(progress);

@@ -18,7 +18,7 @@ import { destructiveFlags, Flags, outputIn } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartlyDone } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
-import { isoTime, table } from "../output/plain-text.ts";
+import { asLines, isoTime, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
 import { namedQueueFlag, queueAndRest, queueArgs, queueFlags } from "./queue-input.ts";
@@ -67,7 +67,7 @@ export abstract class LettersCommand extends BaseCommand {
       const json = { dry_run: true, [member]: count, message_ids: messageIds };
       const more = count > messageIds.length ? [`and ${count - messageIds.length} more`] : [];
       const lines = [`would be ${member}: ${count}`, ...messageIds, ...more];
-      await writeResult(flags, json, `${lines.join("\n")}\n`);
+      await writeResult(flags, json, asLines(lines));
       const unreadable = damagedLetters(address.queue, damaged);
       if (unreadable !== undefined) note(unreadable.detail);
       return;
@@ -76,7 +76,7 @@ export abstract class LettersCommand extends BaseCommand {
     const progress = progressMode(flags.progress, where);
     const work = { kind, address, chosen, progress, stop: call.signal };
     const changed = await changeLetters(queues, { ...work, correlationId: call.correlationId });
-    await writeResult(flags, { [member]: changed }, `${member}=${changed}\n`);
+    await writeResult(flags, { [member]: changed }, asLines(`${member}=${changed}`));
   }
 }
 

@@ -5,7 +5,7 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { placesIn } from "../auth/bundle-places.ts";
 import { admissionOf, bundleProblems } from "../auth/bundle-problems.ts";
 import { shellWord } from "../output/eval-output.ts";
-import { plainLines } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";
 import type { Override } from "./overrides.ts";
 import type { SettingValues } from "./settings.ts";
@@ -17,7 +17,7 @@ export interface Invitation {
   readonly files: Pick<BootstrapFiles, "ca" | "server" | "client" | "config">;
   readonly store: string;
   /** What to do first, if the server would not accept the client bundle. */
-  readonly obstacle: string | undefined;
+  readonly obstacle: readonly string[] | undefined;
   readonly overrides: readonly Override[];
 }
 
@@ -30,10 +30,12 @@ export function invitationText(invitation: Invitation): string {
         `To keep it, set store in ${files.config} to a directory, such as disk:///var/lib/lockd.`,
       ]
     : [`Back up ${keyFile}: without its key an encrypted store cannot be read.`];
-  const warnings = overrides.map(({ problem, fix }) => `Warning: ${problem}\n  fix: ${fix}\n`);
-  return plainLines(
-    ["", ...connecting(invitation), "", ...keeping, "", ...warnings, ""].join("\n"),
-  );
+  const warnings = overrides.flatMap(({ problem, fix }) => [
+    `Warning: ${problem}`,
+    `  fix: ${fix}`,
+    "",
+  ]);
+  return asLines(["", ...connecting(invitation), "", ...keeping, "", ...warnings]);
 }
 
 function connecting({ endpoint, machine, files, obstacle }: Invitation): string[] {
@@ -43,7 +45,7 @@ function connecting({ endpoint, machine, files, obstacle }: Invitation): string[
     scheme === undefined ? endpoint : `${scheme}://${isEverywhere ? machine.name : bound}:${port}`;
   const command = `lockd status hello --server ${shellWord(url)}`;
   if (scheme !== "https") return ["This server asks for no certificate. Try it:", `  ${command}`];
-  const first = obstacle === undefined ? [] : [obstacle, ""];
+  const first = obstacle === undefined ? [] : [...obstacle, ""];
   if (/^(127\.|\[::1\]$|localhost$)/.test(bound)) {
     return [
       ...first,
@@ -82,6 +84,6 @@ export function invite(
     files,
     store: settings.store.text,
     overrides,
-    obstacle: failed && `${failed.text}\n  fix: ${failed.fix}`,
+    obstacle: failed && [failed.text, `  fix: ${failed.fix}`],
   });
 }

@@ -1,4 +1,5 @@
 /** Flags, transfers and output of the attachment commands. */
+
 import type {
   AttachmentInfo,
   AttachmentList,
@@ -10,6 +11,7 @@ import type {
   RetrievedAttachment,
 } from "../../api/attachments.ts";
 import { isReplayable } from "../../api/bodies.ts";
+import { escapeControls } from "../../api/control-characters.ts";
 import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
@@ -49,9 +51,10 @@ export function attachmentJson(info: AttachmentInfo) {
 export function listText(list: AttachmentList, output: string): string {
   if (output === "json") return jsonText(writeMembers(attachmentCalls.list.answer, list));
   // A tab or line break inside a name must not look like one between the columns.
-  const rows = list.attachments.map(
-    ({ name, size, id }) => `${name.replace(/\p{Cc}/gu, " ")}\t${size}\t${id}\n`,
-  );
+  const rows = list.attachments.map(({ name, size, id }) => {
+    const shown = name.replace(/\p{Cc}/gu, " ");
+    return `${escapeControls(shown)}\t${JSON.stringify(size)}\t${escapeControls(id)}\n`;
+  });
   return rows.join("");
 }
 

@@ -1,4 +1,5 @@
 /** Output of the commands that change a state, including dry runs. */
+
 import { failure } from "../../api/errors.ts";
 import type {
   CasConditions,
@@ -9,6 +10,7 @@ import type {
 } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
 import { type FormFlags, formOf, jsonText, memberLines, writeResult } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 
 export interface Change {
   readonly version: number;
@@ -20,7 +22,7 @@ export interface Change {
 export function changeLines(output: string, change: Change): string {
   if (output === "env") {
     const version = exportLine("LOCKD_CLIENT_VERSION", change.version);
-    return `${version}\n${exportLine("LOCKD_CLIENT_ETAG", change.etag ?? "")}\n`;
+    return asLines([version, exportLine("LOCKD_CLIENT_ETAG", change.etag ?? "")]);
   }
   return memberLines(change);
 }
@@ -57,7 +59,7 @@ export async function wouldRemove(
 
 export function wouldRemoveText({ removed, version, bytes }: WouldRemove): string {
   return removed
-    ? `would be removed: the state of version ${version}, ${bytes} bytes\n`
+    ? asLines(`would be removed: the state of version ${version}, ${bytes} bytes`)
     : "there is no state: nothing would be removed\n";
 }
 

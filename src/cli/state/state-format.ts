@@ -25,15 +25,16 @@ function resolvedType(type: StateType, file: string | undefined): Exclude<StateT
   return extension === ".yaml" || extension === ".yml" ? "yaml" : "json";
 }
 
+/** Only `raw` gives bytes; the others give text, whose control characters stdout escapes. */
 export async function formatState(
   bytes: Uint8Array,
   type: "raw" | "json" | "yaml",
-): Promise<Uint8Array> {
+): Promise<Uint8Array | string> {
   if (type === "raw") {
     return bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from("\n")]);
   }
   const text = Buffer.from(bytes).toString("utf8");
-  return Buffer.from(type === "json" ? prettyJson(text) : await jsonToYaml(text));
+  return type === "json" ? prettyJson(text) : await jsonToYaml(text);
 }
 
 /**

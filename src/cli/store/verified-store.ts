@@ -3,7 +3,8 @@
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
-import { plainLines } from "../output/plain-text.ts";
+import { jsonText } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { reasonOf } from "../usage-error.ts";
 import type { StorePlace } from "./store-place.ts";
 
@@ -74,7 +75,7 @@ export function verifyText(report: StoreReport): string {
   const lines = [...headLines(report), ""];
   if (report.checks.length === 0) {
     lines.push("Storage verification not implemented for this backend");
-    return `${lines.join("\n")}\n`;
+    return asLines(lines);
   }
   for (const { name, ok, error, warning, info, fix } of report.checks) {
     const more = error ?? (warning === undefined ? info : `warning: ${warning}`);
@@ -83,9 +84,8 @@ export function verifyText(report: StoreReport): string {
   }
   lines.push(report.passed ? "Storage verification succeeded." : "Storage verification failed.");
   const policy = report.recommended_policy;
-  if (policy) lines.push("", "Recommended AWS IAM policy:", JSON.stringify(policy, null, 2));
-  // A store's messages are quoted.
-  return plainLines(`${lines.join("\n")}\n`);
+  if (policy) lines.push("", "Recommended AWS IAM policy:");
+  return asLines(lines) + (policy ? jsonText(policy) : "");
 }
 
 function headLines(report: StoreReport): string[] {

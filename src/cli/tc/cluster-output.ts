@@ -10,7 +10,7 @@ import type {
 import { writeMembers } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { type FormFlags, writeResult } from "../output/output.ts";
-import { columns, numbered, plainText, spanText, table } from "../output/plain-text.ts";
+import { columns, numbered, paragraphs, plainText, spanText, table } from "../output/plain-text.ts";
 import type { IslandNames } from "./island-names.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
@@ -69,7 +69,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
   const titles = ["ISLAND", "ROLE", "ANSWERS", "LAG", "HOLDS BACK", "BACKEND", "WHERE"];
   const advice = adviceOf(status, names);
   const last = advice === undefined ? "" : `advice: ${plainText(advice)}\n`;
-  return [head, table(titles, [...islands, ...witnesses]), last].filter(Boolean).join("\n");
+  return paragraphs([head, table(titles, [...islands, ...witnesses]), last]);
 }
 
 function heldBack({ open, inDoubt }: IslandSighting): string {

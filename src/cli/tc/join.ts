@@ -98,7 +98,7 @@ function explainDistrust(error: unknown): never {
   const { code, detail } = describeFailure(error);
   if (code !== "tls_fatal") throw error;
   const way = "on each side: lockd tc trust add with the other's lockd tc ca-export, then SIGHUP";
-  const text = `${detail}\nIslands with different CAs must trust each other; ${way}`;
+  const text = `${detail}; islands with different CAs must trust each other; ${way}`;
   throw new LockdTransportError(code, text, { cause: error });
 }
 

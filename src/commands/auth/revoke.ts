@@ -4,7 +4,7 @@ import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Args, Flags, outputIn } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
-import { plainLines, plainText } from "../../cli/output/plain-text.ts";
+import { asLines, plainText } from "../../cli/output/plain-text.ts";
 
 export default class AuthRevoke extends BaseCommand {
   static override summary = "Shut certificates out, by their serials";
@@ -47,9 +47,9 @@ export default class AuthRevoke extends BaseCommand {
     const file = flags.out === undefined ? source : placeOf(flags.out, "a bundle", process.env);
     const target = { file, ifThere: flags.force || file === source ? "replace" : "fail" } as const;
     const done = await revoke({ serials, source, target, propagates: flags.propagate });
-    const spread = `denylist propagated to ${done.propagated.length} server bundle(s)\n`;
-    const text = `bundle updated: ${done.updated}\n${flags.propagate ? spread : ""}`;
-    await writeResult(flags, done, plainLines(text));
+    const spread = `denylist propagated to ${done.propagated.length} server bundle(s)`;
+    const text = asLines([`bundle updated: ${done.updated}`, ...(flags.propagate ? [spread] : [])]);
+    await writeResult(flags, done, text);
     for (const reason of done.failures) note(`not changed: ${plainText(reason)}`);
     for (const line of shortSerialNotes(serials, path.dirname(source))) {
       note(`note: ${plainText(line)}`);

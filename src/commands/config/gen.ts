@@ -5,6 +5,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { configDirectory, expandHome } from "../../cli/connection/config-file.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 import { replaceFile, writing } from "../../cli/output/replace-file.ts";
 import { configJson, configText, readSettings } from "../../cli/serve/settings.ts";
 import { usualListenFor } from "../../cli/serve/tls-plan.ts";
@@ -48,13 +49,13 @@ export default class ConfigGen extends BaseCommand {
     if (existsSync(file) && !flags.force) throw failure("already_there", `${file} exists`);
     if (flags["dry-run"]) {
       const replaced = existsSync(file);
-      const text = `would ${replaced ? "replace" : "write"} ${file}\n`;
+      const text = asLines(`would ${replaced ? "replace" : "write"} ${file}`);
       await writeResult(flags, { dry_run: true, wrote: file, replaced }, text);
       return;
     }
     const { makeDirectory } = await import("../../storage/make-directory.ts");
     await writing(file, () => makeDirectory(path.dirname(file), 0o755, "owner"));
     await replaceFile(file, configText(here));
-    await writeResult(flags, { wrote: file }, `wrote default config to ${file}\n`);
+    await writeResult(flags, { wrote: file }, asLines(`wrote default config to ${file}`));
   }
 }

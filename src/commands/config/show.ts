@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { clientConfig, type Mode, selectMode } from "../../cli/connection/connect.ts";
 import { jsonText, writeOut } from "../../cli/output/output.ts";
-import { withoutSecrets } from "../../cli/output/plain-text.ts";
+import { asLines, withoutSecrets } from "../../cli/output/plain-text.ts";
 import { readSettings, shownSettings } from "../../cli/serve/settings.ts";
 import { usualListenFor } from "../../cli/serve/tls-plan.ts";
 
@@ -41,7 +41,7 @@ export default class ConfigShow extends BaseCommand {
     const text = rows.map(
       ([name = "", value, source]) => `${name.padEnd(width)}  ${value} ${source}`,
     );
-    await writeOut(`${text.map((line) => line.trimEnd()).join("\n")}\n`);
+    await writeOut(asLines(text.map((line) => line.trimEnd())));
   }
 }
 

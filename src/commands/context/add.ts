@@ -4,6 +4,7 @@ import { contextInput, noteContextOverrides } from "../../cli/connection/context
 import { type ContextFile, changeContexts, contextName } from "../../cli/connection/contexts.ts";
 import { Args, destructiveFlags, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 
 export default class ContextAdd extends BaseCommand {
   static override summary = "Give a name to a set of connection settings";
@@ -47,6 +48,6 @@ export default class ContextAdd extends BaseCommand {
     const verb = replaced ? "replace" : "add";
     const done = dry ? `would ${verb}` : `${verb.replace(/e$/, "")}ed`;
     const using = current === name ? ", in use" : "";
-    await writeResult(flags, json, `${done} context ${name}${using}\n`);
+    await writeResult(flags, json, asLines(`${done} context ${name}${using}`));
   }
 }

@@ -2,6 +2,7 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { type ContextFile, changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Args, destructiveFlags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 
 export default class ContextRemove extends BaseCommand {
   static override summary = "Forget a context";
@@ -29,6 +30,6 @@ export default class ContextRemove extends BaseCommand {
     const { current } = await changeContexts(process.env, without, { dryRun: dry });
     const json = { removed: args.name, current: current ?? null, dry_run: dry ? true : undefined };
     const verb = dry ? "would remove" : "removed";
-    await writeResult(flags, json, `${verb} context ${args.name}\n`);
+    await writeResult(flags, json, asLines(`${verb} context ${args.name}`));
   }
 }

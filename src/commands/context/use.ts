@@ -3,6 +3,7 @@ import { noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Args, Flags } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ContextUse extends BaseCommand {
@@ -28,7 +29,7 @@ export default class ContextUse extends BaseCommand {
     });
     const current = args.name ?? null;
     if (current !== null) noteContextOverrides(current, process.env);
-    const text = current === null ? "no context is used\n" : `using context ${current}\n`;
+    const text = current === null ? "no context is used\n" : asLines(`using context ${current}`);
     await writeResult(flags, { current }, text);
   }
 }

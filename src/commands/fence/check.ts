@@ -3,6 +3,7 @@ import { Flags, keyArgs } from "../../cli/flags.ts";
 import { fenceInput, withReplacement } from "../../cli/lease/fence-input.ts";
 import { typedKey } from "../../cli/lease/lease-input.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 
 export default class FenceCheck extends BaseCommand {
   static override summary = "Guard a file against stale fencing tokens";
@@ -47,7 +48,7 @@ export default class FenceCheck extends BaseCommand {
     const { file, guard, token, seen, replaced } = verdict;
     const before = seen === undefined ? "the first" : `newest before: ${seen}`;
     const more = replaced ? `; ${file} replaced` : "";
-    const text = `fencing token ${token} passes (${before})${more}\n`;
+    const text = asLines(`fencing token ${token} passes (${before})${more}`);
     const json = { file, guard, token, seen: seen ?? null, key: input.key ?? null, replaced };
     await writeResult(flags, json, text);
   }

@@ -3,7 +3,7 @@ import { anchorsIn, entryOf, saveExport } from "../../cli/auth/trust.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
-import { plainLines } from "../../cli/output/plain-text.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 
 export default class TcCaExport extends BaseCommand {
   static override summary = "Print the certificate of this island's CA, without any key";
@@ -27,7 +27,7 @@ export default class TcCaExport extends BaseCommand {
     const pem = cas.join("");
     const file = flags.out === undefined ? undefined : placeOf(flags.out, "a file", process.env);
     if (file !== undefined) await saveExport(file, pem);
-    const text = file === undefined ? pem : plainLines(`wrote CA cert to ${file}\n`);
+    const text = file === undefined ? pem : asLines(`wrote CA cert to ${file}`);
     await writeResult(flags, { wrote: file, cas: cas.map(entryOf), pem }, text);
   }
 }

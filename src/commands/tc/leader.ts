@@ -4,7 +4,7 @@ import { writeMembers } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
-import { isoTime, plainLines } from "../../cli/output/plain-text.ts";
+import { isoTime } from "../../cli/output/plain-text.ts";
 import { clusterFlags, explainUnavailable } from "../../cli/tc/cluster-command.ts";
 import { clusterInput } from "../../cli/tc/reach.ts";
 
@@ -29,7 +29,7 @@ export default class TcLeader extends BaseCommand {
       if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
       const json = writeMembers(clusterCalls.leader.answer, leader);
       const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };
-      await writeResult(flags, json, plainLines(memberLines(shown)));
+      await writeResult(flags, json, memberLines(shown));
     });
   }
 }

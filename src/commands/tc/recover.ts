@@ -3,6 +3,7 @@ import type { TxnOutcome } from "../../api/islands.ts";
 import { Flags } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 import {
   atLeader,
   ClusterCommand,
@@ -62,7 +63,7 @@ export default class TcRecover extends ClusterCommand {
       const open = inDoubt.filter((id) => !chosen.some(({ txnId }) => txnId === id));
       if (open.length === 0) continue;
       const lines = await Promise.all(open.map((txnId) => doubtLine(view, txnId)));
-      await writeResult(flags, { in_doubt: open }, `${lines.join("\n")}\n`);
+      await writeResult(flags, { in_doubt: open }, asLines(lines));
       throw failure("tc_outcomes_needed", `${open.length} in doubt; nothing was changed`);
     }
   }

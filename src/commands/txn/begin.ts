@@ -5,6 +5,7 @@ import { keptPlaceLines } from "../../cli/connection/kept-place.ts";
 import { Flags, outputIn } from "../../cli/flags.ts";
 import { exportLine, unsetLine } from "../../cli/output/eval-output.ts";
 import { writeResult } from "../../cli/output/output.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
 import { txnClusterVariable, txnIslandsVariable } from "../../cli/txn/txn-locality.ts";
 
 export default class TxnBegin extends BaseCommand {
@@ -43,7 +44,7 @@ export default class TxnBegin extends BaseCommand {
     const json = { txn_id: txnId, islands, cluster_id: clusterId };
     // Over islands a named server only stands for its cluster.
     const place = !islands && namesPlace(this.input) ? await this.#placeLines(txnId) : "";
-    await writeResult(flags, json, `${lines.join("\n")}\n${place}`);
+    await writeResult(flags, json, asLines(lines) + place);
   }
 
   async #placeLines(txnId: string): Promise<string> {

@@ -3,7 +3,7 @@ import { Args, Flags } from "../../cli/flags.ts";
 import { ask, canAsk, notConfirmed } from "../../cli/input/prompt.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
-import { plainText } from "../../cli/output/plain-text.ts";
+import { asLines, plainText } from "../../cli/output/plain-text.ts";
 import { decidedOtherwise } from "../../cli/txn/decide.ts";
 import { txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
 import { UsageError } from "../../cli/usage-error.ts";
@@ -54,7 +54,7 @@ export default class TxnResolve extends BaseCommand {
       return await send(true);
     });
     const { txnId, state, heuristic } = result;
-    const text = `txn_id=${txnId} state=${state}${heuristic ? " heuristic=true" : ""}\n`;
+    const text = asLines(`txn_id=${txnId} state=${state}${heuristic ? " heuristic=true" : ""}`);
     await writeResult(flags, { txn_id: txnId, state, heuristic }, text);
     if (state !== request.state) throw decidedOtherwise(result);
   }

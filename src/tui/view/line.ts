@@ -1,5 +1,5 @@
 /** A screen line as spans of text with a semantic tone; the components map tones to styles. */
-import { cellWidth } from "../../cli/output/cells.ts";
+import { cellWidth, clean } from "../../cli/output/cells.ts";
 import type { DashboardState } from "../view-model/state.ts";
 
 /**
@@ -19,8 +19,9 @@ export interface Line {
   readonly selected: boolean;
 }
 
+/** All text of a screen passes through here, so none of it can drive the terminal. */
 export function span(text: string, tone: Tone = "plain"): Span {
-  return { text, tone };
+  return { text: clean(text), tone };
 }
 
 export function line(...spans: readonly (Span | string)[]): Line {

@@ -23,6 +23,10 @@ import { linksOf, sheetOf } from "./sheets.ts";
 import { deadText, doubtText, verdictOf } from "./stuck.ts";
 
 export function spokenLines(state: DashboardState): readonly string[] {
+  return sentencesOf(state).map(clean);
+}
+
+function sentencesOf(state: DashboardState): readonly string[] {
   const said = state.notice === undefined ? [] : [`Notice: ${clean(state.notice.text)}.`];
   const { input, overlay } = state;
   const typing =

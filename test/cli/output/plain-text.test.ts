@@ -4,7 +4,7 @@ import { failure } from "../../../src/api/errors.ts";
 import { checkLine } from "../../../src/cli/check/judge.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
-import { columns, plainLines, plainText } from "../../../src/cli/output/plain-text.ts";
+import { asLines, columns, plainText } from "../../../src/cli/output/plain-text.ts";
 
 const evil = "bob\u001b]0;title\u0007\nstate  none\u202egnp.exe | held-for=0s";
 const harmless = /^[\x20-\x7e\n]*$/;
@@ -12,7 +12,7 @@ const harmless = /^[\x20-\x7e\n]*$/;
 test("control characters and bidirectional overrides become question marks", () => {
   expect(plainText("Zoë \u{1f600} 東京")).toBe("Zoë \u{1f600} 東京");
   expect(plainText(evil)).toMatch(/^bob\?]0;title\?\?state {2}none\?gnp/);
-  expect(plainLines("one\n\ttwo\u001b[2J")).toBe("one\n  two?[2J");
+  expect(asLines(["one\n", "\ttwo\u001b[2J"])).toBe("one\\n\n\\ttwo\\u001b[2J\n");
 });
 
 test("the owner of a key is one line of its status", () => {

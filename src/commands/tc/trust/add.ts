@@ -3,7 +3,7 @@ import { addTrust, anchorsIn, reloadNote, trustFlags } from "../../../cli/auth/t
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
-import { plainLines } from "../../../cli/output/plain-text.ts";
+import { asLines } from "../../../cli/output/plain-text.ts";
 
 export default class TcTrustAdd extends BaseCommand {
   static override summary = "Trust the CA of another island";
@@ -31,9 +31,9 @@ export default class TcTrustAdd extends BaseCommand {
       entries.push(await addTrust(directory, ca));
     }
     const lines = entries.map(({ added, subject, path }) =>
-      added ? `trusted CA ${subject} -> ${path}\n` : `already trusted: ${path} (${subject})\n`,
+      added ? `trusted CA ${subject} -> ${path}` : `already trusted: ${path} (${subject})`,
     );
-    await writeResult(flags, entries, plainLines(lines.join("")));
+    await writeResult(flags, entries, asLines(lines));
     if (entries.some(({ added }) => added)) note(reloadNote);
   }
 }
