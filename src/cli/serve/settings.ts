@@ -11,7 +11,7 @@ import {
   variableOf,
 } from "../connection/config-file.ts";
 import { Flags, globalFlags } from "../flags.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
+import { asLines, withoutSecrets } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseSwitch, parseWhole } from "../values.ts";
 import { retiredFlags } from "./retired-settings.ts";
@@ -346,7 +346,7 @@ export function configText(given: GivenSettings = {}): string {
     lines.push("", `# ${help} [env: ${variableOf(name)}]`);
     lines.push(`${value === "" ? "# " : ""}${name}: ${JSON.stringify(value)}`);
   }
-  return `${lines.join("\n")}\n`;
+  return asLines(lines);
 }
 
 /** The default configuration as JSON; also a valid config file, since JSON is YAML. */
