@@ -1,6 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/kept-place.ts";
 import { Args, Flags, outputIn } from "../cli/flags.ts";
+import { noteLongVisibility } from "../cli/lease/short-lease.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
   bulkFlags,
@@ -52,6 +53,7 @@ export default class Enqueue extends BaseCommand {
     const { queue, payload: typed } = typedWords(flags.queue, args, hasPayload);
     const address = namedQueue(flags, queue, process.env);
     const given = enqueueTerms(flags);
+    await noteLongVisibility(this.input, given.visibilityTimeoutSeconds);
     const txnId = given.txnId ?? ownTxnId(process.env);
     const asJson = flags.json || flags.output === "json";
     const call = this.interruptibleCall();

@@ -2,6 +2,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { timeText } from "../cli/lease/lease-output.ts";
+import { noteShortLease } from "../cli/lease/short-lease.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
 import { isoTime } from "../cli/output/plain-text.ts";
@@ -29,8 +30,12 @@ export default class KeepAlive extends BaseCommand {
     const output = formOf(flags);
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
+    let isFirst = true;
     do {
+      const renewedAt = performance.now();
       const { expiresAtUnix } = await lockd.keepAlive({ ...lease, ttlSeconds }, call);
+      if (isFirst) await noteShortLease(lockd, { ...lease, expiresAtUnix, ttlSeconds, renewedAt });
+      isFirst = false;
       await writeOut(rendered(expiresAtUnix, output, everyMs > 0));
     } while (everyMs > 0 && (await pauseOrAbort(everyMs, call.signal)));
   }

@@ -7,6 +7,7 @@ import { sessionSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
 import { releaseLease } from "./release.ts";
+import { warnIfShort } from "./short-lease.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
@@ -86,8 +87,14 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   async keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date> {
+    const { lease } = this;
     const hold = await this.#renew(o);
-    if (hold !== undefined) this.lease.keeper?.renewed(hold);
+    if (hold !== undefined) lease.keeper?.renewed(hold);
+    const { ttlMs } = callOptions(o);
+    if (ttlMs !== undefined) {
+      const asked = { expiresAtUnix: lease.expiresAtUnix, ttlSeconds: ttlMs / 1_000 };
+      await warnIfShort(lease, { ...lease.address(), ...asked, renewedAt: hold?.sentAt });
+    }
     return this.expiresAt;
   }
 

@@ -11,7 +11,7 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseSwitch, parseTimeout } from "../values.ts";
+import { parseSwitch, parseTimeout, parseTtlSeconds } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import {
   clientSetting,
@@ -165,6 +165,12 @@ function carriage({ env }: ConnectInput, config: LoadedConfig, isWireWanted: boo
   return { httpLibrary: "node", wire } as const;
 }
 
+/** The server's setting holds without a server too. @throws UsageError */
+export function maxTtlSecondsOf(env: NodeJS.ProcessEnv, config: LoadedConfig): number | undefined {
+  const text = firstGiven(env.LOCKD_MAX_TTL, serverValue(config, "max-ttl"));
+  return text === undefined ? undefined : parseTtlSeconds(text, "LOCKD_MAX_TTL or max-ttl");
+}
+
 async function openInline(
   input: ConnectInput,
   config: LoadedConfig,
@@ -197,6 +203,7 @@ async function openInline(
     onNotice: noteOnce,
     store: mode.storeUrl,
     encryption,
+    maxTtlSeconds: maxTtlSecondsOf(input.env, config),
     owner: {
       ...(shared && timeLimits(input.flags, config)),
       ...carriage(input, config, shared === undefined || input.stays === true),

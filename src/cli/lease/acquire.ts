@@ -16,6 +16,7 @@ import { runLeasesVariable } from "../run/process-tree.ts";
 import { type Joining, joinTxn } from "../txn/join-txn.ts";
 import { txnLocalOf } from "../txn/txn-locality.ts";
 import { firstGiven } from "./lease-input.ts";
+import { noteShortLease } from "./short-lease.ts";
 import { explainingWait } from "./waiting.ts";
 
 /**
@@ -30,8 +31,12 @@ export async function acquireLease(
   { say, ...call }: LockdCall & { readonly say: (text: string) => void },
 ): Promise<AcquireResult> {
   if (env[runLeasesVariable] !== undefined) {
+    const renewedAt = performance.now();
     const own = await ownLease(lockd, { ...request, island }, env, call);
-    if (own !== undefined) return own;
+    if (own !== undefined) {
+      await noteShortLease(lockd, { ...own, ttlSeconds: request.ttlSeconds, renewedAt });
+      return own;
+    }
     await refuseOwnKeys(lockd, [request], env, call);
   }
   const lease = await explainingWait(lockd.acquire(request, call), lockd, request, say);
@@ -41,7 +46,9 @@ export async function acquireLease(
     const { checkJoined } = await import("../../sdk/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
-  await noteOwnKey({ ...lease, island }, request.ttlSeconds, env);
+  // An enclosing command paces its renewals by the time that was granted.
+  const ttlSeconds = await noteShortLease(lockd, { ...lease, ttlSeconds: request.ttlSeconds });
+  await noteOwnKey({ ...lease, island }, ttlSeconds, env);
   return lease;
 }
 

@@ -7,6 +7,7 @@ import { printJson } from "../../api/json-text.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { addressOf } from "../../sdk/queue/queue-terms.ts";
 import { collected } from "../input/input.ts";
+import { noteShortDelivery } from "../lease/short-lease.ts";
 import { writeOut } from "../output/output.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { reasonOf } from "../usage-error.ts";
@@ -39,6 +40,7 @@ export async function printDeliveries(queues: Queues, terms: PrintTerms): Promis
       const stream = await queues.subscribe(take, { signal });
       try {
         for await (const delivery of stream) {
+          noteShortDelivery(delivery, take);
           await printDelivery(queues, delivery, terms);
           printed += 1;
           if (printed >= max || signal.aborted) return exitCodes.ok;

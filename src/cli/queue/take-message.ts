@@ -11,6 +11,7 @@ import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
 import { abortLater } from "../../host/pause.ts";
 import { addressOf } from "../../sdk/queue/queue-terms.ts";
+import { noteShortDelivery } from "../lease/short-lease.ts";
 import { note, writeOut } from "../output/output.ts";
 import { writing } from "../output/replace-file.ts";
 import { reasonOf } from "../usage-error.ts";
@@ -34,6 +35,7 @@ export async function takeMessage(
   try {
     signal?.throwIfAborted();
     await writePayload(delivery.payload, target.payloadPath);
+    noteShortDelivery(delivery, request);
     return delivery;
   } catch (error) {
     await giveBack(queues, delivery);

@@ -12,6 +12,7 @@ import { closeTimeoutMsDefault } from "../../host/common-options.ts";
 import { abortLater } from "../../host/pause.ts";
 import { islandsCommitMsMax } from "../../sdk/txn/own-txn.ts";
 import type { ConnectInput, Connection, Mode } from "../connection/connect.ts";
+import { shortLeaseText } from "../lease/short-lease.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
@@ -104,7 +105,7 @@ async function takeAndRun(parts: RunParts, islands: TxnIslands | undefined): Pro
     const leases = await takeLeases({ ...run, giveUp, startedAt, signal: relay.waiting });
     const { ttlSeconds } = leases.timing;
     if (ttlSeconds < parts.timing.ttlSeconds) {
-      parts.say(`the server grants no more than ${ttlSeconds}s`);
+      parts.say(shortLeaseText(leases.names, ttlSeconds, parts.timing.ttlSeconds));
     }
     return await runCommand(run, leases);
   } finally {

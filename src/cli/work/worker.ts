@@ -6,6 +6,7 @@ import type { DequeueRequest, Queues } from "../../api/queues.ts";
 import { abortLater, pause } from "../../host/pause.ts";
 import { Consumer } from "../../sdk/queue/consumer.ts";
 import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { noteShortDelivery } from "../lease/short-lease.ts";
 import { numbered } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
@@ -171,6 +172,7 @@ export class Worker {
       const call = { signal: abortLater(calledOff.signal) };
       const [delivery] = await queues.dequeue(request, call);
       if (delivery === undefined) return undefined;
+      noteShortDelivery(delivery, take, this.#parts.say);
       try {
         if (!waiting.aborted) {
           return await HeldMessage.taken(this.#parts, delivery, sentAt, transaction);

@@ -4,6 +4,7 @@ import { plainJson } from "../../api/json-text.ts";
 import { errorFacts } from "../../api/last-error.ts";
 import type {
   Delivery,
+  DequeueRequest,
   ExtendResult,
   MessageAddress,
   NackRequest,
@@ -23,6 +24,7 @@ import { type Hold, heldSince } from "../lease-keeper.ts";
 import { ReadOnceBody } from "../once-body.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
 import { SerialQueue } from "../serial-queue.ts";
+import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
 import type { Call } from "../types.ts";
 import { QueueState } from "./queue-state.ts";
 import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./queue-terms.ts";
@@ -59,8 +61,14 @@ interface MessageParts {
 }
 
 /** Wraps a delivery for library users, with its state if that was requested. */
-export function receivedMessage(client: ClientBase, given: MessageParts, txnId?: string): Message {
+export function receivedMessage(
+  client: ClientBase,
+  given: MessageParts,
+  { txnId, visibilityTimeoutSeconds: asked }: DequeueRequest,
+): Message {
   const { delivery, endpoint } = given;
+  const granted = deliveryShortenedTo(delivery, asked);
+  if (granted !== undefined) warnOfShort(client.options, "a message", { granted, asked });
   const { state } = delivery;
   const txnState = async (call: CarrierCall): Promise<TxnState> =>
     (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;

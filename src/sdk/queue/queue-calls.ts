@@ -101,7 +101,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
       const deliveries = await this.lockd.queues.dequeue(request, call);
       const { endpoint } = call;
       return deliveries.map((delivery) =>
-        receivedMessage(this, { delivery, endpoint, onCloseDelayMs }, o.txnId),
+        receivedMessage(this, { delivery, endpoint, onCloseDelayMs }, request),
       );
     } catch (error) {
       if (error instanceof LockdApiError && error.code === "waiting") return [];

@@ -69,7 +69,7 @@ export async function* messages(
       for await (const delivery of stream) {
         delivered = true;
         const parts = { delivery, endpoint: asking.endpoint, onCloseDelayMs };
-        yield receivedMessage(client, parts, request.txnId);
+        yield receivedMessage(client, parts, request);
       }
       call.signal?.throwIfAborted();
       if (!movesOn) return;
