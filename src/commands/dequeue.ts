@@ -3,7 +3,7 @@ import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace, keptPlaceLines } from "../cli/connection/kept-place.ts";
 import { Flags } from "../cli/flags.ts";
 import { firstGiven } from "../cli/lease/lease-input.ts";
-import { jsonText, note, noteIfForm, writeOut } from "../cli/output/output.ts";
+import { jsonText, note, noteIfForm, noteLines, writeOut } from "../cli/output/output.ts";
 import { clusterLine, deliveryJson, deliveryLines } from "../cli/queue/delivery-output.ts";
 import { queueArgs, takeFlags, takeInput } from "../cli/queue/queue-input.ts";
 import { endEmpty, isEmptyQueue, newPayloadPath, takeMessage } from "../cli/queue/take-message.ts";
@@ -71,7 +71,7 @@ export default class Dequeue extends BaseCommand {
     const text = asJson ? jsonText(deliveryJson(delivery, named)) : lines;
     if (file === undefined) note(`payload written to ${payloadPath}`);
     else noteIfForm(file, "--json");
-    if (payloadPath === "-") note(text);
+    if (payloadPath === "-") noteLines(text);
     else await writeOut(text);
   }
 }

@@ -5,7 +5,7 @@ import { timeText } from "../cli/lease/lease-output.ts";
 import { noteShortLease } from "../cli/lease/short-lease.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
-import { isoTime } from "../cli/output/plain-text.ts";
+import { asLines, isoTime } from "../cli/output/plain-text.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
 import { parseTimeLimit, parseTtlSeconds } from "../cli/values.ts";
 
@@ -43,7 +43,7 @@ export default class KeepAlive extends BaseCommand {
 
 function rendered(expiresAtUnix: number, output: string, repeated: boolean): string {
   if (output === "env") return `${exportLine("LOCKD_CLIENT_EXPIRES_UNIX", expiresAtUnix)}\n`;
-  if (output === "text") return `expires_at_unix: ${timeText(expiresAtUnix)}\n`;
+  if (output === "text") return asLines(`expires_at_unix: ${timeText(expiresAtUnix)}`);
   const value = { expires_at_unix: expiresAtUnix, expires_at_iso: isoTime(expiresAtUnix) };
   return repeated ? `${JSON.stringify(value)}\n` : jsonText(value);
 }

@@ -4,7 +4,7 @@ import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
 import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
 import { type LookUp, wouldDecide } from "../txn/decide.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
 
@@ -85,11 +85,11 @@ export function wouldReleaseJson({ held, state, participants }: WouldRelease) {
 }
 
 export function wouldReleaseText({ key, held, state, participants }: WouldRelease): string {
-  if (!held) return `${key} is not held under this lease any more: nothing would change\n`;
+  if (!held) return asLines(`${key} is not held under this lease any more: nothing would change`);
   const done = state === "commit" ? "committed" : "rolled back";
   const rows = participants.map(
-    (one) => `  would be ${done}: ${one.namespace}:${one.key}  ${plainText(one.now)}\n`,
+    (one) => `  would be ${done}: ${one.namespace}:${one.key}  ${one.now}`,
   );
-  const nothing = state === "commit" ? "  nothing is staged\n" : "";
-  return `would be released: ${key}\n${rows.length === 0 ? nothing : rows.join("")}`;
+  const nothing = state === "commit" ? ["  nothing is staged"] : [];
+  return asLines([`would be released: ${key}`, ...(rows.length === 0 ? nothing : rows)]);
 }

@@ -1,4 +1,5 @@
 /** Input and output of `lockd enqueue`. */
+
 import { fstatSync } from "node:fs";
 import { keptJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
@@ -11,6 +12,7 @@ import { commandInput } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
@@ -113,7 +115,7 @@ export function enqueueText(result: EnqueueResult): string {
   const known = duplicate ? " duplicate=true" : "";
   const waits = txnId === undefined ? "" : ` txn_id=${txnId}`;
   const counts = `attempts=${attempts} max_attempts=${maxAttempts}`;
-  return `message_id=${messageId} ${counts}${known}${waits}\n`;
+  return asLines(`message_id=${messageId} ${counts}${known}${waits}`);
 }
 
 export function enqueueJson(result: EnqueueResult): Readonly<Record<string, unknown>> {

@@ -15,7 +15,7 @@ import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { retriesOf } from "../connection/retries.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
+import { asLines, plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";
@@ -64,7 +64,7 @@ export abstract class DecideCommand extends BaseCommand {
     const rows = participants.map(
       ({ namespace, key, now }) => `  ${namespace}:${key}  ${plainText(now)}`,
     );
-    await writeResult(flags, json, `${[head, ...rows].join("\n")}\n`);
+    await writeResult(flags, json, asLines([head, ...rows]));
   }
 }
 
