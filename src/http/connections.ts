@@ -41,7 +41,9 @@ export class Connections {
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
   readonly #links = new Map<Endpoint, WireLink>();
-  /** Ends probes, and the connections that are still being made, which undici would leave. */
+  /** The connections that undici is still making; to destroy its pool does not end them. */
+  readonly #connecting = new Set<Socket>();
+  /** Ends the probes. */
   readonly #destroyed = new AbortController();
   #isDestroyed = false;
 
@@ -127,6 +129,7 @@ export class Connections {
     this.#isDestroyed = true;
     for (const link of this.#links.values()) link.destroy();
     await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
+    for (const socket of this.#connecting) socket.destroy(closedError());
     this.#destroyed.abort();
   }
 
@@ -165,10 +168,9 @@ export class Connections {
       socketPath: endpoint.socketPath ?? null,
       allowH2: false,
       timeout: this.#connectTimeoutMs,
-      signal: this.#destroyed.signal,
     } as buildConnector.BuildOptions);
     const pool: Pool = new undici.Pool(endpoint.origin, {
-      connect: tls === undefined ? connect : watchedConnector(connect, tls),
+      connect: this.#watched(connect, tls),
       // A waiting acquire keeps its connection busy for as long as it waits: never cap them.
       connections: null,
       pipelining: 1,
@@ -181,6 +183,23 @@ export class Connections {
     });
     // undici accepts an async iterable as a body, although its types do not say so.
     return pool as RequestDispatcher;
+  }
+
+  #watched(
+    connect: buildConnector.connector,
+    tls: MutualTls | undefined,
+  ): buildConnector.connector {
+    return (target, done) => {
+      const refusal = tls?.knownRefusal();
+      if (refusal !== undefined) return queueMicrotask(() => done(refusal, null));
+      // undici documents that it returns the socket, although its types do not say so.
+      const socket = connect(target, (...outcome) => {
+        this.#connecting.delete(socket);
+        done(...outcome);
+      }) as unknown as Socket;
+      this.#connecting.add(socket);
+      tls?.watch(socket as TLSSocket);
+    };
   }
 }
 
@@ -213,20 +232,4 @@ async function loadUndici(): Promise<typeof import("undici")> {
   const undici = await import("undici");
   if (programs !== undefined) Reflect.set(globalThis, key, programs);
   return undici;
-}
-
-function watchedConnector(
-  connect: buildConnector.connector,
-  tls: MutualTls,
-): buildConnector.connector {
-  return (target, done) => {
-    const refusal = tls.knownRefusal();
-    if (refusal !== undefined) return queueMicrotask(() => done(refusal, null));
-    connect(target, (...outcome) => {
-      const [error, socket] = outcome;
-      if (error === null) tls.watchSecured(socket as TLSSocket);
-      else tls.noteFailure(error);
-      done(...outcome);
-    });
-  };
 }

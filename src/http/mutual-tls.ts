@@ -69,34 +69,19 @@ export class MutualTls {
 
   /** Notes whether the server accepts or refuses a connection that is still being made. */
   watch(socket: TLSSocket): TLSSocket {
-    const failed = (error: Error): void => this.noteFailure(error);
-    socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs).once("error", failed);
-    return socket.once("secureConnect", () => this.watchSecured(socket.off("error", failed)));
-  }
-
-  /** The same, from the moment at which our side of the handshake is complete. */
-  watchSecured(socket: TLSSocket): void {
-    socket.once("error", (error) => this.noteFailure(error));
-    if (this.#wasAccepted) return;
+    socket.setNoDelay(true).setKeepAlive(true, tcpKeepAliveMs);
+    socket.once("error", (error) => this.#noteFailure(error));
+    if (this.#wasAccepted) return socket;
     const accept = (): void => {
       this.#wasAccepted = true;
     };
-    onAccepted(socket, accept);
-    // If the timer is late, let the socket be read first.
-    const timer = setTimeout(setImmediate, acceptedAfterMs, () => socket.destroyed || accept());
-    socket.once("close", () => clearTimeout(timer));
-    timer.unref();
-  }
-
-  /** Counts the error of a connection if it is a refusal. */
-  noteFailure(error: Error): void {
-    const { credentials, clock } = this.#parts;
-    const refusal = tlsRefusal(error, credentials);
-    if (refusal === undefined) return;
-    const nowMs = clock.monotonicMs();
-    const isSecond = nowMs - this.#lastRefusedMs < refusedMs;
-    if (isSecond) this.#pause = { refusal, untilMs: nowMs + refusedMs };
-    this.#lastRefusedMs = nowMs;
+    return socket.prependOnceListener("secureConnect", () => {
+      onAccepted(socket, accept);
+      // If the timer is late, let the socket be read first.
+      const timer = setTimeout(setImmediate, acceptedAfterMs, () => socket.destroyed || accept());
+      socket.once("close", () => clearTimeout(timer));
+      timer.unref();
+    });
   }
 
   /** Begins a connection outside the HTTP libraries' pools. @throws TlsRefusal */
@@ -156,6 +141,17 @@ export class MutualTls {
       closed.removeEventListener("abort", giveUp);
       socket.destroy();
     });
+  }
+
+  /** Counts the error of a connection if it is a refusal. */
+  #noteFailure(error: Error): void {
+    const { credentials, clock } = this.#parts;
+    const refusal = tlsRefusal(error, credentials);
+    if (refusal === undefined) return;
+    const nowMs = clock.monotonicMs();
+    const isSecond = nowMs - this.#lastRefusedMs < refusedMs;
+    if (isSecond) this.#pause = { refusal, untilMs: nowMs + refusedMs };
+    this.#lastRefusedMs = nowMs;
   }
 }
 

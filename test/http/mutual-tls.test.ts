@@ -104,6 +104,15 @@ describe.each(["undici", "node"] as const)("with %s", (httpLibrary) => {
     expect(error).toMatchObject(refused("needs an authority key identifier"));
   });
 
+  test("after two refusals of its own, the client tries no third connection", async () => {
+    const front = await tlsFront(await otherCa.server(), backend.url);
+    const lockd = client(front.url);
+    for (const _call of [1, 2, 3]) {
+      expect(await failureOf(lockd.status(key))).toMatchObject(refused("not from the CA"));
+    }
+    expect(front.seen.connections).toBe(2);
+  });
+
   test("a client's certificate does not pass for a server's", async () => {
     const front = await tlsFront(await ca.client(), backend.url);
     const error = await failureOf(client(front.url).status(key));
