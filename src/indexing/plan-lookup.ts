@@ -34,7 +34,7 @@ function costOf(plan: IndexPlan): number {
   const costs = plan.probes.map((probe) =>
     probe.kind === "range" && probe.from === probe.to ? 0 : probeCosts[probe.kind],
   );
-  return Math.max(0, ...costs);
+  return costs.reduce<number>((highest, cost) => Math.max(highest, cost), 0);
 }
 
 /** Most keys that `fewKeys` fetches per probe; larger results are collected as ids. */

@@ -121,7 +121,7 @@ export class Walk {
       const document = this.#published(entry.key, entry.record);
       this.#pass(entry, document);
       const match =
-        document?.state.place.kind === "object"
+        document !== undefined && !this.#isQuick(document)
           ? await this.#judgeIntact(entry.key, document, opens)
           : document && this.#judge(entry.key, document);
       if (match !== undefined) return match;
@@ -168,6 +168,12 @@ export class Walk {
     return undefined;
   }
 
+  /** True for a document in its record that the selector gets through in one step. */
+  #isQuick({ state }: Document): boolean {
+    const stepBytes = this.#plan.matcher?.stepBytes ?? Infinity;
+    return state.place.kind === "inline" && state.size <= stepBytes;
+  }
+
   /** Matches a document that is stored inline in its record. */
   #judge(key: string, { version, state }: Document): Match | undefined {
     const { matcher, opens } = this.#plan;
@@ -196,11 +202,15 @@ export class Walk {
     for (let attempt = 0; attempt < stateOpenAttemptsMax; attempt += 1) {
       if (document === undefined) return undefined;
       const { version, state } = document;
-      if (state.place.kind === "inline") return this.#judge(key, document);
+      const match = { key, version, size: state.size };
+      if (state.place.kind === "inline") {
+        const { bytes } = state.place;
+        if (!(await this.#matchesInSteps([bytes]))) return undefined;
+        return { ...match, body: opens ? bytes : undefined };
+      }
       const { name } = state.place;
       const matches = await this.#matchesObject(name);
       if (matches === false) return undefined;
-      const match = { key, version, size: state.size };
       if (matches && !opens) return { ...match, body: undefined };
       const opened = matches ? await callStore(() => store.getStream(name, signal)) : undefined;
       if (opened !== undefined) return { ...match, body: opened.body };
@@ -213,23 +223,31 @@ export class Walk {
 
   /** Undefined when the object is gone. */
   async #matchesObject(name: string): Promise<boolean | undefined> {
-    const { matcher, signal, pacer } = this.#plan;
+    const { matcher, signal } = this.#plan;
     if (matcher === undefined) return true;
     return await callStore(async () => {
       const opened = await this.#ports.store.getStream(name, signal);
       if (opened === undefined) return undefined;
       try {
-        const running = matcher.start();
-        for await (const chunk of opened.body) {
-          signal?.throwIfAborted();
-          if (running.push(chunk)) break;
-          await pacer.restIfDue();
-        }
-        return running.end();
+        return await this.#matchesInSteps(opened.body);
       } finally {
         await opened.body.close();
       }
     });
+  }
+
+  async #matchesInSteps(chunks: AsyncIterable<Uint8Array> | Uint8Array[]): Promise<boolean> {
+    const { matcher, signal, pacer } = this.#plan;
+    if (matcher === undefined) return true;
+    const running = matcher.start();
+    for await (const chunk of chunks) {
+      for (let at = 0; at < chunk.length; at += matcher.stepBytes) {
+        signal?.throwIfAborted();
+        if (running.push(chunk.subarray(at, at + matcher.stepBytes))) return running.end();
+        await pacer.restIfDue();
+      }
+    }
+    return running.end();
   }
 
   #unreadable(name: string, reason: string): void {

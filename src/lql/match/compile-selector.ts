@@ -15,12 +15,17 @@ const longTokenBytesMin = 64 * 1024;
 /** Bytes that one character may take in a JSON string, with headroom for case folding. */
 const bytesPerCharacterMax = 8;
 
+/** Bytes of a step, times the tests that each value may have to pass. */
+const stepWork = 1024 * 1024;
+
 /**
  * Matches one selector against many documents, given as JSON bytes. Invalid JSON never throws: it
  * does not match, unless the result was decided before the error. Both values of a duplicate member
  * count.
  */
 export class Matcher {
+  /** Bytes of a document that take some milliseconds at worst; fewer for a large selector. */
+  readonly stepBytes: number;
   readonly #matchesAll: boolean;
   readonly #plan: () => ScanPlan;
   #scan: DocumentScan | undefined;
@@ -31,11 +36,14 @@ export class Matcher {
     const paths = new PathTree();
     const constants = [...decisions.constants];
     let textLengthMax = 0;
+    let tests = 1;
     for (const { node, clause } of decisions.clauses) {
       textLengthMax = Math.max(textLengthMax, longestText(clause));
+      tests += clause.kind === "contains" ? (clause.any?.length ?? 1) : 1;
       if (holdsOfObjects(clause)) constants.push(node);
       else paths.add(clause.path, { node, ...compileClause(clause, nowMs) });
     }
+    this.stepBytes = Math.ceil(stepWork / tests);
     const places = new PlaceTable(paths);
     const longTokenBytes = Math.max(longTokenBytesMin, textLengthMax * bytesPerCharacterMax);
     this.#plan = () => ({
@@ -83,8 +91,8 @@ function holdsOfObjects(clause: Clause): boolean {
 function longestText(clause: Clause): number {
   const texts = clause.path.map((segment) => (segment.kind === "name" ? segment.name : ""));
   if ("value" in clause && clause.value !== undefined) texts.push(clause.value);
-  if ("any" in clause && clause.any !== undefined) texts.push(...clause.any);
-  return texts.reduce((longest, { length }) => Math.max(longest, length), 0);
+  const listed = ("any" in clause && clause.any) || [];
+  return texts.concat(listed).reduce((longest, { length }) => Math.max(longest, length), 0);
 }
 
 /**

@@ -66,6 +66,20 @@ describe("a scan", () => {
     expect(order).toEqual(["lease", "scan"]);
   });
 
+  test.each([
+    ["in its record", 1_000],
+    ["in an object", 3_000],
+  ])("yields inside a document %s if the selector is large", async (_, length) => {
+    const { clock, counted } = steppingClock(5);
+    const fixture = testEngine({ clock });
+    await commit(fixture, "k", { list: [...Array(length).fill("a"), "needle 7"] });
+    counted.rests = 0;
+    const any = Array.from({ length: 10_000 }, (_, at) => `needle ${at}`);
+    const selector = { contains: { field: "/list[]", any } };
+    expect((await fixture.engine.queries.keys({ selector })).keys).toEqual(["k"]);
+    expect(counted.rests).toBeGreaterThan(length / 50);
+  });
+
   test("returns a hundred rows by default and a thousand at most", async () => {
     const world = testEngine();
     for (let n = 0; n < 1_001; n += 1) await commit(world, `k${n}`, {});
