@@ -64,20 +64,26 @@ export function parseJson(text: string, names: readonly string[]): unknown {
   const named = new RegExp(`(?<!\\\\)"(?:${names.join("|")})"\\s*:`, "g");
   let quoted = "";
   let from = 0;
-  let isPlain = true;
+  const values = new Map<unknown, unknown>();
   for (let found = named.exec(text); found !== null; found = named.exec(text)) {
     const begin = named.lastIndex;
     const { compact, end } = valueAt(text, begin);
-    isPlain &&= !(kept(compact) instanceof JsonText);
+    if (!values.has(compact)) values.set(compact, kept(compact));
     quoted += text.slice(from, begin) + JSON.stringify(compact);
     from = end;
     named.lastIndex = end;
   }
-  if (isPlain) return plain;
-  // Each of these members now holds its original JSON text as a string.
-  return JSON.parse(quoted + text.slice(from), (name, value: unknown) =>
-    names.includes(name) ? kept(value as string) : value,
-  );
+  if (![...values.values()].some((value) => value instanceof JsonText)) return plain;
+  // Each of these members now holds its original JSON text as a string. A reviver would be slow.
+  const whole: unknown = JSON.parse(quoted + text.slice(from));
+  for (const open = [whole]; open.length > 0; ) {
+    const one = open.pop();
+    if (typeof one !== "object" || one === null) continue;
+    for (const member of Array.isArray(one) ? one : Object.values(one)) open.push(member);
+    if (!isJsonObject(one)) continue;
+    for (const name of names) if (values.has(one[name])) one[name] = values.get(one[name]);
+  }
+  return whole;
 }
 
 /** The text of each member of a valid JSON object; of duplicates, the last. */

@@ -20,6 +20,12 @@ export type Path = readonly PathSegment[];
 /** Documents nest no deeper than this, so a longer path could not match anything. */
 const pathSegmentsMax = 10_000;
 
+/** Characters of a path; decoding its escapes takes many times their memory. */
+const pathLengthMax = 64 * 1024;
+
+/** For error messages. */
+export const pathRule = `at most ${pathSegmentsMax} segments and ${pathLengthMax} characters`;
+
 const wildcards = new Map<string, PathSegment>([
   ["*", { kind: "members" }],
   ["[]", { kind: "elements" }],
@@ -31,16 +37,16 @@ const decimalIndex = /^(0|[1-9][0-9]*)$/;
 
 /**
  * Parses a path; the root (`""` or `/`) has no segments. Undefined when the text does not begin
- * with `/` or has too many segments.
+ * with `/` or breaks {@link pathRule}.
  *
  * @example parsePath("/items[]/a~1b") // name items, elements, name "a/b"
  */
 export function parsePath(text: string): Path | undefined {
   const trimmed = text.trim();
   if (trimmed === "" || trimmed === "/") return [];
-  if (!trimmed.startsWith("/")) return undefined;
+  if (!trimmed.startsWith("/") || trimmed.length > pathLengthMax) return undefined;
   const path: PathSegment[] = [];
-  for (const token of trimmed.slice(1).split("/", pathSegmentsMax + 1)) {
+  for (const token of trimmed.slice(1).split("/")) {
     addSegments(path, token);
     if (path.length > pathSegmentsMax) return undefined;
   }
@@ -60,14 +66,12 @@ function addSegments(path: PathSegment[], token: string): void {
   // "[][]" has no name in front: it is elements of elements; "*[]" has a wildcard there.
   if (wildcards.has(front)) addSegments(path, front);
   else if (nameEnd > 0 || elements === 0) path.push({ kind: "name", name: unescapeToken(front) });
-  for (let i = 0; i < elements && i <= pathSegmentsMax; i += 1) path.push({ kind: "elements" });
+  for (let i = 0; i < elements; i += 1) path.push({ kind: "elements" });
 }
 
 /** `~1` and `~0`, once, from left to right; any other tilde stays. */
 function unescapeToken(token: string): string {
-  return token.includes("~")
-    ? token.replace(/~[01]/g, (escaped) => (escaped === "~1" ? "/" : "~"))
-    : token;
+  return token.includes("~") ? token.replaceAll("~1", "/").replaceAll("~0", "~") : token;
 }
 
 /** The inverse of {@link parsePath}, except that shorthands such as `a[]` are spelled out. */

@@ -34,11 +34,12 @@ participants | engine/txn/decide-txn txnParticipantsMax
 a backend hash | engine/txn/checked-txn backendHashLengthMax
 rows in a list of transactions | engine/txn/checked-txn txnListMax
 the endpoint | api/endpoints endpointLengthMax
+a path | lql/path pathSegmentsMax pathLengthMax
 clauses | lql/selector/selector selectorClausesMax selectorNestingMax
-segments of one of its paths; seg | lql/path pathSegmentsMax lql/selector/selector selectorPartsMax
+its path segments | lql/selector/selector selectorPartsMax
 its numbers | lql/json/parse-keeping-digits delicateNumbersMax
 rows in a page | engine/query/query-request queryRowsMax
-expressions | lql/mutation/lql-text mutationsMax
+expressions | lql/mutation/lql-text mutationsMax separatorsMax
 segments of one of its paths; in | lql/mutation/parse-mutations mutationPathSegmentsMax \
   mutationSegmentsMax wildcardSegmentsMax
 its nesting | lql/mutation/parse-mutations blockDepthMax nestedBlockLengthMax
@@ -66,14 +67,14 @@ open calls | server/wire/upgrade callsMaxDefault
 a WebSocket message | api/wire/protocol messageBytesMax \
   server/wire/wire-session messageValuesMax messageCallsMax
 a body that is read | api/wire/protocol frameBodyBytesMax
-callers that wait | engine/lease/waiting-room waitersPerKeyMax waitersMax
+acquires that wait | engine/lease/waiting-room waitersPerKeyMax waitersMax
 consumers that wait | cli/serve/serve-plan consumersMaxDefault
 subscriptions | engine/queue/queue-directory queueStreamsMax
 streams of changes | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
-index flushes | engine/query/index-flushes backgroundFlushesMax
+namespaces whose index | engine/query/index-flushes backgroundFlushesMax
 one certificate's | engine/pool certificateShare
-time that a stream | engine/pool stalledMsMax
+time that a query | engine/pool stalledMsMax
 `;
 
 /** In the units of the constants; bits are a property of the number types, and have none. */

@@ -143,13 +143,16 @@ test("long requests within the limits work", async () => {
   const headers = { ...(await leaseOf(client)), "x-lockd-release": "commit" };
   const mutated = await client.ask("/v1/mutate?key=k", { mutations, namespace: "" }, headers);
   expect(mutated.json.bytes).toBe(Buffer.byteLength(JSON.stringify({ a: value, n: 9_999 })));
-  const any = Array.from({ length: 100_000 }, (_, at) => String(at));
+  const any = Array.from({ length: 200_000 }, (_, at) => String(at));
   const found = await client.ask("/v1/query", { selector: { in: { field: "/n", any } } });
   expect(found.json.keys).toEqual(["k"]);
 });
 
 test("a mutate obeys json-max, whatever its result", async () => {
   const story = await tlsStory({ jsonBytesMax: 1_000 });
+  const client = story.http2();
+  const early = await beforeTheEnd(client, "/v1/mutate?key=k", " ".repeat(1_001));
+  expect(early.error).toBe("document_too_large");
   const wire = await RawWire.open(story.url, presenting(user) as object);
   const mutations = Array(300).fill("/a=1");
   expect((await wire.call("mutate", { key: "k", mutations })).error).toBe("document_too_large");
@@ -173,11 +176,15 @@ test.each([
   expect(json).toEqual({ error: "invalid_selector", detail: expect.stringContaining(what) });
 });
 
-test("the text of nested blocks in mutations has a limit", async () => {
+test.each([
+  ["blocks inside blocks", `${"/a{".repeat(99)}/b=${"x".repeat(200_000)}${"}".repeat(99)}`],
+  ["commas and newlines", `/a{${",".repeat(100_001)}/b=1}`],
+  ["too long a path", `/${"~0".repeat(40_000)}=1`],
+])("a mutation is refused for %s", async (what, mutation) => {
   const client = (await tlsStory()).http2();
-  const mutations = [`${"/a{".repeat(99)}/b=${"x".repeat(200_000)}${"}".repeat(99)}`];
-  const { json } = await client.ask("/v1/mutate?key=k", { mutations }, await leaseOf(client));
-  expect(json.detail).toContain("characters in blocks inside blocks");
+  const body = { mutations: [mutation] };
+  const { json } = await client.ask("/v1/mutate?key=k", body, await leaseOf(client));
+  expect(json).toEqual({ error: "invalid_mutations", detail: expect.stringContaining(what) });
 });
 
 test("the unknown parts of an enqueue have a limit together", async () => {

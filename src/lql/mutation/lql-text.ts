@@ -18,6 +18,9 @@ export function syntaxError(piece: Piece, problem: string, rightForm: string): L
 /** Expressions per request, counting each item of a block; the plan is held in memory. */
 export const mutationsMax = 10_000;
 
+/** Separators in one list, where blank expressions are allowed. */
+const separatorsMax = 100_000;
+
 export function tooMuch(what: string, most: number): LqlSyntaxError {
   return new LqlSyntaxError(`more than ${most} ${what}; write several requests`, { position: 0 });
 }
@@ -93,7 +96,10 @@ export function closingQuote(text: string, from: number): number {
 export function splitExpressions(piece: Piece): Piece[] {
   const pieces: Piece[] = [];
   let from = 0;
+  let cuts = 0;
   const cut = (to: number): void => {
+    cuts += 1;
+    if (cuts > separatorsMax) throw tooMuch("commas and newlines", separatorsMax);
     const part = trimmed({ text: piece.text.slice(from, to), at: piece.at + from });
     if (part.text !== "") pieces.push(part);
     if (pieces.length > mutationsMax) throw tooMuch("expressions", mutationsMax);
@@ -114,7 +120,10 @@ export function unquoted(text: string): string | undefined {
   const quote = text[0];
   if (quote !== '"' && quote !== "'") return undefined;
   if (closingQuote(text, 0) !== text.length - 1) return undefined;
-  return text.slice(1, -1).replace(/\\(["'\\])/g, "$1");
+  // In slices that end between escapes: all at once, millions of escapes take gigabytes.
+  return text
+    .slice(1, -1)
+    .replace(/(?:\\.|[^\\]+){1,1000}/gs, (slice) => slice.replace(/\\(["'\\])/g, "$1"));
 }
 
 /** The JSON scalar a value stands for; quotes are removed first. @throws LqlSyntaxError */

@@ -1,5 +1,5 @@
 import { LqlSyntaxError } from "../../api/errors.ts";
-import { hasWildcard, type Path, parsePath } from "../path.ts";
+import { hasWildcard, type Path, parsePath, pathRule } from "../path.ts";
 import { hasZone, parseTemporal } from "../temporal.ts";
 import {
   after,
@@ -225,9 +225,10 @@ function timeJson(value: Piece, context: Context): string {
 
 function pathOf(piece: Piece, context: Context): Path {
   const path = parsePath(piece.text);
-  if (path === undefined || !piece.text.trimStart().startsWith("/")) {
+  if (!piece.text.trimStart().startsWith("/")) {
     throw syntaxError(piece, "a path must begin with /", "/path=value");
   }
+  if (path === undefined) throw syntaxError(piece, "too long a path", pathRule);
   if (path.length === 0) {
     throw syntaxError(piece, "the root itself cannot be changed", "a member: /path=value");
   }

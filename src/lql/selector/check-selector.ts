@@ -1,6 +1,6 @@
 import { failure } from "../../api/errors.ts";
 import { canonicalNumber, isJsonNumber } from "../decimal.ts";
-import { parsePath } from "../path.ts";
+import { parsePath, pathRule } from "../path.ts";
 import { parseTemporal, temporalMacro } from "../temporal.ts";
 import {
   type CheckedSelector,
@@ -179,6 +179,9 @@ function checkField(term: TermName, field: unknown): ClausePlace {
     throw new SelectorFault(`field of ${term} must be a path: "/a/b"`, "field");
   }
   const path = parsePath(field);
+  if (path === undefined && field.trim().startsWith("/")) {
+    throw new SelectorFault(`${shown(field)} is not a path of ${pathRule}`, "field");
+  }
   if (path === undefined || field.trim() === "") {
     const form = shown(`/${field.trim()}`);
     throw new SelectorFault(

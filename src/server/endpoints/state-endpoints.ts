@@ -1,6 +1,7 @@
 /** Endpoints for the state and metadata of a key. */
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
+import { somewhere } from "../../api/operations/operation.ts";
 import type { Exchange } from "../exchange.ts";
 import { bodyValuesMax } from "../limits.ts";
 import {
@@ -11,13 +12,11 @@ import {
   routesOf,
   sendResult,
 } from "../operation-endpoint.ts";
+import { nonBlank } from "../query-string.ts";
 import { collectLongText, collectText, stateBody } from "../request-body.ts";
 import { decodeBody } from "../request-json.ts";
 import { sendBody } from "../send-stream.ts";
 import { leaseRoutes } from "./lease-endpoints.ts";
-
-/** Limit of a mutate's body; the engine applies json-max to its mutations. */
-const mutateBodyBytesMax = 100 * 1024 * 1024;
 
 const metadataBodyBytesMax = 4096;
 
@@ -45,8 +44,14 @@ async function update(exchange: Exchange): Promise<void> {
 const readMutate = bodyReader(keyCalls.mutate);
 
 async function mutate(exchange: Exchange): Promise<void> {
+  // The least that it needs, whichever namespace the body turns out to name.
+  const namespace = nonBlank(exchange.query.get("namespace")) ?? somewhere;
+  const { jsonBytesMax } = exchange.lockdFor(
+    { access: () => [{ access: "write", namespace }] },
+    {},
+  );
   const text = await collectLongText(exchange, {
-    bytesMax: mutateBodyBytesMax,
+    bytesMax: jsonBytesMax,
     tooLargeCode: "document_too_large",
     valuesMax: bodyValuesMax,
     access: "write",
