@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Args, Flags } from "../cli/flags.ts";
-import { jsonText, note, writeOut } from "../cli/output/output.ts";
-import { withoutSecrets } from "../cli/output/plain-text.ts";
+import { jsonText, note, noteLines, writeOut } from "../cli/output/output.ts";
+import { asLines, withoutSecrets } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
 import {
   backupWarnings,
@@ -65,9 +65,9 @@ export default class Backup extends BaseCommand {
     const counts = countsJson({ ...end, createdAtMs });
     const text = flags.json
       ? jsonText({ target, namespaces, ...counts, sha256: end.sha256, key_id: keyId })
-      : `${target}: ${countsText(end)}${key}\n`;
+      : asLines(`${target}: ${countsText(end)}${key}`);
     if (toFile) await writeOut(text);
-    else note(text);
+    else noteLines(text);
     const place = withoutSecrets(mode.kind === "inline" ? mode.storeUrl : mode.endpoints);
     // Beside a piped backup, the JSON has stderr to itself.
     if (toFile || !flags.json) for (const line of backupWarnings(end, place)) note(line);

@@ -1,6 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Args } from "../cli/flags.ts";
 import { note, writeResult } from "../cli/output/output.ts";
+import { asLines } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
 import { countsJson, countsText, restoreFile, restoreWarnings } from "../cli/store/backup.ts";
 import { newStore, withOwnerAccess } from "../cli/store/backup-place.ts";
@@ -40,7 +41,7 @@ export default class Restore extends BaseCommand {
       admit: made?.requireKey,
     });
     const moment = new Date(result.createdAtMs).toISOString();
-    const text = `restored ${countsText(result)}, as of ${moment}\n`;
+    const text = asLines(`restored ${countsText(result)}, as of ${moment}`);
     await writeResult(flags, countsJson(result), text);
     for (const line of restoreWarnings(result)) note(line);
     await made?.noteIfPlaintext();

@@ -1,8 +1,10 @@
 /** `lockd index rebuild`: one line for each namespace. */
+
 import { failure } from "../../api/errors.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { writeOut } from "../output/output.ts";
+import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode } from "../output/progress.ts";
 import { requireStore, type StorePlace } from "../store/store-place.ts";
 
@@ -33,7 +35,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
         : await rebuild(engine, name, plan);
       const facts = Object.entries(result).map(([fact, value]) => `${fact}=${value}`);
       const text = dryRun ? `namespace=${normal} would be rebuilt` : facts.join(" ");
-      await writeOut(`${asJson ? JSON.stringify(result) : text}\n`);
+      await writeOut(asLines(asJson ? JSON.stringify(result) : text));
     }
   } finally {
     await engine.close();

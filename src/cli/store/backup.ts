@@ -11,7 +11,7 @@ import { writeMembers } from "../../api/operations/fields.ts";
 import type { BackupEnd, BackupHeader } from "../../engine/backup/backup-format.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
-import { numbered, plainText } from "../output/plain-text.ts";
+import { numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { openReplacement } from "../output/replace-file.ts";
 
@@ -203,7 +203,7 @@ function warnings(
   return [
     ...(isEmpty(counts) ? [`warning: ${ifEmpty}`] : []),
     ...(ids.length > 0 ? [`warning: ${ifSplit}`, ...ids, advice] : []),
-  ].map((line) => plainText(line));
+  ];
 }
 
 /** Fails an incomplete backup, so that scripts notice. @throws store_corrupt */

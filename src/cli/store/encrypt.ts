@@ -1,7 +1,7 @@
 /** `lockd encrypt`: runs the conversion and words its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
-import { numbered } from "../output/plain-text.ts";
+import { asLines, numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
 import { refuseDamage } from "./backup.ts";
@@ -66,7 +66,7 @@ export function encryptedText(result: Encrypted): string {
       (id) => `this store no longer needs the retired key ${id}; backups made with it still do`,
     ),
   ];
-  return `${lines.join("\n")}\n`;
+  return asLines(lines);
 }
 
 export function encryptedJson(result: Encrypted): Record<string, unknown> {
