@@ -12,7 +12,7 @@ import {
 import { readClaims } from "../../security/claims.ts";
 import { invalidBundle, type PemBlock } from "../../security/pem.ts";
 import { storageKeysIn } from "../../security/storage-keys.ts";
-import { columns, isoTime, plainText } from "../output/plain-text.ts";
+import { asLines, columns, isoTime } from "../output/plain-text.ts";
 import type { BundleKind } from "./bundle-places.ts";
 
 export function endOf({ validToDate }: X509Certificate): string {
@@ -93,5 +93,5 @@ export function factsText(facts: BundleFacts, problems: readonly string[]): stri
   const rows = lines.flatMap(([name, values]) =>
     values.filter((value) => value !== "").map((value) => ["", `${name}:`, value]),
   );
-  return `${plainText(facts.path)} (${facts.kind})\n${columns(rows)}`;
+  return asLines(`${facts.path} (${facts.kind})`) + columns(rows);
 }

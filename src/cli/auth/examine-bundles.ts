@@ -6,7 +6,7 @@ import { certificatesIn } from "../../security/bundle.ts";
 import { serialOf } from "../../security/certificate.ts";
 import { configDirectory } from "../connection/config-file.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
+import { asLines, paragraphs, plainText } from "../output/plain-text.ts";
 import { bundleFacts, factsText, mainCertificate } from "./bundle-facts.ts";
 import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
 import { admissionOf, bundleProblems, issuerAmong } from "./bundle-problems.ts";
@@ -40,7 +40,7 @@ function chosen(wanted: Family | undefined, flags: ExamineFlags, places: ServerP
 }
 
 function noneFound(wanted: Family | undefined): string {
-  return `No ${wanted === undefined ? "" : `${wanted} `}bundles found.\n`;
+  return asLines(`No ${wanted === undefined ? "" : `${wanted} `}bundles found.`);
 }
 
 /** A damaged file among those that were found is shown as such; one that was named is an error. */
@@ -54,7 +54,7 @@ export async function inspectBundles(wanted: Family | undefined, flags: ExamineF
     const text = facts === undefined ? `${plainText(problems.join())}\n` : factsText(facts, own);
     return { json: { path: file, ...facts, problems: own }, text };
   });
-  const text = reports.map((report) => report.text).join("\n") || noneFound(wanted);
+  const text = paragraphs(reports.map((report) => report.text)) || noneFound(wanted);
   await writeResult(
     flags,
     reports.map(({ json }) => json),
@@ -85,9 +85,8 @@ export async function verifyBundles(wanted: Family | undefined, flags: ExamineFl
     files.length === 0 ? noneFound(wanted) : lines.join(""),
   );
   for (const { level, text, fix } of bundles.flatMap(({ problems }) => problems)) {
-    note(
-      `${level === "fail" ? "failed" : "warning"}: ${plainText(text)}\n  fix: ${plainText(fix)}`,
-    );
+    note(`${level === "fail" ? "failed" : "warning"}: ${text}`);
+    note(`  fix: ${fix}`);
   }
   return passed ? 0 : exitCodes.verifyFailed;
 }
@@ -106,5 +105,5 @@ function verifiedLine(file: string, family: Family): string {
   const issuer = issuerAmong(certificatesIn(blocks, file), main) ?? main;
   const own = family === "ca" ? "" : `, ${family} serial ${serialOf(main)}`;
   const serials = `CA serial ${serialOf(issuer)}${own}`;
-  return `${titles[family]} bundle ${plainText(file)} verified OK (${serials})\n`;
+  return asLines(`${titles[family]} bundle ${plainText(file)} verified OK (${serials})`);
 }

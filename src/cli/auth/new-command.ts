@@ -2,7 +2,7 @@
 import path from "node:path";
 import type { CaBundle } from "../../security/bundle.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
-import { plainLines, plainText } from "../output/plain-text.ts";
+import { asLines, plainText } from "../output/plain-text.ts";
 import { bundleFacts } from "./bundle-facts.ts";
 import { type BundleKind, fileFor, placeOf, targetOf } from "./bundle-places.ts";
 import type { Written } from "./new-bundles.ts";
@@ -36,8 +36,8 @@ export async function issueInto(
   const { file, notes } = await changeBundlesIn(path.dirname(target.file), () =>
     write(fileFor(target, caution), () => readCa(caFile())),
   );
-  const from = kind === "server" ? `ca certificate referenced from ${caFile()}\n` : "";
-  const text = plainLines(`${names[kind]} written to ${file}\n${from}`);
+  const from = kind === "server" ? [`ca certificate referenced from ${caFile()}`] : [];
+  const text = asLines([`${names[kind]} written to ${file}`, ...from]);
   await writeResult(flags, bundleFacts(file, blocksAt(file)), text);
   const numbered = file === target.file ? [] : [numberedNote(kind, target.file)];
   for (const line of [...numbered, ...notes]) note(`note: ${plainText(line)}`);
