@@ -88,6 +88,7 @@ export const onEveryNode = [
   "test/**/*{tls,certificate}*.test.ts",
   "test/server/tls/**",
   "test/server/guarded-connections.test.ts",
+  "test/http/own-fetch.test.ts",
   "test/e2e/{auth,cli,client-bundle,command-wire,islands,node-version,serve}.test.ts",
 ];
 
