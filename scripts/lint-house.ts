@@ -4,6 +4,7 @@ import { citationFindings } from "./house-rules/citation-rules.ts";
 import { engineFindings } from "./house-rules/engine-rules.ts";
 import { exceptionFindings } from "./house-rules/exception-rules.ts";
 import { importFindings } from "./house-rules/import-rules.ts";
+import { outputFindings } from "./house-rules/output-rules.ts";
 import { sizeFindings } from "./house-rules/size-rules.ts";
 import { readSources } from "./house-rules/source-tree.ts";
 
@@ -13,6 +14,7 @@ const modules = readSources(root, folders);
 const findings = [
   ...importFindings(modules),
   ...engineFindings(modules),
+  ...outputFindings(modules),
   ...sizeFindings(modules),
   ...exceptionFindings(modules),
   ...citationFindings(modules),

@@ -4,6 +4,7 @@ import { citationFindings } from "../../scripts/house-rules/citation-rules.ts";
 import { engineFindings } from "../../scripts/house-rules/engine-rules.ts";
 import { exceptionFindings } from "../../scripts/house-rules/exception-rules.ts";
 import { importFindings } from "../../scripts/house-rules/import-rules.ts";
+import { outputFindings } from "../../scripts/house-rules/output-rules.ts";
 import { sizeFindings } from "../../scripts/house-rules/size-rules.ts";
 import { type Finding, parseModule } from "../../scripts/house-rules/source-tree.ts";
 
@@ -39,6 +40,25 @@ describe("import rules", () => {
     expect(rulesOf(importFindings(cycle("")))).toEqual(["import-cycle"]);
     expect(importFindings(cycle("type "))).toEqual([]);
   });
+});
+
+describe("output rules", () => {
+  const findingsIn = (text: string) => outputFindings([parseModule("src/commands/a.ts", text)]);
+  const template = (value: string) => ["`$", `{${value}}`, "\\n`"].join("");
+
+  test.each([
+    "process.stdout.write(owner);",
+    "console.error(owner);",
+    'writeOut(owners.join("\\n"));',
+    `writeOut(${template("owner")});`,
+  ])("a command may not: %s", (text) => {
+    expect(rulesOf(findingsIn(text))).toEqual(["plain-output"]);
+  });
+
+  test.each(["writeOut(asLines(owners));", `writeOut(${template("printJson(owner)")});`])(
+    "a command may: %s",
+    (text) => expect(findingsIn(text)).toEqual([]),
+  );
 });
 
 describe("engine purity", () => {

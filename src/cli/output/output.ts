@@ -87,7 +87,7 @@ export function noteDamaged(damaged: readonly (readonly [id: string, detail: str
 
 /** One line on stderr, whatever the text holds. */
 export function note(text: string): void {
-  noteLines(text.endsWith("\n") ? text : asLines(text));
+  noteLines(asLines(text));
 }
 
 /** Finished lines on stderr, as `asLines` and `jsonText` make them. */

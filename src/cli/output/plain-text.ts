@@ -88,8 +88,3 @@ export function spanText(ms: number): string {
   if (minutes >= 60) return `${Math.floor(minutes / 60)}h ${two(minutes)}m`;
   return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
 }
-
-/** As {@link plainText} for texts of several lines. */
-export function plainLines(text: string): string {
-  return text.split("\n").map(plainText).join("\n");
-}

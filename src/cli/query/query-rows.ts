@@ -20,7 +20,9 @@ export async function writeRows(
 ): Promise<void> {
   if (directory === undefined) {
     const lines = linesOf(all, whole);
-    return await writeTo(file, (file ?? "-") === "-" ? escapedJson(lines) : lines);
+    // A pipe or a file gets the documents byte for byte.
+    const isShown = (file ?? "-") === "-" && process.stdout.isTTY;
+    return await writeTo(file, isShown ? escapedJson(lines) : lines);
   }
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   await writing(directory, () => makeDirectory(directory, 0o755));

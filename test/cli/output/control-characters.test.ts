@@ -1,6 +1,6 @@
 /** Users' text stays text: in results, notes, errors, progress, logs and the dashboard. */
 import { execFileSync } from "node:child_process";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { parse } from "yaml";
 import { escapeControls } from "../../../src/api/control-characters.ts";
 import { failure, LockdProtocolError } from "../../../src/api/errors.ts";
@@ -76,16 +76,25 @@ test("a state keeps its value as JSON and YAML, and its bytes as raw", async () 
     expect(parse(await printed(type))).toEqual(state);
   }
   expect(await printed("raw")).toBe(`${body}\n`);
-  const rows = streamOf([{ namespace: "n", key: "k", version: 1, doc: body }]);
+});
+
+test("a query's documents are escaped on a terminal, and stay bytes elsewhere", async () => {
+  const doc = Buffer.from(JSON.stringify({ text: hostile }));
+  const rows = () => streamOf([{ namespace: "n", key: "k", version: 1, doc }]);
   const target = { file: undefined, directory: undefined, rows: false };
-  const found = await collectOut(() => writeRows(rows, target));
-  expectLines(found, 1);
-  expect(JSON.parse(found)).toEqual(state);
+  const { isTTY } = process.stdout;
+  onTestFinished(() => void Object.assign(process.stdout, { isTTY }));
+  process.stdout.isTTY = false;
+  expect(await collectOut(() => writeRows(rows(), target))).toBe(`${doc}\n`);
+  process.stdout.isTTY = true;
+  const shown = await collectOut(() => writeRows(rows(), target));
+  expectLines(shown, 1);
+  expect(JSON.parse(shown)).toEqual({ text: hostile });
 });
 
 test("a note is one line", () => {
   const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
-  note(`held by ${hostile}!`);
+  note(`held by ${hostile}`);
   const written = write.mock.calls.join("");
   write.mockRestore();
   expectLines(written, 1);
