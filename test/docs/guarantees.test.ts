@@ -25,7 +25,8 @@ function faults(heldBy: string): string[] {
 test("there are promises, and all of them are rows of the table", () => {
   expect(rows.length).toBeGreaterThan(25);
   for (const row of rows) expect(row).toHaveLength(2);
-  const prose = lines.filter((line) => !/^($|#|\||Each promise names|Not promised:)/.test(line));
+  const promises = lines.slice(0, lines.indexOf("## Not promised"));
+  const prose = promises.filter((line) => !/^($|#|\||Each promise names)/.test(line));
   expect(prose).toEqual([]);
 });
 
