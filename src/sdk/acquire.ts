@@ -5,7 +5,7 @@ import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
-import { warnIfShort } from "./short-lease.ts";
+import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { acquireSlot, type SlotTerms } from "./slots.ts";
 import type { AcquireRequest, CallOptions } from "./types.ts";
 
@@ -76,7 +76,8 @@ export async function acquireLease(
     };
     const lease = new HeldLease(client, facts);
     lease.heldFor(sentAt, ttlSeconds * 1_000);
-    await warnIfShort(client, facts);
+    const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
+    warnOfShort(client.options, result.key, { granted, asked: ttlSeconds });
     return { lease, state: result.state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);

@@ -7,7 +7,7 @@ import { sessionSignatures } from "./guard/signatures.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
 import { type Hold, LeaseKeeper, saysLost } from "./lease-keeper.ts";
 import { releaseLease } from "./release.ts";
-import { warnIfShort } from "./short-lease.ts";
+import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
 import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
@@ -87,14 +87,12 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   async keepAlive(o?: Call<{ ttlMs?: number | undefined }>): Promise<Date> {
-    const { lease } = this;
     const hold = await this.#renew(o);
-    if (hold !== undefined) lease.keeper?.renewed(hold);
-    const { ttlMs } = callOptions(o);
-    if (ttlMs !== undefined) {
-      const asked = { expiresAtUnix: lease.expiresAtUnix, ttlSeconds: ttlMs / 1_000 };
-      await warnIfShort(lease, { ...lease.address(), ...asked, renewedAt: hold?.sentAt });
-    }
+    if (hold !== undefined) this.lease.keeper?.renewed(hold);
+    const { options, expiresAtUnix } = this.lease;
+    const asked = (callOptions(o).ttlMs ?? 0) / 1_000;
+    const granted = clearlyShortenedTo(options.clock, expiresAtUnix, asked);
+    warnOfShort(options, this.key, { granted, asked });
     return this.expiresAt;
   }
 

@@ -32,16 +32,17 @@ export async function shortenedTo(
 ): Promise<number | undefined> {
   const askedMs = ttlSeconds * 1_000;
   const leftMs = expiresAtUnix * 1_000 - clock.wallMs();
-  if (leftMs > askedMs - roundedMs && leftMs < askedMs + 2 * roundedMs) return undefined;
+  const looksShort = leftMs > 0 && leftMs <= askedMs - roundedMs;
+  // A store whose clock is ahead hides a cut. That is worth a request only for a long lease.
+  const looksLong = askedMs > clocksApartMsMax && leftMs >= askedMs + 2 * roundedMs;
+  if (!looksShort && !looksLong) return undefined;
   const call: CarrierCall = { timeoutMs: askMsMax };
   const status = await lockd.status({ namespace, key }, call).catch((error: unknown) => {
     if (!(error instanceof LockdError)) throw error;
   });
   // An older server does not say when a lease began, and counts what is left by our clock.
   if (status?.acquiredAtUnix === undefined || status.leaseId !== leaseId) {
-    return leftMs > 0 && leftMs < askedMs - clocksApartMsMax
-      ? Math.floor(leftMs / 1_000)
-      : undefined;
+    return clearlyShortenedTo(clock, expiresAtUnix, ttlSeconds);
   }
   const grantedMs =
     renewedAt === undefined
@@ -58,28 +59,27 @@ export function deliveryShortenedTo(
   return granted > 0 && granted < Math.floor(askedSeconds) ? granted : undefined;
 }
 
-/** For each client, the longest lease time that it has checked; Infinity after its warning. */
-const checkedSeconds = new WeakMap<ResolvedSessionOptions, number>();
-
-/** Warns a program, once for each client. */
-export async function warnIfShort(
-  { lockd, options }: { readonly lockd: Lockd; readonly options: ResolvedSessionOptions },
-  lease: AskedLease,
-): Promise<void> {
-  const { key = "", ttlSeconds } = lease;
-  if (ttlSeconds <= (checkedSeconds.get(options) ?? 0)) return;
-  checkedSeconds.set(options, ttlSeconds);
-  const granted = await shortenedTo(lockd, options.clock, lease);
-  warnOfShort(options, `"${key}"`, { granted, asked: ttlSeconds });
+/** The same by our clock alone, which shows only a large cut. */
+export function clearlyShortenedTo(
+  clock: Pick<ClientClock, "wallMs">,
+  expiresAtUnix: number,
+  ttlSeconds: number,
+): number | undefined {
+  const leftMs = expiresAtUnix * 1_000 - clock.wallMs();
+  const isShort = leftMs > 0 && leftMs < ttlSeconds * 1_000 - clocksApartMsMax;
+  return isShort ? Math.floor(leftMs / 1_000) : undefined;
 }
 
+const warned = new WeakSet<ResolvedSessionOptions>();
+
+/** Warns a program, once for each client. */
 export function warnOfShort(
   options: ResolvedSessionOptions,
   what: string,
   { granted, asked }: Readonly<Record<"granted" | "asked", number | undefined>>,
 ): void {
-  if (granted === undefined || checkedSeconds.get(options) === Infinity) return;
-  checkedSeconds.set(options, Infinity);
+  if (granted === undefined || warned.has(options)) return;
+  warned.add(options);
   const advice = "raise maxTtlMs of openLockd, or --max-ttl of the server";
   const text = `the lease of ${what} lasts about ${granted} s, not ${asked} s; ${advice}`;
   process.emitWarning(text, "LockdWarning");

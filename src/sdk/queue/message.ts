@@ -68,7 +68,7 @@ export function receivedMessage(
 ): Message {
   const { delivery, endpoint } = given;
   const granted = deliveryShortenedTo(delivery, asked);
-  if (granted !== undefined) warnOfShort(client.options, "a message", { granted, asked });
+  warnOfShort(client.options, "a message", { granted, asked });
   const { state } = delivery;
   const txnState = async (call: CarrierCall): Promise<TxnState> =>
     (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;

@@ -111,6 +111,8 @@ describe("the commit", () => {
   test.each([
     "is a local one here, and the call says otherwise",
     "is already decided: the votes are cast",
+    // An older island that was forced or restored against the votes says this to every request.
+    "is already decided: rollback",
   ])("is not taken for a rollback when its repetition is refused: %s", async (text) => {
     const { rig, here, there, runs, transfer } = await founded();
     const refuse: Decide = ({ txnId }) =>
@@ -143,6 +145,8 @@ describe("the commit", () => {
       rig.abort(leader);
       await there.client.txn.resolve({ txnId, state: "rollback", force: true });
       await rig.start(leader);
+      await rig.elected();
+      await here.real(request).catch(() => {});
       throw lostAnswer();
     };
     await rig.run(there.client.transaction(work, { islands: true, retries: 2, ttlMs: 120_000 }));
