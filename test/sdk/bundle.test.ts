@@ -118,9 +118,11 @@ test("a server bundle encrypts a new store; a consumer's thread opens it too", a
 /** Runs a handler that ends once its message has been extended. */
 function consumeSlowly(lockd: LockdClient) {
   const extended = Promise.withResolvers<void>();
-  const handler = async ({ message }: ConsumerContext): Promise<void> => {
+  const handler = async ({ message, signal }: ConsumerContext): Promise<void> => {
     const first = message.leaseExpiresAt.getTime();
-    await until(() => message.leaseExpiresAt.getTime() > first);
+    // On a busy machine the thread may start too late for the first delivery; the next one counts.
+    await until(() => signal.aborted || message.leaseExpiresAt.getTime() > first);
+    signal.throwIfAborted();
     extended.resolve();
   };
   const running = runConsumers(lockd, [
