@@ -1,6 +1,8 @@
 /** Request bodies that come compressed. */
 import { pipeline } from "node:stream";
 import { failure } from "../api/errors.ts";
+import type { Exchange } from "./exchange.ts";
+import { decoderTurn } from "./held-bytes.ts";
 import { type HttpRequest, hasNoBody } from "./http-messages.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
@@ -46,8 +48,9 @@ export function unsupportedEncoding(header: string, value: string): Error {
  * Unpacks only as far as the reader has come, so that its limit stops a body that swells.
  * @throws invalid_body; what `RequestChunks` throws
  */
-export async function* unpacked(request: HttpRequest, coding: Coding): AsyncGenerator<Uint8Array> {
-  const source = new RequestChunks(request);
+export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenerator<Uint8Array> {
+  const endTurn = coding === "br" ? await decoderTurn(exchange) : undefined;
+  const source = new RequestChunks(exchange.request);
   const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]({ chunkSize });
   let broken: unknown;
   let packedBytes = 0;
@@ -81,6 +84,7 @@ export async function* unpacked(request: HttpRequest, coding: Coding): AsyncGene
     const detail = `the body is not valid ${coding}: ${(error as Error).message}`;
     throw broken ?? failure("invalid_body", detail);
   } finally {
+    endTurn?.();
     await source.return();
   }
   if (last !== undefined) yield last;

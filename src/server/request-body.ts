@@ -7,6 +7,7 @@ import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../bytes/text-encodi
 import { utf8Text } from "../bytes/utf8-text.ts";
 import { codingOf, unpacked } from "./content-coding.ts";
 import { ClientGone, type Exchange } from "./exchange.ts";
+import { HeldBytes } from "./held-bytes.ts";
 import { type HttpRequest, hasNoBody } from "./http-messages.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "./json-outline.ts";
 import { bodyValuesMax, collectedBodyBytesMax } from "./limits.ts";
@@ -27,7 +28,7 @@ function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise
   const { request } = exchange;
   if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
   const coding = codingOf(request);
-  if (coding !== undefined) return collectAll(unpacked(request, coding), bytesMax, code);
+  if (coding !== undefined) return collectAll(unpacked(exchange, coding), bytesMax, code);
   const length = announcedLength(request);
   if (length === undefined) return gather(request, bytesMax, code);
   if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
@@ -137,7 +138,7 @@ interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
 /**
  * The exact text of a JSON body that may be long, in a call whose URL overrides the body's
  * `namespace`. Rights, depth and count are checked as early as the bytes allow.
- * @throws invalid_body, `tooLargeCode`, and what a missing right throws
+ * @throws invalid_body, overloaded, `tooLargeCode`, and what a missing right throws
  */
 export async function collectLongText(exchange: Exchange, rules: LongBodyRules): Promise<string> {
   const { request, query } = exchange;
@@ -162,11 +163,15 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
     valuesMax,
     ...(!isPermitted && { onNamespace: permit }),
   });
-  const source = coding === undefined ? new RequestChunks(request) : unpacked(request, coding);
+  const source = coding === undefined ? new RequestChunks(request) : unpacked(exchange, coding);
   const parts: Uint8Array[] = [];
+  let size = 0;
+  let held: HeldBytes | undefined;
   try {
     for await (const chunk of toUtf8Chunks(limited(source, bytesMax, tooLargeCode), "the body")) {
       outline.add(chunk);
+      size += chunk.length;
+      if (size > collectedBodyBytesMax) held = (held ?? new HeldBytes(exchange)).growTo(size);
       parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
     }
     if (!isPermitted) permit(undefined);
@@ -185,7 +190,7 @@ export async function stateBody(exchange: Exchange): Promise<BodyIn> {
   const length = announcedLength(request);
   if (hasNoBody(request)) return new Uint8Array(0);
   const coding = codingOf(request);
-  if (coding !== undefined) return unpacked(request, coding);
+  if (coding !== undefined) return unpacked(exchange, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) {
     return collect(exchange, collectedBodyBytesMax, "invalid_body");
   }
@@ -197,7 +202,7 @@ export function bodyChunks(exchange: Exchange): AsyncIterator<Uint8Array> {
   const { request } = exchange;
   const length = announcedLength(request);
   const coding = codingOf(request);
-  if (coding !== undefined) return unpacked(request, coding);
+  if (coding !== undefined) return unpacked(exchange, coding);
   if (length !== undefined && length <= collectedBodyBytesMax) return wholeBody(exchange);
   return new RequestChunks(request);
 }

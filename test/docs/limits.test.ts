@@ -19,6 +19,7 @@ an idempotency key | engine/lease/idempotency idempotencyKeyLengthMax
 a lease or | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault jsonDepthMax
 the body and the result | engine/limits jsonBytesMaxDefault
+the body of a mutate | server/endpoints/state-endpoints mutateBodyBytesMax
 one stored record | engine/ports/store recordBytesMax
 attachments of | engine/attachment/stage-attachment attachmentsPerKeyMax
 an attachment | engine/attachment/checked-attachment attachmentBytesMaxDefault
@@ -73,6 +74,8 @@ subscriptions | engine/queue/queue-directory queueStreamsMax
 streams of changes | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
 namespaces whose index | engine/query/index-flushes backgroundFlushesMax
+the bodies of one | server/held-bytes heldBytesMax
+Brotli bodies | server/held-bytes decodersMax
 one certificate's | engine/pool certificateShare
 time that a query | engine/pool stalledMsMax
 `;

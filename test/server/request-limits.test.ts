@@ -1,7 +1,10 @@
 /** What a request may cost before it is refused: rights, depth, counts and lengths come first. */
+import { EventEmitter } from "node:events";
 import { brotliCompressSync, constants } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { rowsOf } from "../../src/api/operations/fields.ts";
+import type { Exchange } from "../../src/server/exchange.ts";
+import { HeldBytes } from "../../src/server/held-bytes.ts";
 import { JsonOutline } from "../../src/server/json-outline.ts";
 import * as limits from "../../src/server/limits.ts";
 import { everyRoute } from "../../src/server/router.ts";
@@ -185,6 +188,38 @@ test.each([
   const body = { mutations: [mutation] };
   const { json } = await client.ask("/v1/mutate?key=k", body, await leaseOf(client));
   expect(json).toEqual({ error: "invalid_mutations", detail: expect.stringContaining(what) });
+});
+
+describe("the bodies of one certificate together", () => {
+  function exchangeOf(identity: string) {
+    const response = Object.assign(new EventEmitter(), { destroyed: false });
+    return { caller: { identity }, response } as unknown as Exchange & { response: EventEmitter };
+  }
+
+  test("have a limit of memory, until their answers are over", () => {
+    const third = 128 * 1024 * 1024;
+    const exchanges = ["a", "a", "a", "b"].map(exchangeOf);
+    for (const exchange of exchanges) new HeldBytes(exchange).growTo(1).growTo(third);
+    expect(() => new HeldBytes(exchangeOf("a")).growTo(1)).toThrow("overloaded");
+    for (const { response } of exchanges) response.emit("close");
+    const later = exchangeOf("a");
+    new HeldBytes(later).growTo(3 * third);
+    later.response.emit("close");
+  });
+
+  test("take turns at unpacking Brotli, and hold up no other certificate", async () => {
+    const story = await tlsStory();
+    const [slow, other] = [story.http2(), story.http2(tenant)];
+    const body = packed('{"namespace":"own"}');
+    const unfinished = Array.from({ length: 8 }, () => slow.begin("/v1/query", brotli));
+    for (const { stream } of unfinished) stream.write(body.subarray(0, 1));
+    const waiting = Array.from({ length: 20 }, () => slow.send("/v1/query", body, brotli));
+    await slow.ask("/healthz");
+    expect((await other.ask("/v1/query", body, brotli)).status).toBe(200);
+    expect(waiting.filter(({ text }) => text !== "")).toEqual([]);
+    unfinished[0]?.stream.destroy();
+    for (const call of waiting) expect((await call.closed).status).toBe(200);
+  });
 });
 
 test("the unknown parts of an enqueue have a limit together", async () => {

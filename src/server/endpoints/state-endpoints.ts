@@ -18,6 +18,9 @@ import { decodeBody } from "../request-json.ts";
 import { sendBody } from "../send-stream.ts";
 import { leaseRoutes } from "./lease-endpoints.ts";
 
+/** Limit of a mutate's body if json-max is higher: it is parsed as one string. */
+const mutateBodyBytesMax = 256 * 1024 * 1024;
+
 const metadataBodyBytesMax = 4096;
 
 async function get(exchange: Exchange): Promise<void> {
@@ -51,7 +54,7 @@ async function mutate(exchange: Exchange): Promise<void> {
     {},
   );
   const text = await collectLongText(exchange, {
-    bytesMax: jsonBytesMax,
+    bytesMax: Math.min(jsonBytesMax, mutateBodyBytesMax),
     tooLargeCode: "document_too_large",
     valuesMax: bodyValuesMax,
     access: "write",
