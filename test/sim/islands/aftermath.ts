@@ -139,6 +139,10 @@ export async function closeAll(stage: Stage): Promise<void> {
   const open = new Set(stage.living);
   for (const server of open) void server.close().then(() => open.delete(server));
   await stage.until(() => open.size === 0, 30_000);
+  // A call whose client has left may still wait for a slow write, and has its watchdog until then.
+  if (!(await stage.until(() => stage.links.executing === 0, 30_000))) {
+    stage.oracle.violate("progress", "", "a call does not end after closing");
+  }
   // Closing does not wait for a witness that fails, whose read is tried a few more times.
   await stage.scheduler.sleep(400);
   for (const { name } of open) stage.oracle.violate("progress", name, "it does not close");
