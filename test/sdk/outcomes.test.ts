@@ -1,6 +1,7 @@
 /** The caller hears the true outcome or that it is unknown, and committed work never runs again. */
 import { describe, expect, test } from "vitest";
 import { failure, LockdTimeoutError } from "../../src/api/errors.ts";
+import type { QueueMessage } from "../../src/sdk/queue/queue-types.ts";
 import type { Transaction } from "../../src/sdk/txn/txn-types.ts";
 import type { LockdClient, UpdateContext } from "../../src/sdk/types.ts";
 import { queueFixture } from "./queue/queue-fixture.ts";
@@ -60,6 +61,20 @@ describe("a transaction", () => {
       await new Promise<void>((resolve) => clock.schedule(20_000, resolve));
     });
     await run();
+    expect(await countOf(client)).toBe(1);
+  });
+
+  test("that its ack has committed does not run again, whatever it staged later", async () => {
+    const { client, run } = counting(async (tx) => {
+      const later = await tx.acquire("later");
+      // The type hides `ack`, but nothing keeps JavaScript from calling it.
+      await ((await tx.dequeue("jobs")) as QueueMessage).ack();
+      await later.save({ n: 1 });
+      throw failure("txn_conflict", "worth another run");
+    });
+    await client.enqueue("jobs", "x");
+    const message = expect.stringContaining("was committed");
+    await expect(run()).rejects.toMatchObject({ ...unknown, message });
     expect(await countOf(client)).toBe(1);
   });
 

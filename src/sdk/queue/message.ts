@@ -151,6 +151,10 @@ export class Message implements QueueMessage {
     return this.#settled === "ack" || this.#inDoubt.includes("ack");
   }
 
+  get isAcked(): boolean {
+    return this.#settled === "ack";
+  }
+
   ack(o?: Call): Promise<void> {
     return this.#settle("ack", o, async (call) => {
       const { queues } = this.#host.lockd;

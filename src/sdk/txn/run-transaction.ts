@@ -65,11 +65,9 @@ async function runOnce<T>(
     await tx.commit();
     return { kind: "done", value };
   } catch (error) {
-    if (!isCommitting) {
-      starved = tx.starved;
-      if ((await tx.rollBack()) === "commit") {
-        return { kind: "failed", error: committedBefore(tx.txnId, error), again: false };
-      }
+    if (!isCommitting) starved = tx.starved;
+    if ((!isCommitting && (await tx.rollBack()) === "commit") || tx.isAcked) {
+      return { kind: "failed", error: committedBefore(tx.txnId, error), again: false };
     }
     // A second run could apply the work twice.
     if (tx.mayHaveCommitted || !isWorthRerun(error)) return { kind: "failed", error, again: false };

@@ -63,6 +63,14 @@ export class RunningTransaction implements Transaction {
     return this.#parts.find(({ starved }) => starved !== undefined)?.starved;
   }
 
+  /**
+   * The body's own ack has committed it. What the body stages afterwards begins a new record under
+   * the same id, whose rollback does not undo that commit.
+   */
+  get isAcked(): boolean {
+    return this.#parts.some(({ messages }) => messages.isAcked);
+  }
+
   readonly acquire: Transaction["acquire"] = (key, o) => this.#home.acquire(key, o);
 
   readonly acquireAll: Transaction["acquireAll"] = (keys, o) => this.#home.acquireAll(keys, o);
@@ -123,9 +131,10 @@ export class RunningTransaction implements Transaction {
     const { releaseTimeoutMs: msMax, logger } = this.#home.client.options;
     try {
       if (this.#parts.some(({ isDirty, hasUnheard }) => isDirty || hasUnheard)) {
-        this.mayHaveCommitted = this.#terms.cluster !== undefined || this.#home.messages.mayBeAcked;
+        const { mayBeAcked } = this.#home.messages;
+        this.mayHaveCommitted = this.#terms.cluster !== undefined || mayBeAcked;
         const state = await this.#decide("rollback", msMax);
-        this.mayHaveCommitted = state === "commit";
+        this.mayHaveCommitted = state === "commit" || mayBeAcked;
         return state;
       }
       await this.#each((part) => part.releaseAll());

@@ -76,6 +76,11 @@ export class TransactionMessages {
     return this.#held.some(({ mayBeAcked }) => mayBeAcked);
   }
 
+  /** True if such an ack has succeeded. */
+  get isAcked(): boolean {
+    return this.#held.some(({ isAcked }) => isAcked);
+  }
+
   dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
     return this.#take(queue, o, (options) => this.#client.dequeue(queue, options));
   }
