@@ -137,6 +137,8 @@ export interface KeepAliveResult {
 
 export interface ReleaseRequest extends LeaseAddress {
   readonly rollback?: boolean | undefined;
+  /** Commits the lease's transaction even if this key is unchanged. Older servers refuse it. */
+  readonly decide?: boolean | undefined;
 }
 
 export interface ReleaseResult {

@@ -13,7 +13,7 @@ export interface TxnParticipant {
   readonly key?: string | undefined;
   /** Identifies the participant's store; absent: this store. */
   readonly backendHash?: string | undefined;
-  /** Between servers: it is a message that was enqueued in the transaction, not delivered in it. */
+  /** Between servers: it is a message that the transaction enqueued, or a state that it changed. */
   readonly staged?: boolean | undefined;
 }
 

@@ -19,6 +19,11 @@ export interface EngineParts {
   readonly room: () => WaitingRoom;
   /** Deletes unreferenced objects after a short delay. */
   readonly discard: (objects: readonly string[]) => void;
+  /**
+   * Awaited before a certificate enters a transaction, whose leases may be from before startup.
+   * Loads them once, and waits a second at most for that. @throws store errors
+   */
+  readonly loadLeases: () => Promise<void> | undefined;
   /** Throws `shutdown_draining` while draining. */
   readonly refuseWhenDraining: () => void;
   /** Publishes a change event; `make` is called only if a change stream was ever opened. */

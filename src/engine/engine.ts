@@ -86,7 +86,12 @@ export class Engine implements api.ServedLockd {
   readonly #garbage = new Lazy(() => new GarbageCollector(this.#options));
   readonly #index = new Lazy(() => this.#options.index?.());
   readonly #leased = new Lazy(() => new LeasedTxns());
-  readonly #leases = new Lazy(() => new KnownLeases(this.#options));
+  readonly #leases = new Lazy(() => {
+    return new KnownLeases(this.#options, (name, record) => {
+      const isRunning = (record.lease?.expiresAtUnix ?? 0) > this.#shell.nowUnix();
+      if (isRunning) this.#leased.get().note(name, undefined, record);
+    });
+  });
   readonly #meter = new Lazy(() => new Meter());
   readonly #observation = new Lazy(() => {
     return new EngineObservation(this.#parts, {
@@ -135,6 +140,7 @@ export class Engine implements api.ServedLockd {
       queues: () => this.queues,
       room: () => this.#room.get(),
       discard,
+      loadLeases: () => this.#leases.get().firstLoad(),
       refuseWhenDraining: () => this.#refuseWhenDraining(),
       publish: (make) => this.#observation.made?.publish(make),
     };
@@ -235,12 +241,12 @@ export class Engine implements api.ServedLockd {
 
   async release(request: api.ReleaseRequest, { caller } = noCall): Promise<api.ReleaseResult> {
     const claim = checkRelease(request, this.#options.defaultNamespace);
-    const { rollback = false } = request;
+    const { rollback = false, decide } = request;
     const isJoined = this.#transactions.made?.isJoined(claim.txnId ?? "") ?? false;
     const name = recordName(claim.namespace, claim.key);
     const ended = await this.#shell.transact(name, (record, nowUnix) => {
       requireWriter(caller, record, claim);
-      return releaseLease(record, { claim, rollback, isJoined }, nowUnix);
+      return releaseLease(record, { claim, rollback, decide, isJoined }, nowUnix);
     });
     if (ended.released) return ended;
     const outcome = rollback ? "rollback" : "commit";

@@ -15,6 +15,7 @@ const place = new Place();
 const put = (name: string, { pem }: { pem: string }) =>
   writeFileSync(path.join(place.directory, name), pem);
 put("user.pem", await ca.client());
+put("writer.pem", await ca.client({ default: "w" }));
 put("reader.pem", await ca.client({ default: "r" }));
 afterAll(async () => {
   await server.stop();
@@ -54,6 +55,14 @@ test("a worker that may not commit stops after its first message", async () => {
   await place.run(["enqueue", "jobs", "x", "-s", host, "-b", "user.pem"]);
   const words = ["work", "jobs", "--transaction", "-s", host, "-b", "reader.pem", "--", "true"];
   expect((await place.run(words)).code).toBe(7);
+});
+
+test("a run that may only write commits its messages, although its key is unchanged", async () => {
+  const ran = await place.runScript(`lockd run k -s ${host} -b writer.pem -- \
+    sh -c 'lockd enqueue mails -d hi --txn-id "$LOCKD_CLIENT_TXN_ID"'`);
+  expect(ran.code).toBe(0);
+  const listed = await place.run(["queue", "ls", "--json", "-s", host, "-b", "reader.pem"]);
+  expect(listed.stdout).toContain('"mails"');
 });
 
 test("top ends when its certificate is revoked", async () => {

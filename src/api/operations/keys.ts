@@ -175,7 +175,12 @@ const release: Operation<api.ReleaseRequest, api.ReleaseResult> = {
   path: "/v1/release",
   neverShed: true,
   access: "any",
-  request: { ...leaseInBody, txnId: is.optionalText, rollback: is.optionalFlag },
+  request: {
+    ...leaseInBody,
+    txnId: is.optionalText,
+    rollback: is.optionalFlag,
+    decide: is.optionalFlag,
+  },
   answer: { released: is.flag, lost: { kind: "true", optional: true } },
 };
 

@@ -194,12 +194,14 @@ export class CommandTransaction {
     }
   }
 
-  /** Releases the keys one by one, without a decision. @throws what release throws */
-  async #release(leases: readonly Held[], rollback: boolean): Promise<void> {
+  /** Releases the keys one by one; see `ReleaseRequest.decide`. @throws what release throws */
+  async #release(leases: readonly Held[], rollback: boolean, decide?: true): Promise<void> {
     const call: CarrierCall = { timeoutMs: rollbackMsMax };
     const keys = [...this.keys.keys, ...leases];
     const released = await Promise.allSettled(
-      keys.map(async (key) => (await this.#lockdOf(key)).release({ ...key, rollback }, call)),
+      keys.map(async (key) =>
+        (await this.#lockdOf(key)).release({ ...key, rollback, decide }, call),
+      ),
     );
     const failed = released.find((one) => one.status === "rejected");
     if (failed !== undefined) throw failed.reason;
@@ -234,11 +236,20 @@ export class CommandTransaction {
       const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
       if (!isForbidden || leases.length === 0) throw error;
       // A read-only or write-only client may not decide, but may still release its keys.
-      await this.#release(leases, state === "rollback");
+      await (state === "commit" ? this.#commitByRelease(leases) : this.#release(leases, true));
       // A release also succeeds after a commit has ended the lease, so it proves no rollback.
       if (state === "rollback" && this.#isInDoubt) throw asUnknown(error);
       return state;
     }
+  }
+
+  /** The plain release of an unchanged key would leave the transaction's messages undecided. */
+  async #commitByRelease(leases: readonly Held[]): Promise<void> {
+    await this.#release(leases, false, true).catch((error: unknown) => {
+      const isOlderServer = error instanceof LockdApiError && error.code === "invalid_body";
+      if (!isOlderServer) throw error;
+      return this.#release(leases, false);
+    });
   }
 
   async #decideOver(islands: TxnIslands, state: Outcome, terms: IslandTerms): Promise<TxnState> {

@@ -29,6 +29,7 @@ export async function acquireLease(
   call: LockdCall,
 ): Promise<AcquireResult> {
   const request = checked(parts, raw, call);
+  if (request.explicit && call.caller !== undefined) await parts.loadLeases();
   const hasLine = parts.room().waiting(request.name) > 0;
   const seen = await (hasLine ? behindOthers(parts, request) : attempt(parts, request));
   const { lease, record, isReplay } =

@@ -83,6 +83,8 @@ export function releaseLease(
   request: {
     readonly claim: LeaseClaim;
     readonly rollback: boolean;
+    /** See `ReleaseRequest.decide`. */
+    readonly decide?: boolean | undefined;
     /** The transaction is known to have other participants, whatever the lease says. */
     readonly isJoined: boolean;
   },
@@ -99,7 +101,8 @@ export function releaseLease(
   if (mismatch !== undefined) return refuse(mismatch);
   const { lease, staged } = record;
   const isJoint = lease?.explicit === true || (request.isJoined && staged !== undefined);
-  if (lease !== undefined && isJoint && (request.rollback || staged !== undefined)) {
+  const decides = request.rollback || request.decide === true || staged !== undefined;
+  if (lease !== undefined && isJoint && decides) {
     return keep({ released: false, lease });
   }
   const ended = request.rollback ? rolledBack(record, nowUnix) : committed(record, nowUnix);

@@ -33,22 +33,28 @@ export interface HeldKey {
   readonly own: boolean;
 }
 
+type Found = (name: string, record: KeyRecord) => void;
+
 export class KnownLeases {
   readonly #ports: Pick<EngineOptions, "store" | "clock">;
+  readonly #found: Found | undefined;
   /**
    * By record name, unordered: leases change far more often than they are listed. May include
    * leases that have expired.
    */
   readonly #held = new BusyMap<string, HeldKey>();
   #loading: Promise<void> | undefined;
+  #firstLoad: Promise<void> | undefined;
   /** True once loading has finished: a lease that is not in the map has ended. */
   isComplete = false;
   #isStopped = false;
   /** Names written while a page is being read; the page may be stale for them. */
   #written: Set<string> | undefined;
 
-  constructor(ports: Pick<EngineOptions, "store" | "clock">) {
+  /** `found` is given each record from before startup that has a lease. */
+  constructor(ports: Pick<EngineOptions, "store" | "clock">, found?: Found) {
     this.#ports = ports;
+    this.#found = found;
   }
 
   get(name: string): HeldKey | undefined {
@@ -109,6 +115,16 @@ export class KnownLeases {
     await within(this.#ports.clock, overviewLoadWaitMs, this.#loading);
   }
 
+  /** As `load`, but all callers share one wait. Nothing is loaded where others write too. */
+  firstLoad(): Promise<void> | undefined {
+    if (!this.#ports.store.capabilities.exclusive) return undefined;
+    this.#firstLoad ??= this.load().catch((error: unknown) => {
+      this.#firstLoad = undefined;
+      throw error;
+    });
+    return this.#firstLoad;
+  }
+
   async #load(): Promise<void> {
     this.#written = new Set();
     try {
@@ -117,6 +133,7 @@ export class KnownLeases {
         for (const { name, record } of page) {
           if (this.#written.has(name)) continue;
           this.#set(name, record, this.#held.get(name)?.own ?? false);
+          if (record.lease !== undefined) this.#found?.(name, record);
         }
         this.#written = new Set();
       }

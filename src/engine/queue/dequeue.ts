@@ -50,6 +50,7 @@ export async function withConsumer<Answer>(
   use: (consumer: Consumer) => Promise<Answer>,
 ): Promise<Answer> {
   const checked = checkDequeue(request, parts.options.defaultNamespace, caller);
+  if (checked.txnId !== undefined && caller !== undefined) await parts.loadLeases();
   await parts.transactions().recovery.messageTraffic();
   parts.refuseWhenDraining();
   return parts.directory.with(checked.target, (queue) =>

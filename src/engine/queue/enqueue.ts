@@ -199,6 +199,7 @@ async function stage(
   const { dedupe } = message;
   const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
   if (first !== undefined) return { kind: "duplicate", of: first };
+  if (caller !== undefined) await parts.loadLeases();
   const { joining } = transactions();
   const staged: Decide<Enqueued> = (view) => {
     // A staged message has no lease, so it keeps its transaction open for the default lease TTL.

@@ -221,5 +221,8 @@ function differs(before: TxnRecord, after: TxnRecord): boolean {
   if (before.participants.length !== after.participants.length) return true;
   // A stored decision is not rewritten just to extend its retention.
   if (after.state !== "pending") return false;
+  if (before.participants.some(({ staged }, at) => staged !== after.participants[at]?.staged)) {
+    return true;
+  }
   return before.expiresAtUnix !== after.expiresAtUnix || before.sends !== after.sends;
 }

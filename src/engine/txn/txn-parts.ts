@@ -69,7 +69,8 @@ export interface MessageApplier {
   standing(view: View, participant: Participant, txnId: string): ParticipantStanding | undefined;
 }
 
-export interface TxnParts extends Pick<EngineParts, "options" | "shell" | "publish"> {
+export interface TxnParts
+  extends Pick<EngineParts, "options" | "shell" | "publish" | "loadLeases"> {
   readonly settings: TxnSettings;
   readonly log: TxnLog;
   readonly meter: TxnMeter;

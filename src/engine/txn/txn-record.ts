@@ -17,7 +17,7 @@ export interface Participant {
   readonly key: string;
   /** True once the decision has been applied to it, or no longer needs to be. */
   readonly applied: boolean;
-  /** Set for a message that was enqueued in the transaction, as opposed to delivered in it. */
+  /** Set for a message that the transaction enqueued, and for a state that it has changed. */
   readonly staged?: true;
 }
 

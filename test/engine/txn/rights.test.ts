@@ -1,6 +1,7 @@
 /** Knowing a transaction's id gives nobody power over another namespace. */
 import { describe, expect, test } from "vitest";
 import type { AcquireResult, LockdCall } from "../../../src/api/lockd.ts";
+import { stateKeyOf } from "../../../src/api/message-keys.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { callWith } from "../../support/callers.ts";
 import { testEngine } from "../../support/test-engine.ts";
@@ -50,21 +51,36 @@ const works: Record<string, (engine: Engine) => Promise<[string, () => Promise<u
   },
 };
 
+/** Every way in which team a can name another's transaction. */
+function attemptsOn(id: string): readonly ((engine: Engine) => Promise<unknown>)[] {
+  const participants = [{ namespace: "a", key: "k" }];
+  return [
+    (engine) => engine.acquire({ namespace: "a", key: "k", owner, txnId: id }, teamA),
+    (engine) => engine.queues.enqueue({ ...mine, txnId: id }, body, teamA),
+    (engine) => take(engine, { ...mine, txnId: id }, teamA),
+    ...["pending", "commit", "rollback"].map((state) => (engine: Engine) => {
+      return engine.transactions.decide({ txnId: id, state, participants }, teamA);
+    }),
+  ];
+}
+
 describe.each(Object.entries(works))("%s", (_name, begin) => {
+  test("cannot be joined or decided from another namespace after a restart", async () => {
+    const { engine: before, store } = testEngine();
+    await before.queues.enqueue(mine, body);
+    const [id] = await begin(before);
+    for (const attempt of attemptsOn(id)) {
+      await expect(attempt(testEngine({ store }).engine)).rejects.toMatchObject(forbidden);
+    }
+  });
+
   test("cannot be joined or decided from another namespace, and commits afterwards", async () => {
     const { engine } = testEngine();
     await engine.queues.enqueue(mine, body);
     const [id, commit] = await begin(engine);
-    const participants = [{ namespace: "a", key: "k" }];
-    const attempts = [
-      () => engine.acquire({ namespace: "a", key: "k", owner, txnId: id }, teamA),
-      () => engine.queues.enqueue({ ...mine, txnId: id }, body, teamA),
-      () => take(engine, { ...mine, txnId: id }, teamA),
-      ...["pending", "commit", "rollback"].map(
-        (state) => () => engine.transactions.decide({ txnId: id, state, participants }, teamA),
-      ),
-    ];
-    for (const attempt of attempts) await expect(attempt()).rejects.toMatchObject(forbidden);
+    for (const attempt of attemptsOn(id)) {
+      await expect(attempt(engine)).rejects.toMatchObject(forbidden);
+    }
     expect(await commit()).not.toHaveProperty("lost");
     // The refusals have left nothing behind.
     expect(await take(engine, mine, teamA)).toMatchObject({ attempts: 1 });
@@ -110,6 +126,18 @@ test("a holder that was there first cannot end what a stronger certificate has a
     await expect(attempt()).rejects.toMatchObject(forbidden);
   }
   expect(await engine.transactions.explain({ txnId })).toMatchObject({ state: "pending" });
+});
+
+test("a reader that has joined cannot commit a message's state that a writer changes", async () => {
+  const { engine } = testEngine();
+  const reader = callWith({ b: "r" });
+  for (const _ of [1, 2]) await engine.queues.enqueue(theirs, body);
+  const request = { ...theirs, txnId, withState: true };
+  const { state, ...message } = await take(engine, request, teamB);
+  const other = await take(engine, { ...theirs, txnId }, reader);
+  const key = stateKeyOf(message);
+  await engine.update({ namespace: "b", key, ...state }, body, teamB);
+  await expect(engine.queues.ack(other, reader)).rejects.toMatchObject(forbidden);
 });
 
 test("a reader may end another's lease, but not once a change is staged", async () => {
