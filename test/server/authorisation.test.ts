@@ -260,6 +260,14 @@ describe("a transaction", () => {
     expect(await decide(holders.admin, { txn_local: false })).toBe("tc_forbidden");
   });
 
+  test("is not decided by a reader who names a cluster", async () => {
+    const txnId = await staged("n");
+    const request = { txnId, state: "commit", clusterId: "any" };
+    expect(await codeOf(clientOf(holders.reader).transactions.decide(request))).not.toBe("allowed");
+    const story = await clientOf(holders.admin).transactions.explain({ txnId });
+    expect(story.state).toBe("pending");
+  });
+
   test("is in the overview only of those who named all its namespaces", async () => {
     const [own, shared] = [await staged("n"), await staged("a", "n")];
     const { transactions } = await clientOf(holders.reader).observation.overview({

@@ -86,13 +86,24 @@ describe("rights", () => {
   });
 
   test("a worker that reads on one island and writes on another commits by its ack", async () => {
-    const { rig, servers, take, send, queuesOf } = await threeIslands();
+    const { rig, txnId, servers, take, send, queuesOf } = await threeIslands();
     const worker = callWith({ in: "r", out: "w" });
     const delivery = await take(servers.first, worker);
     await send(servers.second, "out", worker);
     const reader = callWith({ in: "r", out: "r", own: "rw" });
     await expect(send(servers.leader, "own", reader)).rejects.toMatchObject(forbidden);
-    await rig.run(rig.engine(servers.first).queues.ack(delivery, worker));
+    const { queues, transactions, islands } = rig.engine(servers.first);
+    const clusterId = (await islands.status({})).config?.clusterId;
+    const question = {
+      txnId,
+      state: "commit",
+      clusterId,
+      participants: [{ namespace: "in", key: "k" }],
+    };
+    const ask = () => rig.run(transactions.decide(question, worker));
+    await expect(ask()).rejects.toMatchObject({ status: 403 });
+    await rig.run(queues.ack(delivery, worker));
+    expect(await ask()).toEqual({ txnId, state: "commit" });
     expect([await queuesOf(servers.first), await queuesOf(servers.second)]).toEqual([[], ["out"]]);
   });
 
