@@ -364,7 +364,7 @@ export const errorRegistry = {
   ),
   store_not_empty: conflict(
     "a restore needs an empty store",
-    "name another directory with --store, or start a server on one",
+    "name an empty directory or bucket with --store, or start a server on one",
   ),
   restore_unfinished: unavailable(
     "the store is being restored, or its restore was interrupted",
