@@ -160,6 +160,8 @@ export function sortOperations(operations: readonly Operation[]): Sorted {
       if (KeyModel.canTakeEffect(operation)) unheard.push(neverOver(operation));
     } else if (outcome.kind === "failed" && outcome.code === "waiting") {
       sortWaiting(operation, acquires, { heard, unheard });
+    } else if (hasLeftLine(operation)) {
+      unheard.push(neverOver(operation));
     } else if (outcome.kind === "failed" && refusalsThatTell.has(outcome.code)) {
       heard.push(operation);
     }
@@ -191,6 +193,12 @@ function sortWaiting(
       (mayLinger(other) || other.answeredAt > operation.invokedAt),
   );
   if (!inLine) into.heard.push(operation);
+}
+
+/** A waiter that a drain sends away may be granted the key just then, like one that gives up. */
+function hasLeftLine({ call, outcome }: Operation): boolean {
+  const isDrained = outcome?.kind === "failed" && outcome.code === "shutdown_draining";
+  return isDrained && call.verb === "acquire" && call.blockSeconds >= 0;
 }
 
 /** A caller that has left keeps its place in line until the attempt made for it has ended. */
