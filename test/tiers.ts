@@ -12,7 +12,6 @@ const root = path.join(import.meta.dirname, "..");
 /** The end-to-end files of the fast tier. */
 export const endToEndCore = [
   "test/e2e/auth.test.ts",
-  "test/e2e/cli.test.ts",
   "test/e2e/command-wire.test.ts",
   "test/e2e/index.test.ts",
   "test/e2e/node-version.test.ts",
