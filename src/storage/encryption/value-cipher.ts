@@ -4,8 +4,17 @@
  *     0  header (data-keys.ts)    52  number of its first block of key stream (u32 BE)
  *    56  ciphertext, then the tag (16 bytes)
  *
- * A data key belongs to one instance, which uses each block of its key stream once.
+ * AES-256-CTR, then HMAC-SHA-256 over the result. A data key belongs to one instance, which passes
+ * all its values through one cipher object, so that each block of key stream is used once.
  */
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHmac,
+  hkdfSync,
+  type KeyObject,
+  timingSafeEqual,
+} from "node:crypto";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { Compression } from "./compression.ts";
 import {
@@ -16,10 +25,11 @@ import {
   keyIdAt,
   markCompressed,
   notAuthentic,
+  secret,
   tagBytes,
 } from "./data-keys.ts";
-import { type KeyStream, ValueKey } from "./value-key.ts";
 
+const blockBytes = 16;
 const textAt = headerBytes + 4;
 
 /** Bytes that encryption adds to a value. */
@@ -34,17 +44,38 @@ const knownKeysMax = 256;
 /** Small values share a buffer of this size. */
 const slabBytes = 32 * 1024;
 
-interface OwnKey {
+/** The two keys that are derived from a data key. */
+interface ValueKey {
+  readonly cipherKey: KeyObject;
+  readonly macKey: KeyObject;
+}
+
+/** The data key that this instance encrypts with. */
+interface OwnKey extends ValueKey {
   readonly header: Buffer;
-  readonly key: ValueKey;
-  readonly stream: KeyStream;
+  readonly cipher: ReturnType<typeof createCipheriv>;
+  /** Blocks of key stream used so far. */
+  blocks: number;
+}
+
+function deriveValueKey(dataKey: KeyObject): ValueKey {
+  const bytes = Buffer.from(hkdfSync("sha256", dataKey, "", "lockd/value/v1", 64));
+  return { cipherKey: secret(bytes.subarray(0, 32)), macKey: secret(bytes.subarray(32)) };
+}
+
+/** Authenticates the context's length (u32 BE), the context, and the bytes before the tag. */
+function tagOf({ macKey }: ValueKey, context: string, bytes: Buffer): Buffer {
+  const prefix = Buffer.from(`\0\0\0\0${context}`);
+  prefix.writeUInt32BE(prefix.length - 4);
+  const hmac = createHmac("sha256", macKey).update(prefix).update(bytes.subarray(0, -tagBytes));
+  return hmac.digest().subarray(0, tagBytes);
 }
 
 export class ValueCipher {
   readonly #dataKeys: DataKeys;
   readonly #compression: Compression;
   readonly #known = new Map<string, ValueKey>();
-  readonly #counter = Buffer.alloc(16);
+  readonly #counter = Buffer.alloc(blockBytes);
   #own: OwnKey | undefined;
   #slab = new ArrayBuffer(0);
   #slabUsed = 0;
@@ -55,19 +86,21 @@ export class ValueCipher {
   }
 
   encrypt(context: string, plain: Uint8Array): Buffer {
-    if (this.#own === undefined || this.#own.stream.blocks > blocksPerKeyMax) {
-      const { key: dataKey, header } = this.#dataKeys.make("V");
-      const key = new ValueKey(dataKey);
-      this.#own = { header, key, stream: key.keyStream() };
-    }
-    const { header, key, stream } = this.#own;
+    if (this.#own === undefined || this.#own.blocks > blocksPerKeyMax) this.#own = this.#makeKey();
+    const own = this.#own;
     const packed = this.#compression.pack(plain);
     const content = packed ?? plain;
     const bytes = this.#allocate(content.length + valueOverheadBytes);
-    bytes.set(header);
+    bytes.set(own.header);
     if (packed !== undefined) markCompressed(bytes);
-    bytes.writeUInt32BE(stream.encrypt(content, bytes, textAt), headerBytes);
-    key.sign(context, bytes);
+    bytes.writeUInt32BE(own.blocks, headerBytes);
+    // Each value starts at a block, so the bytes where the tag will go use up the last one.
+    const blocks = Math.ceil(content.length / blockBytes);
+    bytes.set(content, textAt);
+    const text = own.cipher.update(bytes.subarray(textAt, textAt + blocks * blockBytes));
+    own.blocks += blocks;
+    bytes.set(text, textAt);
+    bytes.set(tagOf(own, context, bytes), bytes.length - tagBytes);
     return bytes;
   }
 
@@ -76,12 +109,21 @@ export class ValueCipher {
     const bytes = Buffer.from(stored.buffer, stored.byteOffset, stored.length);
     checkHeader(context, "V", bytes);
     const key = this.#keyOf(context, bytes);
-    if (bytes.length < valueOverheadBytes || !key.isAuthentic(context, bytes)) {
-      throw notAuthentic(context);
-    }
+    const isAuthentic =
+      bytes.length >= valueOverheadBytes &&
+      timingSafeEqual(tagOf(key, context, bytes), bytes.subarray(-tagBytes));
+    if (!isAuthentic) throw notAuthentic(context);
     bytes.copy(this.#counter, 12, headerBytes, textAt);
-    const content = key.decrypt(this.#counter, bytes.subarray(textAt, -tagBytes));
+    const decipher = createDecipheriv("aes-256-ctr", key.cipherKey, this.#counter);
+    const content = decipher.update(bytes.subarray(textAt, -tagBytes));
     return isCompressed(bytes) ? this.#compression.unpack(content) : content;
+  }
+
+  #makeKey(): OwnKey {
+    const { key: dataKey, header } = this.#dataKeys.make("V");
+    const key = deriveValueKey(dataKey);
+    const cipher = createCipheriv("aes-256-ctr", key.cipherKey, Buffer.alloc(blockBytes));
+    return { ...key, header, cipher, blocks: 0 };
   }
 
   /** Not from Node's pool: a store retains values, and with them whatever shares their buffer. */
@@ -100,7 +142,7 @@ export class ValueCipher {
     const wrapped = bytes.toString("latin1", keyIdAt, headerBytes);
     const known = this.#known.get(wrapped);
     if (known !== undefined) return known;
-    const key = new ValueKey(this.#dataKeys.unwrap(context, bytes));
+    const key = deriveValueKey(this.#dataKeys.unwrap(context, bytes));
     // Unwrapping takes microseconds, so which keys stay hardly matters.
     if (this.#known.size === knownKeysMax) this.#known.clear();
     this.#known.set(wrapped, key);
