@@ -23,14 +23,6 @@ export const frameLengthMax = 128 * 1024;
 /** The close code by which a server says that it has not begun the calls that it did not answer. */
 export const closedInOrder = 4000;
 
-/**
- * With a mask of zeros neither side has to touch every byte. Masks keep a sender from forging an
- * HTTP request for a proxy on the way; frames cannot, as their JSON never has a raw line break.
- */
-export function noMask(mask: Buffer): void {
-  mask.fill(0);
-}
-
 /** What a call has besides its arguments. */
 export interface FrameContext {
   readonly correlation_id?: string;

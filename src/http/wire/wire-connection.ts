@@ -7,7 +7,6 @@ import {
   type Frame,
   framesIn,
   type Notice,
-  noMask,
   Outbox,
   wireProtocol,
 } from "../../api/wire/protocol.ts";
@@ -86,7 +85,6 @@ export class WireConnection implements FrameLine {
       headers: { host },
       perMessageDeflate: false,
       maxPayload: answerBytesMax,
-      generateMask: noMask,
     } as ClientOptions)
       .on("message", (data: Buffer) => this.#read(data.toString()))
       .on("pong", () => this.#heard())

@@ -3,7 +3,6 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LockdTimeoutError } from "../../../src/api/errors.ts";
-import { keptJson } from "../../../src/api/json-text.ts";
 import type { WireUse } from "../../../src/host/client-ports.ts";
 import { credentialsIn } from "../../../src/security/client-credentials.ts";
 import { TestCa } from "../../support/certificates.ts";
@@ -111,14 +110,16 @@ test.each([
 });
 
 describe("a proxy in the way", () => {
-  test("sees the frames unmasked, and no line that it could take for a request", async () => {
+  test("sees each message under a mask of its own, as RFC 6455 demands", async () => {
     const { front, lockd } = await behindFront();
-    const lines = "\r\nGET /forged HTTP/1.1\r\n\r\n";
-    const attributes = keptJson('{\r\n"n":\n12345678901234567890}') as Record<string, unknown>;
-    await lockd.queues.enqueue({ queue: "q", attributes }, Buffer.from(lines));
-    const json = front.framed.slice(front.framed.indexOf("[[1,"));
-    expect(json).toContain("GET /forged");
-    expect(json).not.toMatch(/[\r\n]/);
+    for (let call = 0; call < 3; call += 1) await lockd.status(key);
+    // Messages below 126 bytes: opcode, length, four bytes of mask, payload.
+    const masks = new Set<string>();
+    for (let rest = Buffer.from(front.framed, "latin1"); rest.length > 0; ) {
+      masks.add(rest.toString("hex", 2, 6));
+      rest = rest.subarray(6 + (rest.readUInt8(1) & 0x7f));
+    }
+    expect([masks.size, front.framed.includes('"status"')]).toEqual([3, false]);
   });
 
   test("the time spent on a wire that is lost counts against the call's limit", async () => {
