@@ -330,7 +330,7 @@ export const errorRegistry = {
   file_busy: local(
     exitCodes.unavailable,
     "another process is changing the same file",
-    "try again; if it persists, remove the lock files it names",
+    "try again; if it persists, resume or end the process that holds the lock",
   ),
   verify_failed: local(
     exitCodes.verifyFailed,

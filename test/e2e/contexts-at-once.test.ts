@@ -1,19 +1,12 @@
-/** Concurrent changes to the contexts file, and lock files left by killed processes. */
+/** Concurrent changes to the contexts file, and holders of its lock that are paused or killed. */
 
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  utimesSync,
-  writeFileSync,
-} from "node:fs";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readdirSync, readFileSync, utimesSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
-import { withFileLock } from "../../src/cli/output/file-lock.ts";
-import { until } from "../support/until.ts";
+import { lockFileName, withFileLock } from "../../src/cli/output/file-lock.ts";
 import { Place } from "./lockd-process.ts";
 
 let place: Place;
@@ -29,21 +22,27 @@ const added = (): string[] =>
 
 const add = (name: string) => place.run(["context", "add", name, "--server", "https://a:9341"]);
 
-/** Leaves a lock file whose modification time is `seconds` from now. */
-function leaveLock(seconds: number): void {
+/** Starts a process that takes the lock, and keeps it until it is killed or its input ends. */
+async function startHolder(): Promise<ChildProcess> {
   mkdirSync(directory, { recursive: true });
-  const lock = path.join(directory, "contexts.json.lock");
-  const made = Date.now() / 1_000 + seconds;
-  writeFileSync(lock, "");
-  utimesSync(lock, made, made);
+  const module = new URL("../../src/cli/output/file-lock.ts", import.meta.url);
+  const script = `const { withFileLock } = await import("${module}");
+    await withFileLock(process.argv[1], async () => {
+      console.log("held");
+      await process.stdin.toArray();
+    });`;
+  const holder = spawn(process.execPath, ["--input-type=module", "--eval", script, directory]);
+  onTestFinished(() => void holder.kill("SIGKILL"));
+  await once(holder.stdout, "data");
+  return holder;
 }
 
-test("20 processes add one each: none is lost, and nothing is left behind", async () => {
+test("20 processes add one each: none is lost, and only the lock file is left", async () => {
   const names = Array.from({ length: 20 }, (_, at) => `c${String(at).padStart(2, "0")}`);
   const ended = await Promise.all(names.map(add));
   expect(ended.map(({ code, stderr }) => [code, stderr])).toEqual(names.map(() => [0, ""]));
   expect(added()).toEqual(names);
-  expect(readdirSync(directory)).toEqual(["contexts.json"]);
+  expect(readdirSync(directory).sort()).toEqual([lockFileName, "contexts.json"]);
 });
 
 test("of two processes that add the same name, one is refused", async () => {
@@ -52,49 +51,37 @@ test("of two processes that add the same name, one is refused", async () => {
   expect(added()).toEqual(["one"]);
 });
 
-test("the lock file of a killed process is removed", async () => {
-  leaveLock(-60);
+test("the lock ends with a holder that is killed", async () => {
+  (await startHolder()).kill("SIGKILL");
   const names = ["a", "b", "c"];
   expect((await Promise.all(names.map(add))).map(({ code }) => code)).toEqual([0, 0, 0]);
-  expect(readdirSync(directory)).toEqual(["contexts.json"]);
+  expect(readdirSync(directory).sort()).toEqual([lockFileName, "contexts.json"]);
 });
 
-test("a lock that is never released gives an error naming the file", async () => {
-  leaveLock(60);
-  let looks = 0;
-  const clock = vi.spyOn(performance, "now").mockImplementation(() => 1_000 * looks++);
+test("a paused holder keeps the lock however old it is, and the error names the file", async () => {
+  (await startHolder()).kill("SIGSTOP");
+  const file = path.join(directory, lockFileName);
+  utimesSync(file, 0, 0);
+  let seconds = 0;
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => 1_000 * seconds++);
   onTestFinished(() => clock.mockRestore());
   const change = vi.fn();
-  const waiting = withFileLock(path.join(directory, "contexts.json.lock"), change);
-  const message = expect.stringContaining("contexts.json.lock was there for 15 s");
+  const waiting = withFileLock(directory, change);
+  const message = expect.stringContaining(`another process has held ${file} for 15 s`);
   await expect(waiting).rejects.toMatchObject({ code: "file_busy", message });
   expect([await waiting.catch(exitCodeOf), change.mock.calls]).toEqual([8, []]);
 });
 
+test("a lock file that cannot be opened is named at once", async () => {
+  mkdirSync(path.join(directory, lockFileName), { recursive: true });
+  const { code, stderr } = await add("one");
+  expect([code === 0, stderr]).toEqual([false, expect.stringMatching(/lock cannot be written/)]);
+});
+
 test("dry runs and lists do not wait for the lock", async () => {
   expect((await add("one")).code).toBe(0);
-  leaveLock(0);
+  await startHolder();
   const { code, stdout } = await place.run(["context", "remove", "one", "--dry-run"]);
   expect([code, stdout]).toEqual([0, "would remove context one\n"]);
   expect((await place.run(["context", "list"])).stdout).toContain("one");
-  expect(existsSync(path.join(directory, "contexts.json.lock"))).toBe(true);
-});
-
-test("of two that find a lock stale, the slower leaves the new lock of the faster", async () => {
-  leaveLock(-60);
-  const lock = path.join(directory, "contexts.json.lock");
-  writeFileSync(`${lock}.stale`, "");
-  // One random number is drawn for each pause between attempts.
-  const pauses = vi.spyOn(Math, "random");
-  onTestFinished(() => pauses.mockRestore());
-  const change = vi.fn();
-  const slower = withFileLock(lock, change);
-  expect(existsSync(lock)).toBe(true);
-  leaveLock(3_600);
-  rmSync(`${lock}.stale`);
-  await until(() => pauses.mock.calls.length > 3 || change.mock.calls.length > 0);
-  expect(change).not.toHaveBeenCalled();
-  rmSync(lock);
-  await slower;
-  expect(change).toHaveBeenCalledOnce();
 });

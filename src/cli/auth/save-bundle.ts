@@ -20,7 +20,7 @@ const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
 export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
-  return await withFileLock(path.join(directory, ".bundles.lock"), async () => {
+  return await withFileLock(directory, async () => {
     // Left by a killed command: keys that nothing uses, and that nobody would think of.
     const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));
     for (const name of left) rmSync(path.join(directory, name), { force: true });

@@ -110,7 +110,7 @@ export async function changeContexts(
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   try {
     makeDirectory(path.dirname(file), 0o700, "owner");
-    return await withFileLock(`${file}.lock`, async () => {
+    return await withFileLock(path.dirname(file), async () => {
       const before = readContexts(env);
       const next = change(before);
       if (next.contexts.size > contextsMax) {

@@ -34,9 +34,9 @@ describe("what is issued", () => {
     expect(blocksOf("server.pem").slice(3)).toEqual(blocksOf("ca.pem").slice(2));
     expect(readServer(at("server.pem")).hasCaKey).toBe(false);
     const names = readdirSync(at("")).sort();
-    expect(names).toEqual(["ca.pem", "client.pem", "server.pem", "tc-client.pem"]);
+    expect(names).toEqual([".lockd.lock", "ca.pem", "client.pem", "server.pem", "tc-client.pem"]);
     const modes = ["", ...names].map((name) => statSync(at(name)).mode & 0o777);
-    expect(modes).toEqual([0o700, 0o600, 0o600, 0o600, 0o600]);
+    expect(modes).toEqual([0o700, 0o600, 0o600, 0o600, 0o600, 0o600]);
   });
 
   test("a server without hosts is named *, and may serve and call", async () => {

@@ -1,12 +1,4 @@
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  rmSync,
-  statSync,
-  utimesSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { type BootstrapInput, bootstrap } from "../../../src/cli/serve/bootstrap.ts";
@@ -125,10 +117,8 @@ test.each([1, 2, 3, 4, 5])("a run that was killed after %i files is finished", a
   const kept = inOrder.slice(0, count).map(textAt);
   for (const name of inOrder.slice(count)) rmSync(at(name));
   writeFileSync(at("client.pem.tmp-0123abcd"), "half");
-  writeFileSync(at(".bundles.lock"), "");
-  utimesSync(at(".bundles.lock"), 0, 0);
   await boot();
-  expect(readdirSync(at("")).sort()).toEqual(inOrder.toSorted());
+  expect(readdirSync(at("")).sort()).toEqual([".lockd.lock", ...inOrder].sort());
   expect(inOrder.slice(0, count).map(textAt)).toEqual(kept);
   expect((await run("auth:verify")).code).toBe(0);
 });
