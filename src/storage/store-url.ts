@@ -48,6 +48,23 @@ const optionsOf: Readonly<Record<string, readonly string[]>> = {
   azure: ["endpoint", "sas"],
 };
 
+const notGoogle =
+  "Google Cloud Storage is not supported: its S3 interface does not take the conditional writes " +
+  "that lockd needs; use another service, or a server on a disk";
+
+/** The host name of `host[:port]` or of a URL, in lower case; empty if there is none. */
+export function hostnameOf(endpoint: string): string {
+  const url = URL.parse(`http://${endpoint.trim().replace(/^https?:\/\//i, "")}`);
+  return url?.hostname.replace(/\.$/, "") ?? "";
+}
+
+/** @param endpoint a host or a URL @throws invalid_store if it is Google Cloud Storage */
+export function refuseGoogle(endpoint: string, label: string): void {
+  if (/(^|\.)(googleapis|storage\.cloud\.google)\.com$/.test(hostnameOf(endpoint))) {
+    throw failure("invalid_store", `${label}: ${notGoogle}`);
+  }
+}
+
 /** A store's URL for messages and logs: without options and user, which may hold secrets. */
 export function storeLabel(text: string): string {
   const bare = text.trim().replace(/[?#].*$/s, "");
@@ -66,6 +83,8 @@ export function parseStoreUrl(text: string): StoreUrl {
   const [, written = "", rest = "", query] = match;
   const scheme = written.toLowerCase();
   const refuse: Refuse = (why) => failure("invalid_store", `"${storeLabel(text)}": ${why}`);
+  if (scheme === "gs" || scheme === "gcs") throw refuse(notGoogle);
+  if (scheme === "https" || scheme === "http") refuseGoogle(rest, storeLabel(text));
   const known = Object.hasOwn(optionsOf, scheme) ? optionsOf[scheme] : undefined;
   if (known === undefined) throw refuse(`the scheme ${scheme}:// is unknown; write ${examples}`);
   if (query !== undefined && known.length === 0) throw refuse(`${scheme}:// takes no options`);
@@ -77,7 +96,11 @@ export function parseStoreUrl(text: string): StoreUrl {
     if (known.includes(name)) continue;
     throw refuse(`it has no option "${name}", only ${known.join(", ")}${escapes}`);
   }
-  if (scheme === "s3" || scheme === "aws") return s3Url(scheme, { rest, options }, refuse);
+  if (scheme === "s3" || scheme === "aws") {
+    const url = s3Url(scheme, { rest, options }, refuse);
+    refuseGoogle(url.host ?? "", storeLabel(text));
+    return url;
+  }
   if (scheme === "disk") {
     const isShared = flagOf(options, "shared", refuse);
     return { kind: "disk", directory: diskDirectory(rest, refuse), isShared };

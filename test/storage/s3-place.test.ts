@@ -44,7 +44,6 @@ describe("the place of a bucket", () => {
 
   it("words the condition for the provider, and names the KMS key", () => {
     const headers = (url: string, settings?: BlobSettings) => placeOf(url, settings).createHeaders;
-    expect(headers("s3://storage.googleapis.com/b")).toEqual({ "x-goog-if-generation-match": "0" });
     expect(headers("s3://oss-r.aliyuncs.com/b")).toEqual({ "x-oss-forbid-overwrite": "true" });
     const keys = { awsKmsKeyId: "aws", s3KmsKeyId: "s3" };
     const withKey = (keyId: string) => ({
