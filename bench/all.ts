@@ -6,6 +6,8 @@ for (const name of [
   "peers",
   "security",
   "shared-log",
+  "bucket-payloads",
+  "directory-writers",
   "large-state",
   "attachments",
   "mutate",

@@ -10,7 +10,7 @@ import { Readable } from "node:stream";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { type Measured, memoryGrowth, startLockd, startProgram } from "./support/children.ts";
-import { median } from "./support/median.ts";
+import { median, timed } from "./support/median.ts";
 
 const megabytes = Number(process.argv[2] ?? "256");
 const size = megabytes * 1_000_000;
@@ -23,12 +23,6 @@ const chunk = Buffer.alloc(256 * 1024, "attachment ");
 
 async function* source(): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < size; at += chunk.length) yield chunk.subarray(0, size - at);
-}
-
-async function timed(run: () => Promise<unknown>): Promise<number> {
-  const from = performance.now();
-  await run();
-  return performance.now() - from;
 }
 
 /** Milliseconds of processor time a server spent while something ran. */

@@ -6,7 +6,7 @@ import path from "node:path";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { type Measured, startLockd, startProgram } from "./support/children.ts";
-import { median } from "./support/median.ts";
+import { median, timed } from "./support/median.ts";
 
 const support = path.join(import.meta.dirname, "support");
 const rounds = 8;
@@ -21,12 +21,6 @@ const document = Buffer.from(
     1,
   ),
 );
-
-async function timed(run: () => Promise<unknown>): Promise<number> {
-  const from = performance.now();
-  await run();
-  return performance.now() - from;
-}
 
 /** Highest resident memory while something runs, above what it was before. */
 async function growth(of: Measured, run: () => Promise<unknown>): Promise<number> {

@@ -9,7 +9,7 @@ import path from "node:path";
 import { request } from "undici";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { type Measured, startLockd, startProgram } from "./support/children.ts";
-import { median } from "./support/median.ts";
+import { median, timed } from "./support/median.ts";
 
 const support = path.join(import.meta.dirname, "support");
 const rounds = 12;
@@ -19,12 +19,6 @@ const server = await startLockd(`disk://${path.join(directory, "store")}`);
 const row = { id: 1, name: "customer", tags: ["a", "bb"], note: "x".repeat(120), n: 1.25 };
 const rows = Array.from({ length: 109_000 }, () => row);
 const document = Buffer.from(JSON.stringify({ rows, count: 0 }));
-
-async function timed(run: () => Promise<unknown>): Promise<number> {
-  const from = performance.now();
-  await run();
-  return performance.now() - from;
-}
 
 /** Highest resident memory while something runs, above what it was before. */
 async function growth(of: Measured, run: () => Promise<unknown>): Promise<number> {

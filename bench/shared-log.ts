@@ -1,13 +1,11 @@
 /**
  * Servers and commands on a bucket, against one PUT of the same store in the same run: on an S3
- * that answers after 20 ms, and on a local MinIO if `scripts/service.sh` has installed one.
+ * that answers after 20 ms, and on MinIO and Azurite if `scripts/service.sh` has installed them.
  *
- * node bench/shared-log.ts [SECONDS] [slow|minio] [cycles|transactions|commands|takeover]
+ * node bench/shared-log.ts [SECONDS] [slow|minio|azurite] [cycles|transactions|commands|takeover]
  */
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -15,28 +13,28 @@ import { systemRandom } from "../src/host/random.ts";
 import { HttpLockd } from "../src/http/http-lockd.ts";
 import { createClient } from "../src/index.ts";
 import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
-import { parseStoreUrl, type S3Url } from "../src/storage/store-url.ts";
+import { type LogUrl, parseStoreUrl } from "../src/storage/store-url.ts";
 import { S3Server } from "../test/support/s3-server.ts";
-import { realBucket } from "../test/support/services.ts";
-import { lockdProgram, type Measured, startLockd, startProgram } from "./support/children.ts";
+import {
+  lockdProgram,
+  type Measured,
+  scratchDirectory,
+  startLockd,
+  startProgram,
+} from "./support/children.ts";
 import { loadApart } from "./support/load-apart.ts";
-import { median } from "./support/median.ts";
+import { localBuckets } from "./support/local-buckets.ts";
+import { median, timed } from "./support/median.ts";
 
 const [, , secondsText = "4", onlyStore, onlyPart] = process.argv;
 const seconds = Number(secondsText);
 const random = systemRandom();
 const warmUpSeconds = 4;
 const transactionCount = 30;
-const home = mkdtempSync(path.join(tmpdir(), "lockd-bench-"));
+const home = scratchDirectory();
 Object.assign(process.env, { LOCKD_CACHE_DIR: home, LOCKD_CONFIG_DIR: home });
 
 const shown = (value: number): string => value.toFixed(value < 10 ? 2 : 0);
-
-async function timed(work: () => Promise<unknown>): Promise<number> {
-  const from = performance.now();
-  await work();
-  return performance.now() - from;
-}
 
 async function medianOf(count: number, work: (at: number) => Promise<unknown>): Promise<number> {
   const times: number[] = [];
@@ -45,8 +43,8 @@ async function medianOf(count: number, work: (at: number) => Promise<unknown>): 
 }
 
 async function putMs(url: string): Promise<number> {
-  const blobs = await openBlobs(parseStoreUrl(url) as S3Url, {});
-  const put = () => blobs.create(`yardstick/${randomUUID()}`, Buffer.alloc(1024));
+  const blobs = await openBlobs(parseStoreUrl(url) as LogUrl, {});
+  const put = () => blobs.create(`baseline/${randomUUID()}`, Buffer.alloc(1024));
   return medianOf(100, put).finally(() => blobs.close());
 }
 
@@ -157,8 +155,7 @@ async function takeover(url: string): Promise<void> {
   await owner.stop();
 }
 
-async function measure(title: string, url: string, env: object): Promise<void> {
-  Object.assign(process.env, env);
+async function measure(title: string, url: string): Promise<void> {
   const put = await putMs(url);
   console.log(`${title}: one PUT takes ${shown(put)} ms`);
   for (const [name, part] of Object.entries({ commands, cycles, transactions, takeover })) {
@@ -166,24 +163,10 @@ async function measure(title: string, url: string, env: object): Promise<void> {
   }
 }
 
-class Missing extends Error {}
-
-try {
+if ((onlyStore ?? "slow") === "slow") {
   // The server's own work and timers add about 3 ms.
-  if (onlyStore !== "minio") {
-    const slow = await startProgram(path.join(import.meta.dirname, "support/slow-s3.ts"), ["17"]);
-    await measure("S3 at 20 ms", slow.url, new S3Server().env).finally(() => slow.stop());
-  }
-  if (onlyStore !== "slow") {
-    const skip = (why: string): never => {
-      throw new Missing(why);
-    };
-    const { url, env } = await realBucket("minio", { skip });
-    await measure("MinIO", url, env);
-  }
-} catch (error) {
-  if (!(error instanceof Missing)) throw error;
-  console.log(`MinIO: ${error.message}`);
-} finally {
-  rmSync(home, { recursive: true, force: true });
+  const slow = await startProgram(path.join(import.meta.dirname, "support/slow-s3.ts"), ["17"]);
+  Object.assign(process.env, new S3Server().env);
+  await measure("S3 at 20 ms", slow.url).finally(() => slow.stop());
 }
+for await (const { name, url } of localBuckets(onlyStore)) await measure(name, url);
