@@ -1,0 +1,103 @@
+/** Time limits for a request to a bucket. They go by progress, which the vendors' SDKs cannot. */
+import { addAbortSignal, Readable } from "node:stream";
+import { type BlobBody, sizeOfBody } from "./blobs.ts";
+
+/** Shorter than the lease time of a log, so that an owner can try twice. */
+export const stallMsDefault = 4_000;
+
+/** Clean-up of the log relies on this limit: some stores date an upload from its beginning. */
+const requestMsMax = 10 * 60_000;
+
+/** Socket buffers hide an upload's progress, and the store needs time to make it durable. */
+export const uploadStallMs = (size: number): number =>
+  stallMsDefault + Math.min(size / 256, 60_000);
+
+/** Large buffers are written in pieces, so that progress shows. */
+export const pieceBytes = 256 * 1024;
+
+/** The request may have landed, or may still land. */
+export class NoAnswer extends Error {
+  override readonly name = "NoAnswer";
+  /** The address or its certificate is wrong, unless the host has answered before. */
+  isMisaddressed = false;
+}
+
+/** Explains an error of the connection. `caVariable` names a file with further CAs. */
+export function noAnswerOf(cause: unknown, hostname: string, caVariable: string): NoAnswer {
+  const { code = "", message } = cause as NodeJS.ErrnoException;
+  const wrong = (why: string) => Object.assign(new NoAnswer(why), { isMisaddressed: true });
+  if (code === "ENOTFOUND") return wrong(`the host ${hostname} is unknown`);
+  if (/wrong version number|packet length too long/.test(message)) {
+    return wrong(`${hostname} does not speak TLS on this port`);
+  }
+  if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return new NoAnswer(message || code, { cause });
+  const fix = `${caVariable} names a file with further CAs`;
+  return wrong(`its certificate is not trusted (${message}); ${fix}`);
+}
+
+export interface Watch {
+  /** For the SDK. It is aborted when the request is given up, and when it is over. */
+  readonly signal: AbortSignal;
+  /** If the body cannot be read or has another size, the request fails and nothing lands. */
+  upload(body: BlobBody): Readable;
+  download(stream: AsyncIterable<Uint8Array>): Promise<Buffer>;
+}
+
+/** Ends at once when it is given up. @throws NoAnswer, the signal's reason, or what `send` threw */
+export function watched<T>(
+  { stallMs = stallMsDefault, signal }: { stallMs?: number; signal?: AbortSignal | undefined },
+  send: (watch: Watch) => Promise<T>,
+): Promise<T> {
+  const ended = new AbortController();
+  const { promise, resolve, reject } = Promise.withResolvers<T>();
+  const abort = (): void => reject(signal?.reason);
+  const endsMs = performance.now() + requestMsMax - stallMs;
+  let verdict: NodeJS.Immediate | undefined;
+  // After this process has stood still, timers fire before the answer that is waiting gets read.
+  const timer = setTimeout(() => {
+    const why = `no answer for ${Math.round(stallMs / 100) / 10} s`;
+    verdict = setImmediate(() => reject(new NoAnswer(why)));
+  }, stallMs);
+  const moved = (): void => {
+    clearImmediate(verdict);
+    if (performance.now() < endsMs) timer.refresh();
+    else reject(new NoAnswer(`not finished after ${requestMsMax / 60_000} minutes`));
+  };
+  const upload = (body: BlobBody): Readable =>
+    addAbortSignal(ended.signal, Readable.from(piecesOf(body, moved)).on("error", reject));
+  const download = async (stream: AsyncIterable<Uint8Array>): Promise<Buffer> => {
+    const chunks: Uint8Array[] = [];
+    moved();
+    for await (const chunk of stream) {
+      chunks.push(chunk);
+      moved();
+    }
+    return Buffer.concat(chunks);
+  };
+  signal?.addEventListener("abort", abort);
+  if (signal?.aborted) abort();
+  else send({ signal: ended.signal, upload, download }).then(resolve, reject);
+  return promise.finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+    ended.abort(null);
+  });
+}
+
+/** Holds the last piece back until the length has proved right. A source may reuse its buffer. */
+async function* piecesOf(body: BlobBody, moved: () => void): AsyncGenerator<Buffer> {
+  const size = sizeOfBody(body);
+  let count = 0;
+  let last: Buffer | undefined;
+  for await (const chunk of body instanceof Uint8Array ? [body] : body.open()) {
+    for (let at = 0; at < chunk.length; at += pieceBytes) {
+      last = Buffer.from(chunk.subarray(at, at + pieceBytes));
+      count += last.length;
+      if (count > size) throw new Error(`a body of ${size} bytes has more`);
+      if (count < size) yield last;
+      moved();
+    }
+  }
+  if (count < size) throw new Error(`a body of ${size} bytes ended after ${count}`);
+  if (last !== undefined) yield last;
+}
