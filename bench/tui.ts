@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { build } from "esbuild";
-import { withoutDevtools } from "../scripts/dashboard-apart.ts";
+import { withInk } from "../scripts/bundles.ts";
 import { startLockd } from "./support/children.ts";
 import { median } from "./support/median.ts";
 
@@ -28,21 +28,11 @@ const hello = `
 /** Built and started in the same way as the dashboard, so that only what it does differs. */
 async function buildHello(): Promise<void> {
   await build({
+    ...withInk,
     stdin: { contents: hello, resolveDir: root },
-    outfile: bare,
-    bundle: true,
-    format: "esm",
-    platform: "node",
-    target: "node22",
-    minifyWhitespace: true,
-    minifySyntax: true,
-    plugins: [withoutDevtools],
-    define: { "process.env.NODE_ENV": '"production"', "process.env.DEV": '"false"' },
-    banner: {
-      js:
-        'import { createRequire as makeRequire } from "node:module";' +
-        "const require = makeRequire(import.meta.url);",
-    },
+    outdir: directory,
+    entryNames: "bare",
+    outExtension: { ".js": ".mjs" },
   });
   const start =
     'import module from "node:module"; module.enableCompileCache(process.env.CACHE);' +

@@ -1,6 +1,7 @@
 /** Stores the index rows of a document, writing only the rows that changed. */
-import { hash } from "node:crypto";
+
 import type Database from "better-sqlite3";
+import { hash } from "../bytes/checksums.ts";
 import type { DocumentTerms } from "./document-terms.ts";
 import { plannedOnce } from "./index-database.ts";
 import { isSearchable, searchableParts, type Term } from "./term.ts";

@@ -1,5 +1,6 @@
 /** The root keys of encrypted stores, as bundles hold them. */
-import { createHash, hash, randomBytes, type X509Certificate } from "node:crypto";
+import { createHash, randomBytes, type X509Certificate } from "node:crypto";
+import { hash } from "../bytes/checksums.ts";
 import { invalidBundle, type PemBlock } from "./pem.ts";
 
 export interface RootKey {

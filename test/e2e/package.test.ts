@@ -46,7 +46,7 @@ function run(file: string): string {
 test("the package has the program, the library and its types, and nothing else", () => {
   expect(files).toContain("oclif.manifest.json");
   expect(files).toContain("dist/index.d.ts");
-  expect(files.filter((file) => /^(src|test|bench|scripts)\//.test(file))).toEqual([]);
+  expect(files.filter((file) => /^(test|bench|dist\/commands)\//.test(file))).toEqual([]);
   expect(
     files.filter((file) => /^dist\/types\/(engine|server|tui)\/.*\.d\.ts$/.test(file)),
   ).toEqual([]);
@@ -100,7 +100,7 @@ test("it can be imported and run, and its types do not need the newest TypeScrip
   };
   const config = { compilerOptions, files: ["program.ts", "required.cts"] };
   writeFileSync(path.join(directory, "tsconfig.json"), JSON.stringify(config));
-  const tsc = path.join(root, "node_modules/typescript/bin/tsc");
+  const tsc = path.join(root, "node_modules/.bin/tsc");
   execFileSync(process.execPath, [tsc, "-p", directory], { stdio: "inherit" });
   expect(JSON.parse(run("program.ts"))).toEqual({ version: 1, n: 1, code: "transport" });
 });

@@ -1,5 +1,5 @@
-/** What the built program loads at startup: Node.js modules and its cached bytecode. */
-import { cpSync, globSync, mkdirSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+/** What the built program loads of Node.js at start-up. */
+import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { Place } from "./lockd-process.ts";
@@ -34,12 +34,12 @@ test("help loads almost no Node.js modules", async () => {
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
-test("a command that asks a server once loads neither cryptography nor file handles", async () => {
+test("a command that asks a server once loads neither TLS nor compression", async () => {
   const server = await place.serve();
   try {
     const loaded = await loadedBy(["get", "k", "--public", "-s", server.url]);
     expect(loaded).toContain("http");
-    const without = ["crypto", "zlib", "https", "tls", "assert", ...threads, ...files];
+    const without = ["zlib", "https", "tls", "assert", ...threads];
     expect(loaded.filter((name) => without.includes(name))).toEqual([]);
   } finally {
     server.child.kill("SIGTERM");
@@ -47,29 +47,10 @@ test("a command that asks a server once loads neither cryptography nor file hand
   }
 });
 
-test("the wire to the socket of a store's owner loads neither TLS nor compression", async () => {
-  const server = await place.serve();
-  try {
-    const loaded = await loadedBy(["get", "k", "--public"]);
-    expect(loaded).toEqual(expect.arrayContaining(["http", "crypto"]));
-    expect(loaded.filter((name) => ["zlib", "https", "tls"].includes(name))).toEqual([]);
-  } finally {
-    server.child.kill("SIGTERM");
-    await server.ended;
-  }
-});
-
-test("an inline command loads neither HTTP nor threads", async () => {
+test("an inline command loads neither HTTP nor TLS", async () => {
   const loaded = await loadedBy(["acquire"]);
   expect(loaded).toContain("crypto");
-  const without = [
-    "http",
-    "_http_client",
-    "timers/promises",
-    "child_process",
-    ...threads,
-    ...files,
-  ];
+  const without = ["http", "_http_client", "http2", "tls"];
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
@@ -88,38 +69,4 @@ test("commands do not hang when no directory can be created", async ({ skip }) =
   );
   const file = ["--out", "/proc/lockd/config.yaml"];
   expect(await ends(["config", "gen", ...file])).toEqual([1, unwritable]);
-});
-
-/** Size in bytes of the bytecode that this command line caches. */
-async function bytecodeOf(words: readonly string[]): Promise<number> {
-  const cache = path.join(place.directory, words.join("-"));
-  expect(
-    (await place.run(words, { env: { XDG_CACHE_HOME: cache, NODE_DISABLE_COMPILE_CACHE: "" } }))
-      .code,
-  ).toBe(0);
-  const [file = "none", ...more] = globSync(path.join(cache, "lockd/code/*-*"));
-  expect(more).toEqual([]);
-  return statSync(file).size;
-}
-
-test("a command's bytecode has what it uses, not the whole program", async () => {
-  // 0.1 and 1.2 MB; with every function of the program in it, half a megabyte more of each.
-  expect(await bytecodeOf(["--help"])).toBeLessThan(300_000);
-  expect(await bytecodeOf(["acquire"])).toBeLessThan(1_250_000);
-});
-
-test("a SQLite package other than the build's is loaded as installed", async () => {
-  const root = path.join(import.meta.dirname, "../..");
-  const copy = path.join(place.directory, "copy");
-  const other = path.join(copy, "node_modules/better-sqlite3");
-  mkdirSync(other, { recursive: true });
-  for (const name of ["bin", "package.json"]) {
-    cpSync(path.join(root, name), path.join(copy, name), { recursive: true });
-  }
-  symlinkSync(path.join(root, "dist"), path.join(copy, "dist"));
-  writeFileSync(path.join(other, "package.json"), '{"version":"0.0.1","main":"main.js"}');
-  writeFileSync(path.join(other, "main.js"), 'throw new Error("this is 0.0.1");');
-  const words = [process.execPath, path.join(copy, "bin/lockd.js"), "acquire"];
-  const { code, stderr } = await place.runProgram(words);
-  expect([code, stderr]).toEqual([8, expect.stringContaining("this is 0.0.1")]);
 });

@@ -39,7 +39,7 @@ function passesOn(major: string): boolean {
     TEST_NODE_STARTS: record,
   };
   const files = testFiles().filter((file) => matches(file, onEveryNode));
-  const words = ["node_modules/vitest/vitest.mjs", "run", ...files];
+  const words = ["node_modules/.bin/vitest", "run", ...files];
   const { status } = spawnSync(node, words, { cwd: root, env, stdio: "inherit" });
   const starts = recordedStarts(record);
   rmSync(directory, { recursive: true });

@@ -2,10 +2,11 @@
  * Idempotent acquire: a repeated request gets the lease its first attempt was granted, so that a
  * lost answer costs nothing. Only hashes are stored.
  */
-import { hash } from "node:crypto";
+
 import { failure } from "../../api/errors.ts";
 import type { AcquireRequest } from "../../api/lockd.ts";
 import type { Caller } from "../../api/operations/operation.ts";
+import { hash } from "../../bytes/checksums.ts";
 import type { AcquireBinding, KeyRecord, Lease } from "../record/key-record.ts";
 import { isExpired } from "./lease-rules.ts";
 

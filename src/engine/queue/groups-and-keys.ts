@@ -7,7 +7,7 @@
  *
  * A dedupe key's record names the message that holds the key until its window ends.
  */
-import { hash } from "node:crypto";
+import { hash } from "../../bytes/checksums.ts";
 import { openedJson, sealedJson } from "../records/frame.ts";
 import type { Codec } from "../records/record-kind.ts";
 import {

@@ -3,9 +3,10 @@
  * small state stays in memory to be inlined in the record; a large one streams into its own object
  * and is never buffered whole.
  */
-import { createHash, hash as hashOnce } from "node:crypto";
+import { createHash } from "node:crypto";
 import { failure } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
+import { hash as hashOnce } from "../../bytes/checksums.ts";
 import { ownedBytes } from "../../bytes/owned-bytes.ts";
 import { compactJson, JsonCompactor, JsonSyntaxError } from "../../lql/json/compact.ts";
 import { jsonDepthMax } from "../limits.ts";

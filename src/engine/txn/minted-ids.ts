@@ -4,7 +4,7 @@
  * therefore writes its mark where an xid has its machine id, and other islands refuse that mark
  * without having to ask anybody.
  */
-import { crc32 } from "node:zlib";
+import { crc32 } from "../../bytes/checksums.ts";
 import type { EngineOptions } from "../options.ts";
 
 /** The mark is 25 bits: the letters from `markAt` up to `markEnd`. 39 random bits remain. */

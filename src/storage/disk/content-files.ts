@@ -5,8 +5,8 @@
 
 import { chmod, lstat, open, rm } from "node:fs/promises";
 import path from "node:path";
-import { crc32 } from "node:zlib";
 import { byBytes } from "../../bytes/byte-order.ts";
+import { crc32 } from "../../bytes/checksums.ts";
 import type { ObjectStream, PageOptions, StreamPage } from "../../engine/ports/store.ts";
 import { makeStorePart } from "../make-directory.ts";
 import {

@@ -1,8 +1,8 @@
 /** What an encrypted store says about itself, in plaintext. */
 import assert from "node:assert";
 import { createHmac, randomUUID } from "node:crypto";
-import { crc32 } from "node:zlib";
 import { failure } from "../../api/errors.ts";
+import { crc32 } from "../../bytes/checksums.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
 

@@ -5,7 +5,7 @@
  *     8  length of the payload (u32)     12  number of entries (u32)
  *    16  entries: kind (u8), length of the name (u16), seq (u48), length of the bytes (u32), both
  */
-import { crc32 } from "node:zlib";
+import { crc32 } from "../../bytes/checksums.ts";
 import { type Plan, StoreFailure, type VersionTag } from "../../engine/ports/store.ts";
 
 export const frameHeaderBytes = 16;

@@ -1,5 +1,5 @@
 /** The objects that hold a large body: `content/<id>/<part>`, each sent in one request. */
-import { crc32 } from "node:zlib";
+import { crc32 } from "../../bytes/checksums.ts";
 import { type BodyStream, StoreFailure } from "../../engine/ports/store.ts";
 import type { LogRequests } from "./log-requests.ts";
 import { PartBuffer, type UploadMemory } from "./part-buffer.ts";

@@ -4,7 +4,7 @@
  */
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { crc32 } from "node:zlib";
+import { crc32 } from "../../../bytes/checksums.ts";
 import {
   listLimitMax,
   type ObjectPage,

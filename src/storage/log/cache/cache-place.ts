@@ -4,10 +4,10 @@
  * nothing that still has the old one open can touch it. Nothing in here loads SQLite.
  */
 
-import { hash } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
+import { hash } from "../../../bytes/checksums.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
 import { passwdHome } from "../../../security/home-directory.ts";
 import { existingAbove } from "../../disk/store-directory.ts";

@@ -1,0 +1,229 @@
+/**
+ * Bundles the command line, the library and their threads with esbuild. Large packages get files
+ * of their own in `dist/packages`, which only the code that needs them loads.
+ */
+import { globSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { type BuildOptions, build, type Metafile, type Plugin } from "esbuild";
+
+const root = path.join(import.meta.dirname, "..");
+
+/** CommonJS packages inside an ES module bundle still call `require` for Node's own modules. */
+function requireBanner(base: string): { js: string } {
+  const head = 'import { createRequire as lockdCreateRequire } from "node:module";';
+  return { js: `${head}const require = lockdCreateRequire(${base});` };
+}
+
+/** With these `ws` looks for no optional native package, and neither does a user's bundler. */
+const plainWebSockets = {
+  "process.env.WS_NO_BUFFER_UTIL": '"1"',
+  "process.env.WS_NO_UTF_8_VALIDATE": '"1"',
+};
+
+/** Loaded as installed: native code, and packages of which an application may have a copy. */
+const installed = ["better-sqlite3", "snappy", "@opentelemetry/api", "@azure/identity"];
+
+/** Tools that oclif and Ink load only during development. */
+const neverLoaded = ["typescript", "ts-node", "tsx", "react-devtools-core"];
+
+const asModule = {
+  absWorkingDir: root,
+  outdir: "dist",
+  bundle: true,
+  format: "esm",
+  platform: "node",
+  target: "node22",
+  external: [...installed, ...neverLoaded],
+  // In a user's CommonJS bundle `import.meta.url` is undefined; any path finds Node's modules.
+  banner: requireBanner("process.execPath"),
+  define: plainWebSockets,
+  // Identifiers are kept so that stack traces stay readable; minifying the rest speeds up start-up.
+  minifyWhitespace: true,
+  minifySyntax: true,
+  // Node.js prints the source line of an uncaught error, so keep lines short.
+  lineLimit: 200,
+  legalComments: "none",
+  logLevel: "warning",
+} satisfies BuildOptions;
+
+const asCommonJs = {
+  ...asModule,
+  format: "cjs",
+  outExtension: { ".js": ".cjs" },
+  banner: { js: '"use strict";const lockdUrl=require("node:url").pathToFileURL(__filename).href;' },
+  define: { ...plainWebSockets, "import.meta.url": "lockdUrl" },
+  // `import()` becomes `require`: neither Jest nor code from cached bytecode can use it.
+  supported: { "dynamic-import": false },
+} satisfies BuildOptions;
+
+/** Not minified: people debug into the library. */
+const readable: BuildOptions = { minifyWhitespace: false, minifySyntax: false, lineLimit: 0 };
+
+/** Options for a program with Ink. They select React's production build. */
+export const withInk = {
+  ...asModule,
+  jsx: "automatic",
+  define: { ...plainWebSockets, "process.env.NODE_ENV": '"production"' },
+  // Ink's import of React's development tools would otherwise become a static one.
+  splitting: true,
+  banner: requireBanner("import.meta.url"),
+} satisfies BuildOptions;
+
+/** Files that export what lockd uses of a cloud's SDK. */
+const sdks = globSync("src/**/*-sdk.ts", { cwd: root });
+
+/**
+ * What is bundled by itself. A source file in this list gets its own copy of what it imports from
+ * `src`, so it must share no class or state with the rest.
+ */
+const separate = [
+  ...sdks,
+  "src/host/otlp/otlp-tracing.ts",
+  "@peculiar/x509",
+  "prom-client",
+  "reflect-metadata",
+  "undici",
+  "yaml",
+];
+
+function outputOf(entry: string): string {
+  return `packages/${path.basename(entry, ".ts")}`;
+}
+
+function entryPointsOf(entries: readonly string[]): BuildOptions {
+  return {
+    entryPoints: entries.map((entry) => ({ in: entry, out: outputOf(entry) })),
+    // Only the ES modules of the AWS SDK let esbuild leave out what is not used.
+    mainFields: ["module", "main"],
+  };
+}
+
+/** A package's name, or the path of a source file from the root. */
+function entryOf(specifier: string, directory: string): string {
+  if (!specifier.startsWith(".")) return specifier;
+  return path.relative(root, path.join(directory, specifier)).replaceAll(path.sep, "/");
+}
+
+/** Leaves these entries out of a bundle, which loads the file that is given for each. */
+function loadedFrom(files: ReadonlyMap<string, string>): Plugin {
+  return {
+    name: "loaded-from",
+    setup({ onResolve }) {
+      onResolve({ filter: /.*/ }, ({ path: specifier, resolveDir }) => {
+        const file = files.get(entryOf(specifier, resolveDir));
+        return file === undefined ? undefined : { path: file, external: true };
+      });
+    },
+  };
+}
+
+interface LazyImport {
+  readonly file: string;
+  readonly names: readonly string[];
+}
+
+/**
+ * Like `loadedFrom`, for an ES module. There esbuild moves every static import to the top, so users
+ * who only talk to servers would load SQLite and the SDKs. This makes such an import dynamic.
+ */
+function loadedWhenUsed(imports: ReadonlyMap<string, LazyImport>): Plugin {
+  return {
+    name: "loaded-when-used",
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: /.*/ }, ({ path: specifier, resolveDir, namespace, kind }) => {
+        if (namespace === "when-used") return { path: specifier, external: true };
+        const found = imports.get(entryOf(specifier, resolveDir));
+        if (found === undefined) return undefined;
+        if (kind === "dynamic-import") return { path: found.file, external: true };
+        return { path: found.file, namespace: "when-used", pluginData: found.names };
+      });
+      onLoad({ filter: /.*/, namespace: "when-used" }, ({ path: file, pluginData }) => {
+        const names = (pluginData as readonly string[]).map(
+          (name) => `const _${name} = loaded.${name}; export { _${name} as ${name} };`,
+        );
+        return { contents: `const loaded = await import("${file}"); ${names.join("")}` };
+      });
+    },
+  };
+}
+
+/** Everything that starts as a separate process or thread, except the watchdog. */
+const programs = {
+  "lock-contender": "src/storage/disk/lock-contender.ts",
+  "mover-worker": "src/storage/disk/journal/mover-worker.ts",
+  "index-worker": "src/indexing/index-worker.ts",
+  "extending-main": "src/local/extending-main.ts",
+};
+
+/** The library and the threads. A user's bundler needs the SDKs as ES modules too. */
+async function modules(): Promise<Metafile[]> {
+  const ofSdks = await bundle({ ...asModule, ...entryPointsOf(sdks) });
+  const imports = new Map([["better-sqlite3", { file: "better-sqlite3", names: ["default"] }]]);
+  for (const sdk of sdks) {
+    const names = ofSdks.outputs[`dist/${outputOf(sdk)}.js`]?.exports ?? [];
+    imports.set(sdk, { file: `./${outputOf(sdk)}.js`, names });
+  }
+  const plugins = [loadedWhenUsed(imports)];
+  return [
+    ofSdks,
+    await bundle({ ...asModule, entryPoints: programs, plugins }),
+    await bundle({ ...asModule, ...readable, entryPoints: { index: "src/index.ts" }, plugins }),
+  ];
+}
+
+/** The command line, which starts sooner as CommonJS, and the library for `require`. */
+async function commonJs(): Promise<Metafile[]> {
+  const files = new Map(separate.map((entry) => [entry, `./${outputOf(entry)}.cjs`]));
+  files.set("src/tui/main.tsx", "./load-dashboard.cjs");
+  // The plugins of oclif load the installed package, so the command that runs them does too.
+  files.set("@oclif/core", "@oclif/core");
+  const options = { ...asCommonJs, plugins: [loadedFrom(files)] };
+  const entryPoints = {
+    launch: "src/cli/launch.ts",
+    "watchdog-main": "src/cli/run/watchdog-main.ts",
+  };
+  const metafiles = [
+    await bundle({ ...asCommonJs, ...entryPointsOf(separate) }),
+    await bundle({ ...options, ...readable, entryPoints: { index: "src/index.ts" } }),
+    await bundle({ ...options, entryPoints }),
+  ];
+  const launch = path.join(root, "dist/launch.cjs");
+  writeFileSync(launch, inAscii(readFileSync(launch, "utf8")));
+  return metafiles;
+}
+
+/** esbuild escapes all but regular expressions. A file in ASCII loads without being decoded. */
+function inAscii(text: string): string {
+  const digits = (unit: string): string => unit.charCodeAt(0).toString(16).padStart(4, "0");
+  return text.replace(/[^\0-\x7f]/g, (unit) => `\\u${digits(unit)}`);
+}
+
+/** Ink needs an ES module. Code from cached bytecode cannot import one, so a small file does. */
+function dashboard(): Promise<Metafile> {
+  const loader = `exports.runDashboard = async (...words) =>
+  (await import("./dashboard.js")).runDashboard(...words);\n`;
+  writeFileSync(path.join(root, "dist/load-dashboard.cjs"), loader);
+  const entryPoints = { dashboard: "src/tui/main.tsx" };
+  return bundle({ ...withInk, entryPoints, chunkNames: "dashboard-[hash]" });
+}
+
+async function bundle(options: BuildOptions): Promise<Metafile> {
+  return (await build({ ...options, metafile: true })).metafile;
+}
+
+/** Writes every bundle that is shipped; the results say which files went into them. */
+export async function bundleProgram(): Promise<Metafile[]> {
+  return [...(await modules()), ...(await commonJs()), await dashboard()];
+}
+
+/** One file for each command, from which oclif makes its manifest. They are not shipped. */
+export async function bundleCommands(): Promise<void> {
+  await build({
+    ...asModule,
+    entryPoints: ["src/commands/**/*.ts"],
+    outbase: "src",
+    packages: "external",
+    splitting: true,
+    chunkNames: "commands/chunks/[hash]",
+  });
+}
