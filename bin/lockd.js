@@ -4,7 +4,8 @@ true /*
 
 # Execs a suitable Node.js, so that the started process is lockd itself, with its process id,
 # signals and exit code. It prefers the npm package `node`, here or in a parent folder, and then the
-# first Node.js that is new enough: on the PATH, where lockd is installed, or in the usual places.
+# first Node.js that is new enough: on the PATH, where lockd is installed, in lockd's cache, or in
+# the usual places. If there is none, it fetches one. See docs/decisions/0040-the-start-script.md.
 
 # The first releases of Node.js 23 are older than 22.19 and cannot run the database.
 lockd_is_new_enough() { # MAJOR MINOR
@@ -23,6 +24,14 @@ lockd_binaries=unknown
 
 lockd_exec_if_new_enough() { # MAJOR MINOR, then the words of the command line
   lockd_is_new_enough "$1" "$2" || return
+  if [ "$3" = --prepare-package ]; then
+    lockd_set_up "$lockd_node" build-package.cjs prepare
+    exit
+  fi
+  if [ ! -d "${lockd_file%/*}/../dist" ]; then
+    [ "$3" = complete ] && exit 1
+    lockd_set_up "$lockd_node" build-package.cjs || lockd_fail "$@"
+  fi
   # Without "--", Node.js takes an --env-file among the words for its own.
   # Node.js 22 needs no limit, and with any flag of V8 it compiles its own modules anew: 15 ms.
   [ "$1" = 22 ] && shift 2 && exec "$lockd_node" -- "$lockd_file" "$@"
@@ -54,7 +63,7 @@ lockd_try() { # FILE, then the words of the command line
   lockd_version=$(NODE_OPTIONS= "$lockd_node" --version 2>/dev/null) || return
   lockd_major=${lockd_version%%.*} lockd_minor=${lockd_version#*.}
   lockd_exec_if_new_enough "${lockd_major#v}" "${lockd_minor%%.*}" "$@"
-  lockd_found=${lockd_found:-$lockd_version}
+  lockd_found=${lockd_found:-$lockd_version} lockd_old=${lockd_old:-$lockd_node}
 }
 
 # False if anybody but this user, root or lockd's owner could have put a file there: it or a folder
@@ -85,6 +94,63 @@ lockd_is_trusted() ( # FILE
 lockd_guess() { # as lockd_try
   [ -x "$1" ] || return
   if lockd_is_trusted "$1" 2>/dev/null; then lockd_try "$@"; else lockd_refused=$1; fi
+}
+
+lockd_home_from_passwd() {
+  lockd_name=$(PATH=/usr/bin:/bin:$PATH && id -un 2>/dev/null) lockd_passwd_home=
+  case $lockd_name in "" | *[!A-Za-z0-9._-]*) ;; *) eval "lockd_passwd_home=~$lockd_name" ;; esac
+}
+
+# Sets lockd_cache, and lockd_existing to as much of that path as exists.
+lockd_use_cache() { # DIRECTORY
+  case $1 in /*) lockd_cache=$1 ;; *) lockd_cache=$PWD/$1 ;; esac
+  lockd_existing=$lockd_cache
+  until [ -e "${lockd_existing:-/}" ]; do lockd_existing=${lockd_existing%/*}; done
+  lockd_existing=${lockd_existing:-/}
+}
+
+# Finds the user's home, and the cache as src/storage/log/cache/cache-place.ts does. lockd_cache
+# stays empty if the home is missing.
+lockd_find_cache() {
+  lockd_user=$HOME lockd_cache= lockd_existing=/
+  [ -n "$HOME" ] || { lockd_home_from_passwd; lockd_user=$lockd_passwd_home; }
+  [ -z "$LOCKD_CACHE_DIR" ] || { lockd_use_cache "$LOCKD_CACHE_DIR"; return; }
+  case $XDG_CACHE_HOME in
+    /*) lockd_use_cache "$XDG_CACHE_HOME/lockd" ;;
+    *) [ -d "$lockd_user" ] && lockd_use_cache "$lockd_user/.cache/lockd" ;;
+  esac
+  # Root keeps out of a user's home, as after `sudo -E`.
+  if [ -O / ] && [ ! -O "$lockd_existing" ]; then
+    lockd_home_from_passwd
+    lockd_use_cache "$lockd_passwd_home/.cache/lockd"
+  fi
+}
+
+lockd_try_cached() { # the words of the command line
+  [ -n "$lockd_cache" ] || return
+  for lockd_place in "$lockd_cache/node/"*; do lockd_guess "$lockd_place/node" "$@"; done
+}
+
+# Runs a one-time step. Standard input and output belong to the command, so it gets neither.
+lockd_set_up() { # NODE SCRIPT [ARGUMENT]
+  lockd_find_cache
+  lockd_trust=untrusted
+  lockd_is_trusted "$lockd_existing" 2>/dev/null && lockd_trust=trusted
+  "$1" -- "${lockd_file%/*}/$2" "$lockd_cache" "$lockd_trust" "$3" </dev/null >&2
+  lockd_status=$?
+  # A step that was interrupted (SIGHUP, SIGINT, SIGTERM) ends the command in the same way.
+  case $lockd_status in 129 | 130 | 143) kill "-$((lockd_status - 128))" $$ ;; esac
+  return "$lockd_status"
+}
+
+lockd_fail() { # the words of the command line
+  # `eval "$(lockd acquire ...)"` only sees the exit code of the printed text.
+  IFS=:
+  case ":$*:" in
+    *:--json:* | *:json:*) ;;
+    *:acquire:* | *:dequeue:* | *:begin:*) [ -t 1 ] || echo "(exit 1)" ;;
+  esac
+  exit 1
 }
 
 # Resolves symbolic links to this file. The dot preserves newlines at the end of a name.
@@ -159,7 +225,8 @@ case " $* " in *" run "* | *" work "* | *" subscribe "*)
 esac
 export LOCKD_INHERITED="$lockd_ignored $lockd_limit$lockd_open"
 
-lockd_above=${lockd_file%/*}/.. lockd_refused=
+lockd_above=${lockd_file%/*}/.. lockd_refused= lockd_found= lockd_old=
+lockd_try "$LOCKD_STARTED_BY" "$@"
 lockd_try "$lockd_above/node_modules/node/bin/node" "$@"
 until [ "$lockd_above" -ef / ]; do
   lockd_below=$lockd_above lockd_above=$lockd_above/.. lockd_how=lockd_guess
@@ -183,11 +250,8 @@ set +f
 # manager or Homebrew.
 lockd_on_path=$lockd_found
 lockd_guess "${lockd_file%/lib/node_modules/*}/bin/node" "$@"
-lockd_user=$HOME
-if [ -z "$lockd_user" ]; then
-  lockd_name=$(PATH=/usr/bin:/bin:$PATH && id -un 2>/dev/null)
-  case $lockd_name in *[!A-Za-z0-9._-]*) ;; *) eval "lockd_user=~$lockd_name" ;; esac
-fi
+lockd_find_cache
+lockd_try_cached "$@"
 lockd_data=${XDG_DATA_HOME:-$lockd_user/.local/share}
 for lockd_versions in \
   "${NVM_DIR:-$lockd_user/.nvm}/versions/node" "$lockd_user/.config/nvm/versions/node" \
@@ -207,17 +271,20 @@ for lockd_prefix in ${HOMEBREW_PREFIX:-/opt/homebrew:/usr/local:/home/linuxbrew/
   done
 done
 
-lockd_found=${LOCKD_STARTED_BY:-$lockd_on_path}
+# Pressing Tab must not start a download.
+if [ -n "$lockd_old" ] && [ "$1" != complete ] && lockd_set_up "$lockd_old" fetch-node.cjs; then
+  lockd_refused=
+  lockd_try_cached "$@"
+  [ -n "$lockd_refused" ] ||
+    printf '%s\n' "lockd: the Node.js in $lockd_cache/node does not run here; delete it if it is damaged" >&2
+fi
+
+lockd_found=$lockd_on_path
 echo "lockd needs Node.js >= 22.19, ${lockd_found:+this is }${lockd_found:-there is none on the PATH}" >&2
 [ -z "$lockd_refused" ] ||
   printf '%s\n' "$lockd_refused is not used: another user can change it; put it on the PATH to trust it" >&2
-echo "next: npm install --global --no-bin-links --allow-scripts=node node@24" >&2
-# `eval "$(lockd acquire ...)"` only sees the exit code of the printed text.
-case ":$*:" in
-  *:--json:* | *:json:*) ;;
-  *:acquire:* | *:dequeue:* | *:begin:*) [ -t 1 ] || echo "(exit 1)" ;;
-esac
-exit 1
+echo "next: install Node.js 24, see https://nodejs.org/en/download" >&2
+lockd_fail "$@"
 */;
 
 // The rest must parse in any version of Node.js, however old.
@@ -230,7 +297,8 @@ const isNewEnough = version[0] >= 22 && version[1] >= minorMin;
 // Without a listener, this signal opens a debugger port to every user of this machine.
 process.on("SIGUSR1", () => {});
 
-if (isNewEnough) start();
+// The shell script above finds a newer Node.js, and builds a package that npm left unbuilt.
+if (isNewEnough && require("fs").existsSync(path.join(__dirname, "../dist"))) start();
 else require("./two-processes.cjs").startNewer(__filename);
 
 function start() {

@@ -2,7 +2,8 @@
  * Handles `node bin/lockd.js` under an outdated Node.js, which cannot exec. A suitable Node.js runs
  * as a child, and the two behave as one process: a signal reaches lockd exactly once, whether sent
  * to the parent alone or to both (as Ctrl-C is); lockd dies with its parent; and the parent exits
- * the way lockd did. This file must parse in any version of Node.js.
+ * the way lockd did. A package that has to be built first is started in the same way. This file must
+ * parse in any version of Node.js.
  */
 const childProcess = require("child_process");
 const os = require("os");
@@ -16,7 +17,7 @@ const signalApartSecondsMax = 0.25;
 exports.startNewer = (program) => {
   // The start script has already searched for a newer Node.js and checked each version.
   if (process.env.LOCKD_STARTED_BY) return fail();
-  process.env.LOCKD_STARTED_BY = process.version;
+  process.env.LOCKD_STARTED_BY = process.execPath;
   const child = childProcess.spawn("/bin/sh", [program].concat(process.argv.slice(2)), {
     stdio: ["inherit", "inherit", "inherit", "ipc"],
   });
@@ -43,7 +44,7 @@ function fail() {
   process.exit(1);
 }
 
-/** Runs in the child. */
+/** Runs in the child, and before it in the scripts that fetch Node.js or build the package. */
 exports.followParent = () => {
   delete process.env.LOCKD_STARTED_BY;
   if (process.channel === undefined) return;

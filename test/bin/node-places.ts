@@ -15,10 +15,11 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 
 /** Stands in for the built program: reports on itself, exits as instructed, or counts signals. */
-const program = `
+export const program = `
 exports.launch = async ([what, value]) => {
   const { pid, execPath, execArgv, argv, env } = process;
   if (what === "exit") process.exitCode = Number(value);
+  else if (what === "cat") process.stdout.write(require("node:fs").readFileSync(Number(value)));
   else if (what === "die") process.kill(pid, value);
   else if (what === "wait") {
     for (const name of (value ?? "").split(",").filter(Boolean))
@@ -34,12 +35,14 @@ const pretendOld = `
 const versions = { ...process.versions, node: "20.20.2" };
 Object.defineProperty(process, "versions", { value: versions });
 Object.defineProperty(process, "version", { value: "v20.20.2" });
+process.execPath = process.env.OLD_NODE;
 `;
 
 export interface Start {
   /** The PATH, in addition to the tools that the start script needs. */
   readonly folders?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
+  readonly input?: string;
 }
 
 export interface Told {
@@ -61,7 +64,7 @@ export class NodePlaces {
 
   constructor() {
     this.#tools = this.#folder("tools");
-    for (const name of ["sh", "readlink", "grep", "base64", "sleep"]) {
+    for (const name of ["sh", "readlink", "grep", "base64", "sleep", "tar", "gzip"]) {
       symlinkSync(whereIs(name), path.join(this.#tools, name));
     }
     writeFileSync(path.join(this.directory, "old.cjs"), pretendOld);
@@ -87,7 +90,7 @@ export class NodePlaces {
     const lines = [
       "#!/bin/sh",
       `if [ "$1" = --version ]; then ${asked}; ${answer}; fi`,
-      `exec "${process.execPath}" ${old} "$@"`,
+      `OLD_NODE=$0 exec "${process.execPath}" ${old} "$@"`,
     ];
     writeFileSync(path.join(folder, "node"), `${lines.join("\n")}\n`, { mode: 0o755 });
     return folder;
@@ -115,11 +118,18 @@ export class NodePlaces {
     return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n") : [];
   }
 
-  run([file = "", ...words]: readonly string[], { folders = [], env = {} }: Start = {}) {
-    // Neither the home nor the Homebrew of this machine may supply a Node.js.
-    const usual = { HOME: this.directory, HOMEBREW_PREFIX: path.join(this.directory, "brew") };
-    const all = { PATH: [...folders, this.#tools].join(":"), ...usual, ...env };
-    return spawnSync(file, words, { encoding: "utf8", env: all, cwd: this.directory });
+  /** Writes a shell script into a folder of the PATH. */
+  program(folder: string, name: string, text: string): void {
+    writeFileSync(path.join(folder, name), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
+  }
+
+  run([file = "", ...words]: readonly string[], start: Start = {}) {
+    const options = {
+      env: this.#environment(start),
+      cwd: this.directory,
+      input: start.input ?? "",
+    };
+    return spawnSync(file, words, { ...options, encoding: "utf8" });
   }
 
   /** The program's report on itself, and the process that was started. */
@@ -130,8 +140,8 @@ export class NodePlaces {
   }
 
   /** Started in a process group of its own, as by a shell with a terminal. */
-  start([file = "", ...words]: readonly string[], { folders = [] }: Start = {}) {
-    const env = { PATH: [...folders, this.#tools].join(":") };
+  start([file = "", ...words]: readonly string[], start: Start = {}) {
+    const env = this.#environment(start);
     const child = spawn(file, words, { env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
     this.#started.push(child);
     let output = "";
@@ -148,6 +158,12 @@ export class NodePlaces {
       if (pid !== undefined && exitCode === null && signalCode === null) process.kill(-pid, 9);
     }
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  /** Neither the home, the Homebrew nor the npm of this machine may supply a Node.js. */
+  #environment({ folders = [], env = {} }: Start): Record<string, string> {
+    const usual = { HOME: this.directory, HOMEBREW_PREFIX: path.join(this.directory, "brew") };
+    return { PATH: [...folders, this.#tools].join(":"), LOCKD_NO_DOWNLOAD: "1", ...usual, ...env };
   }
 
   #folder(name: string): string {

@@ -89,14 +89,13 @@ describe("which Node.js", () => {
     expect(places.tell([places.install("lockd"), "tell"]).words).toEqual(["tell"]);
   });
 
-  test("the one that the error message's npm command installs is found", () => {
+  test("so is the npm package `node`, installed globally without its link", () => {
     const script = places.install("lockd");
     const old = places.node("prefix", "old");
     const words = [script, "exit", "0"];
     const { status, stdout, stderr } = places.run(words, { folders: [old] });
     expect([status, stdout]).toEqual([1, ""]);
-    const command = "next: npm install --global --no-bin-links --allow-scripts=node node@24\n";
-    expect(stderr).toBe(`${needed}this is v20.20.2\n${command}`);
+    expect(stderr).toContain(`${needed}this is v20.20.2\nnext: install Node.js 24`);
     // npm puts the package there; `node` on the PATH is still the old one.
     places.node("prefix/lib/node_modules/node", "new");
     expect(places.run(words, { folders: [old] }).status).toBe(0);
@@ -168,7 +167,9 @@ describe.each(["dash", "bash", "busybox"])("as a script of %s", (shell) => {
     const start = { env: { ...odd, ...given } };
     const { env: kept } = places.tell([...sh(script), "run", "k"], start);
     expect(kept).toMatchObject({ ...odd, OWN: "1" });
-    expect(Object.keys(kept).filter((name) => /^lockd_/i.test(name))).toEqual(["LOCKD_INHERITED"]);
+    expect(Object.keys(kept).filter((name) => /^lockd_(?!no_download)/i.test(name))).toEqual([
+      "LOCKD_INHERITED",
+    ]);
   });
 
   test.each(["/proc/", "/no-proc/"])("what Node.js resets is recorded, with %s", (proc) => {

@@ -39,7 +39,9 @@ function isRunning(pid: number): boolean {
 test("arguments, variables and the exit code pass through the parent", () => {
   const { words, env } = places.tell([...command, "tell", "a b", ""], { folders });
   expect(words).toEqual(["tell", "a b", ""]);
-  expect(Object.keys(env).filter((name) => /LOCKD_(?!INHERITED)|CHANNEL/.test(name))).toEqual([]);
+  expect(
+    Object.keys(env).filter((name) => /LOCKD_(?!INHERITED|NO_DOWNLOAD)|CHANNEL/.test(name)),
+  ).toEqual([]);
   expect(places.run([...command, "exit", "7"], { folders }).status).toBe(7);
 });
 
