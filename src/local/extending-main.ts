@@ -17,7 +17,9 @@ import { isNotOurs, visibilityOf, withNewestTag } from "../sdk/queue/queue-terms
 import { LocalLockd } from "./local-lockd.ts";
 
 function carrierOf(data: ExtendingCarrier): Lockd {
-  return data.kind === "local" ? new LocalLockd(data) : new HttpLockd(data);
+  if (data.kind === "http") return new HttpLockd(data);
+  // The thread that started this one has warned already.
+  return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
 }
 
 const { carrier, offers } = workerData as ExtendingData;

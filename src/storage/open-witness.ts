@@ -31,7 +31,11 @@ export async function openWitness(
     throw failure("invalid_voters", `${url} holds encrypted data; name an empty place instead`);
   });
   try {
-    return { store, url, place: votingPlace(await placeOf(url), settings) };
+    return {
+      store,
+      url,
+      place: await votingPlace(await placeOf(url), { ...settings, ...elsewhere }),
+    };
   } catch (error) {
     await store.close();
     throw error;

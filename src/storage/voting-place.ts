@@ -8,7 +8,7 @@ import type { BlobSettings } from "./blobs/blob-settings.ts";
 import type { StorePlace } from "./store-place.ts";
 
 /** Of a store that exists. @throws invalid_store, errors of the file system */
-export function votingPlace(place: StorePlace, settings: BlobSettings): string {
+export async function votingPlace(place: StorePlace, settings: BlobSettings): Promise<string> {
   if (place.kind === "memory") return `mem|${randomUUID()}`;
   if (place.kind === "sqlite") {
     const directory = realpathSync(place.directory);
@@ -20,7 +20,12 @@ export function votingPlace(place: StorePlace, settings: BlobSettings): string {
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
   if (url.kind !== "azure") {
-    return `${url.kind}|endpoint=${url.host ?? ""}|bucket=${url.bucket}|${prefix}`;
+    const chosen = url.host
+      ? undefined
+      : (await import("./blobs/s3-place.ts")).s3Place(url, settings);
+    // At AWS, every endpoint leads to the same bucket.
+    const other = (await chosen)?.url?.host.replace(/.*\.amazonaws\.com$/, "");
+    return `${url.kind}|endpoint=${url.host ?? other ?? ""}|bucket=${url.bucket}|${prefix}`;
   }
   const { endpoint } = azureAccess(url, settings).access;
   return `azure|endpoint=${endpoint}|container=${url.container}|${prefix}`;

@@ -2,10 +2,9 @@
 import { once } from "node:events";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
-import { describe, expect, it, type TestContext, vi } from "vitest";
+import { describe, expect, it, type TestContext } from "vitest";
 import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
-import { HttpLink } from "../../src/storage/blobs/http-link.ts";
 import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
 import { largeBody, namesBelow, textAt } from "../conformance/blob-suite.ts";
 import { TestCa } from "../support/certificates.ts";
@@ -74,14 +73,6 @@ describe("faults that may pass", () => {
     expect(await got).toBe("enough");
   });
 
-  it("gives up a request that stands still", async (context) => {
-    const s3 = await ownS3(context);
-    s3.before = () => "hang";
-    const link = new HttpLink({ host: s3.host, isSecure: false });
-    const sent = link.send({ method: "GET", path: "/", headers: {}, stallMs: 100 });
-    await expect(sent).rejects.toThrow("no answer for 0.1 s");
-  });
-
   it.for([400_000, 600_000])("sends no body of another size than %i", async (size, context) => {
     const { s3, blobs } = await bucket(context);
     await expect(blobs.create("log/1", { ...largeBody(500_000), size })).rejects.toThrow("a body");
@@ -101,20 +92,14 @@ describe("connections", () => {
     expect(s3.counts.connections).toBe(2);
   });
 
-  it("goes on at once when all kept ones are closed", async (context) => {
+  it("gives up all kept ones when one has failed", async (context) => {
     const { s3, blobs } = await bucket(context);
     await Promise.all([1, 2, 3, 4].map((number) => blobs.get(`log/${number}`)));
-    s3.cut();
-    s3.mend();
-    expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
-  });
-
-  it("never says that nothing was written after it has sent twice", async (context) => {
-    const { s3, blobs } = await bucket(context);
+    s3.before = inTurn("cut");
+    await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
+    const { connections } = s3.counts;
     await blobs.get("log/1");
-    s3.after = inTurn("cut", { status: 403, code: "AccessDenied" });
-    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
-    expect(s3.counts.create).toBe(2);
+    expect(s3.counts.connections).toBe(connections + 1);
   });
 
   it("does not send again what closing has cut", async (context) => {
@@ -139,7 +124,7 @@ describe("connections", () => {
     await once(server, "listening");
     const url = `s3://127.0.0.1:${(server.address() as AddressInfo).port}/bucket`;
     const foreign = await blobsAt(url, { env: s3.env });
-    await expect(foreign.list("log/")).rejects.toMatchObject(failure("failed", "EXTRA_CA_CERTS"));
+    await expect(foreign.list("log/")).rejects.toMatchObject(failure("failed", "AWS_CA_BUNDLE"));
   });
 });
 
@@ -171,23 +156,29 @@ describe("lasting failures name their fix", () => {
     const anonymous = await blobsAt(s3.url(), { env: {} });
     await expect(anonymous.list("log/")).rejects.toThrow("set LOCKD_S3_ACCESS_KEY_ID and");
   });
+});
 
-  it("a clock that is off, but not a request that was held up", async (context) => {
+describe("refusals that a second attempt gets past", () => {
+  it("a clock that is off is corrected, and named if that does not help", async (context) => {
     const { s3, blobs } = await bucket(context);
-    s3.before = inTurn({ status: 403, code: "RequestTimeTooSkewed" });
-    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
     s3.skewMs = 60 * 60_000;
-    await expect(blobs.create("log/1", frame)).rejects.toThrow("clock is 60 minutes behind");
+    expect(await blobs.create("log/1", largeBody(500_000))).toMatchObject({ made: true });
+    expect(s3.counts.create).toBe(2);
+    s3.before = () => ({ status: 403, code: "RequestTimeTooSkewed" });
+    await expect(blobs.create("log/2", frame)).rejects.toThrow("clock is 60 minutes behind");
+    // With the clocks right, the request was held up.
+    s3.skewMs = 0;
+    expect(await blobs.create("log/2", frame)).toMatchObject({ made: false });
   });
 
-  it("a wrong region; where none is named, the service's is taken", async (context) => {
+  it.for(["eu-north-1", "Rack_7"])("the service's region %s is taken", async (region, context) => {
     const { s3, blobs } = await bucket(context);
-    const named = await blobsAt(s3.awsUrl(), { env: s3.env });
-    s3.region = "eu-north-1";
-    await expect(named.list("log/")).rejects.toThrow("use --aws-region eu-north-1");
-    await blobs.create("log/1", frame);
-    expect(await blobs.create("log/2", frame)).toMatchObject({ made: true });
-    expect(s3.counts.create).toBe(3);
+    const named = await blobsAt(s3.awsUrl(), { env: { ...s3.env, AWS_REGION: "us-west-2" } });
+    s3.region = region;
+    for (const one of [blobs, named]) await Promise.all([one.list("log/"), one.list("log/")]);
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
+    expect(await named.create("log/2", frame)).toMatchObject({ made: true });
+    expect(s3.counts.create).toBe(2);
   });
 });
 
@@ -249,19 +240,4 @@ describe("what services do differently", () => {
     ].join("");
     expect(await blobs.expiringRules(["log/"])).toEqual(["all", "frames"]);
   });
-});
-
-it("takes AWS credentials from the SDK's chain when the environment has none", async (context) => {
-  const s3 = await ownS3(context);
-  context.onTestFinished(() => void vi.unstubAllEnvs());
-  // The chain reads the real environment, and finds keys there before it asks any host.
-  for (const [name, value] of Object.entries(s3.env)) vi.stubEnv(name, value);
-  vi.stubEnv("AWS_PROFILE", undefined);
-  const blobs = (await blobsAt(s3.awsUrl(), { env: {} })) as S3Blobs;
-  expect(blobs.keys.source).toBe("the AWS credential chain");
-  s3.before = inTurn({ status: 400, code: "ExpiredToken" });
-  expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
-  vi.stubEnv("AWS_ACCESS_KEY_ID", "renewed");
-  expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
-  expect(await blobs.keys.current()).toMatchObject({ accessKeyId: "renewed" });
 });

@@ -5,9 +5,9 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { asXml, elementsOf, textOf } from "../../src/storage/blobs/xml-text.ts";
+import { asXml, elementsOf, textOf } from "./xml-text.ts";
 
-export type S3Verb = "create" | "get" | "list" | "delete" | "lifecycle";
+export type S3Verb = "create" | "get" | "list" | "delete" | "lifecycle" | "versioning";
 
 export interface S3Call {
   readonly verb: S3Verb;
@@ -39,7 +39,15 @@ const skewMsMax = 15 * 60_000;
 export class S3Server {
   readonly bucket = "bucket";
   readonly objects = new Map<string, { readonly bytes: Buffer; readonly written: number }>();
-  readonly counts = { create: 0, get: 0, list: 0, delete: 0, lifecycle: 0, connections: 0 };
+  readonly counts = {
+    create: 0,
+    get: 0,
+    list: 0,
+    delete: 0,
+    lifecycle: 0,
+    versioning: 0,
+    connections: 0,
+  };
   /** Credentials for `s3://` and `aws://`. */
   readonly env = this.envOf("tester");
   region = "us-east-1";
@@ -53,6 +61,10 @@ export class S3Server {
   pageSize = 1000;
   /** The bucket's lifecycle configuration: its `<Rule>` elements. */
   lifecycle: string | undefined;
+  /** The bucket's versioning status. */
+  versioning: string | undefined;
+  /** The Server header. */
+  serverName = "test";
   /** A fault from here means that the request does not land. */
   before: S3Hook | undefined;
   /** A fault from here comes after the request has landed. */
@@ -141,7 +153,9 @@ export class S3Server {
     if (typeof reply === "string") return;
     const { status, code, headers } = reply;
     const error = code && `<Error><Code>${code}</Code><Message>${code}.</Message></Error>`;
-    response.writeHead(status, { date, ...headers }).end(error ?? reply.body);
+    response
+      .writeHead(status, { date, server: this.serverName, ...headers })
+      .end(error ?? reply.body);
   }
 
   /** Checks the signature without the SDK, so that the two cannot share a mistake. */
@@ -155,13 +169,19 @@ export class S3Server {
     }
     const stamp = String(headers["x-amz-date"]);
     const signedMs = Date.parse(stamp.replace(/(....)(..)(..T..)(..)/, "$1-$2-$3:$4:"));
-    if (Math.abs(Date.now() + this.skewMs - signedMs) > skewMsMax) {
+    const aheadMs = signedMs - Date.now() - this.skewMs;
+    // A client may sign by its own clock, or by the one that it was told.
+    if (aheadMs < -skewMsMax || aheadMs > skewMsMax + this.agedMs) {
       return { status: 403, code: "RequestTimeTooSkewed" };
     }
     const sha256 = (data: string | Buffer) => createHash("sha256").update(data).digest("hex");
     const payload = headers["x-amz-content-sha256"];
     if (payload !== "UNSIGNED-PAYLOAD" && payload !== sha256(body)) {
       return { status: 400, code: "XAmzContentSHA256Mismatch" };
+    }
+    const md5 = headers["content-md5"];
+    if (md5 !== undefined && md5 !== createHash("md5").update(body).digest("base64")) {
+      return { status: 400, code: "BadDigest" };
     }
     const query = url.search.slice(1).split("&").sort().join("&");
     const lines = signed.split(";").map((name) => `${name}:${headers[name]}`);
@@ -194,6 +214,13 @@ export class S3Server {
           this.objects.delete(textOf(entry, "Key") ?? "");
         }
         return key === "" ? { status: 200, body: "<DeleteResult/>" } : { status: 204 };
+      case "versioning": {
+        const status = this.versioning ? `<Status>${this.versioning}</Status>` : "";
+        return {
+          status: 200,
+          body: `<VersioningConfiguration>${status}</VersioningConfiguration>`,
+        };
+      }
       case "lifecycle": {
         if (!this.lifecycle) return { status: 404, code: "NoSuchLifecycleConfiguration" };
         const rules = `<LifecycleConfiguration>${this.lifecycle}</LifecycleConfiguration>`;
@@ -233,5 +260,6 @@ function verbOf(method: string | undefined, query: URLSearchParams): S3Verb {
   if (method === "PUT") return "create";
   if (method !== "GET") return "delete";
   if (query.has("lifecycle")) return "lifecycle";
+  if (query.has("versioning")) return "versioning";
   return query.has("list-type") ? "list" : "get";
 }

@@ -37,6 +37,11 @@ export function noticesTo(telemetry: Telemetry) {
     telemetry.warn("storage.backend.core", event, fields);
 }
 
+export function loggedSettings(settings: ServePlan["blobs"], telemetry: Telemetry) {
+  const onEndpoint = (message: string) => noticesTo(telemetry)("storage.s3.endpoint", { message });
+  return { ...settings, onEndpoint };
+}
+
 /** @throws invalid_store, invalid_bundle */
 export async function openServedStandby({ plan, observers, clock, blobs }: EngineParts) {
   const { telemetry, measures } = observers;
@@ -45,7 +50,7 @@ export async function openServedStandby({ plan, observers, clock, blobs }: Engin
   const onRetry = (verb: string): void =>
     measures?.count("lockd.storage.retries", 1, { lockd_storage_operation: verb });
   const ports = { telemetry, onRetry, machine: clock, ...(blobs && { blobs }) };
-  const log = { settings: plan.blobs, ports };
+  const log = { settings: loggedSettings(plan.blobs, telemetry), ports };
   const { openStandby } = await import("../../storage/standby.ts");
   return await openStandby(plan.storeUrl, { onNotice: noticesTo(telemetry), encryption, log });
 }

@@ -13,7 +13,7 @@ import { reasonOf, UsageError } from "../usage-error.ts";
 import { HttpPeers } from "./http-peers.ts";
 import type { IslandPlan } from "./island-plan.ts";
 import { PeerCertificates } from "./peer-certificates.ts";
-import { type EngineParts, noticesTo } from "./served-engine.ts";
+import { type EngineParts, loggedSettings, noticesTo } from "./served-engine.ts";
 import type { ServerCertificates } from "./server-certificates.ts";
 
 /** A refusal that lasts is logged this often. */
@@ -79,13 +79,14 @@ export class ServedIsland {
     const { votingPlace } = await import("../../storage/voting-place.ts");
     const { plan, observers } = this.#parts;
     const { fanOut, fanOutGate } = this.#plan;
-    const witnesses = { settings: plan.blobs, onNotice: noticesTo(observers.telemetry) };
+    const settings = loggedSettings(plan.blobs, observers.telemetry);
+    const witnesses = { settings, onNotice: noticesTo(observers.telemetry) };
     return {
       node: this.node,
       peers: this.#peers,
       openWitness: async (url) =>
         (await import("../../storage/open-witness.ts")).openWitness(url, witnesses),
-      place: votingPlace(place, plan.blobs),
+      place: await votingPlace(place, plan.blobs),
       isRestored: this.#isRestored,
       fanOut,
       forgetIntervalMs: plan.sweepIntervalMs,

@@ -1,109 +1,123 @@
-/**
- * Blobs in a bucket of S3 or a compatible service. Requests go around the AWS SDK, which would cost
- * every command a third of a second to load.
- */
-import { createHash } from "node:crypto";
+/** Blobs in a bucket of S3 or a compatible service, through the AWS SDK. */
+import { createHash, getFips } from "node:crypto";
+import { Readable } from "node:stream";
+import type {
+  $Command,
+  ServiceInputTypes as In,
+  ServiceOutputTypes as Out,
+} from "@aws-sdk/client-s3";
+import { LockdError } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs.ts";
-import { HttpLink, type LinkAnswer, NoAnswer } from "./http-link.ts";
-import { type S3Keys, s3Keys } from "./s3-keys.ts";
-import { type S3Place, s3Place, s3Target } from "./s3-place.ts";
-import { type Asked, codeOf, type Refusal, refusalOf, rightRegionOf } from "./s3-refusal.ts";
-import { S3Signer } from "./s3-signer.ts";
-import { asXml, elementsOf, textOf } from "./xml-text.ts";
-
-/** A store works through up to a thousand names before it answers. */
-const manyNamesStallMs = { list: 10_000, delete: 60_000 };
+import { sizeOfBody } from "./blobs.ts";
+import {
+  NoAnswer,
+  noAnswerOf,
+  pieceBytes,
+  uploadStallMs,
+  type Watch,
+  watched,
+} from "./request-watch.ts";
+import { connectS3, type HttpRequest, proxyFor, type S3Connection } from "./s3-client.ts";
+import { s3Place } from "./s3-place.ts";
+import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-refusal.ts";
+import * as sdk from "./s3-sdk.ts";
 
 /** For services that delete one name a request. */
 const deletesAtOnce = 16;
 
-/** What services without regions expect in a signature. */
-const regionDefault = "us-east-1";
-
-interface S3Request {
-  readonly verb: Asked["verb"];
-  readonly method: string;
-  /** Undefined for the bucket itself. */
-  readonly name?: string;
-  readonly query?: Readonly<Record<string, string>>;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: BlobBody;
+interface S3Request<Input extends In, Output extends Out> {
+  readonly verb: Verb;
+  /** Called for each attempt, since a stream can be sent only once. */
+  command(watch: Watch): $Command<Input, Output, sdk.S3Client["config"], In, Out>;
+  /** The XML element that a whole answer consists of. */
+  readonly root?: string;
+  /** Errors that the caller handles. */
+  readonly expected?: (answer: S3Answer) => boolean;
   readonly stallMs?: number;
   readonly signal: AbortSignal | undefined;
 }
 
+type HttpResponse = Awaited<ReturnType<sdk.NodeHttpHandler["handle"]>>["response"];
+type Answer<Output> = S3Answer & { readonly output?: Output };
+
+const isAbsent = ({ error }: S3Answer): boolean => error?.Code === "NoSuchKey";
+
+/** A process may open a store many times. */
+const warned = new Set<string>();
+
 /** @throws invalid_store */
 export async function openS3Blobs(url: S3Url, settings: BlobSettings): Promise<S3Blobs> {
-  const place = s3Place(url, settings);
-  return new S3Blobs(place, await s3Keys(place, settings));
+  const place = await s3Place(url, settings);
+  const message = `${place.label} is at ${place.url}, as ${place.chosenBy} says`;
+  if (place.chosenBy && settings.onEndpoint) settings.onEndpoint(message);
+  else if (place.chosenBy && !warned.has(message)) process.emitWarning(message);
+  warned.add(message);
+  return new S3Blobs(await connectS3(place));
 }
 
 export class S3Blobs implements Blobs {
   readonly label: string;
-  readonly place: S3Place;
-  readonly keys: S3Keys;
-  readonly #link: HttpLink;
-  readonly #signer = new S3Signer();
-  #region: string;
-  #serverName: string | undefined;
+  readonly chosenEndpoint: string | undefined;
+  readonly place: S3Connection["place"];
+  readonly keys: S3Connection["keys"];
+  /** What the service called itself in its last answer, such as "MinIO". */
+  serverName: string | undefined;
+  readonly #s3: S3Connection;
+  #hasAnswered = false;
   #deletesMany = true;
 
-  constructor(place: S3Place, keys: S3Keys, link = new HttpLink(place)) {
-    this.label = place.label;
-    this.place = place;
-    this.keys = keys;
-    this.#link = link;
-    this.#region = place.region ?? regionDefault;
-  }
-
-  /** What the service called itself in its last answer, such as "MinIO". */
-  get serverName(): string | undefined {
-    return this.#serverName;
+  constructor(s3: S3Connection) {
+    this.#s3 = s3;
+    this.place = s3.place;
+    this.keys = s3.keys;
+    this.label = s3.place.label;
+    this.chosenEndpoint = s3.place.chosenBy && s3.place.url?.href;
   }
 
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
-    const headers = { "content-type": "application/octet-stream", ...this.place.createHeaders };
-    let answer: LinkAnswer;
+    const size = sizeOfBody(body);
     try {
-      answer = await this.#send({ verb: "create", method: "PUT", name, headers, body, signal });
+      const about = { ...this.#object(name), ...this.place.encryption, ContentLength: size };
+      const input = { ...about, ...(await checksumOf(body, signal)), IfNoneMatch: "*" };
+      const whole = body instanceof Uint8Array && size <= pieceBytes ? body : undefined;
+      const command = (watch: Watch) =>
+        new sdk.PutObjectCommand({ ...input, Body: whole ?? watch.upload(body) });
+      const stallMs = uploadStallMs(size);
+      const { status, headers } = await this.#ask({ verb: "create", command, stallMs, signal });
+      const at = Date.parse(headers.date ?? "");
+      // Another kind of success promises too little, but the object may be there.
+      if (status !== 200) return { made: false, why: `the status ${status}` };
+      return at > 0 ? { made: true, at } : { made: false, why: "the answer has no Date header" };
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the request was aborted" };
-      if (!(error instanceof NoAnswer)) throw error;
-      if (error.isLasting) throw this.#unreached(error);
-      return { made: false, why: error.message };
+      if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
+      return { made: false, why: error.message.replace(`${this.label}: `, "") };
     }
-    if (answer.status === 200) {
-      const at = Date.parse(answer.headers.date ?? "");
-      if (Number.isNaN(at)) return { made: false, why: "the answer has no Date header" };
-      return { made: true, at };
-    }
-    // Another kind of success promises too little, but the object may be there.
-    if (answer.status < 300) return { made: false, why: `the status ${answer.status}` };
-    const { kind, why } = this.#refusal(answer, "create");
-    if (kind === "unavailable" || answer.wasRepeated) return { made: false, why };
-    throw new StoreFailure(kind, `${this.label}: ${why}`);
   }
 
   async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
-    const headers = range && { range: `bytes=${range.from}-${range.from + range.length - 1}` };
-    const request = { verb: "get", method: "GET", name, headers: headers ?? {}, signal } as const;
-    const answer = await this.#ask(request, (code) => code === "NoSuchKey");
-    const at = this.#time(answer.headers.date, "Date header");
-    if (answer.status >= 300) return { at, blob: undefined };
-    const written = this.#time(answer.headers["last-modified"], "Last-Modified header");
-    const { body } = answer;
-    if (answer.status !== 206) {
+    const Range = range && `bytes=${range.from}-${range.from + range.length - 1}`;
+    const command = () => new sdk.GetObjectCommand({ ...this.#object(name), Range });
+    const answer = await this.#ask({ verb: "get", command, expected: isAbsent, signal });
+    const { status, headers, body } = answer;
+    const at = this.#time(headers.date, "Date header");
+    if (status >= 300) return { at, blob: undefined };
+    const written = this.#time(headers["last-modified"], "Last-Modified header");
+    if (status !== 206) {
       // A service may ignore the range.
       const bytes = range ? body.subarray(range.from, range.from + range.length) : body;
       return { at, blob: { bytes, size: body.length, written } };
     }
-    const [, from, size] =
-      /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers["content-range"] ?? "") ?? [];
+    const [, from, to, size] =
+      /^bytes (\d+)-(\d+)\/(\d+)$/.exec(headers["content-range"] ?? "") ?? [];
     if (Number(from) !== range?.from) throw this.#malformed("the range that was asked for");
-    return { at, blob: { bytes: body, size: Number(size), written } };
+    if (body.length === Number(to) + 1 - range.from) {
+      return { at, blob: { bytes: body, size: Number(size), written } };
+    }
+    throw new StoreFailure("unavailable", `${this.label}: the answer was cut off`);
   }
 
   async list(
@@ -112,35 +126,33 @@ export class S3Blobs implements Blobs {
     signal?: AbortSignal,
     after?: string,
   ): Promise<BlobPage> {
-    const below = this.place.prefix + prefix;
-    const start = next
-      ? { "continuation-token": next }
-      : after && { "start-after": this.place.prefix + after };
-    const query = { "list-type": "2", prefix: below, ...start };
-    const stallMs = manyNamesStallMs.list;
-    const answer = await this.#ask({ verb: "list", method: "GET", query, stallMs, signal });
-    const [xml] = elementsOf(answer.body.toString(), "ListBucketResult");
-    if (xml === undefined) throw this.#malformed("a listing");
-    const blobs = elementsOf(xml, "Contents").map((entry) => ({
-      name: (textOf(entry, "Key") ?? "").slice(this.place.prefix.length),
-      written: this.#time(textOf(entry, "LastModified"), "LastModified"),
+    const { Bucket, Key: Prefix } = this.#object(prefix);
+    const StartAfter = after && !next ? this.#object(after).Key : undefined;
+    const command = () =>
+      new sdk.ListObjectsV2Command({ Bucket, Prefix, StartAfter, ContinuationToken: next });
+    const request = { verb: "list", command, root: "ListBucketResult", stallMs: 10_000 } as const;
+    const { headers, output } = await this.#ask({ ...request, signal });
+    const { Contents = [], IsTruncated, NextContinuationToken: token } = output ?? {};
+    if (IsTruncated && !token) throw this.#malformed("a token for the next page");
+    // Consoles make an empty object for a folder.
+    const blobs = Contents.filter(({ Key }) => !Key?.endsWith("/")).map((entry) => ({
+      name: (entry.Key ?? "").slice(this.place.prefix.length),
+      written: this.#time(entry.LastModified, "LastModified"),
     }));
-    const goesOn = textOf(xml, "IsTruncated") === "true";
-    const token = goesOn ? textOf(xml, "NextContinuationToken") : undefined;
-    if (goesOn && !token) throw this.#malformed("a token for the next page");
     return {
-      at: this.#time(answer.headers.date, "Date header"),
-      // Consoles make an empty object for a folder.
-      blobs: blobs.filter(({ name }) => !name.endsWith("/")),
-      next: token,
+      at: this.#time(headers.date, "Date header"),
+      blobs,
+      next: IsTruncated ? token : undefined,
     };
   }
 
   async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted();
     if (names.length > 1 && this.#deletesMany && (await this.#deleteMany(names, signal))) return;
-    const deleteOne = (name: string): Promise<unknown> =>
-      this.#ask({ verb: "delete", method: "DELETE", name, signal }, (code) => code === "NoSuchKey");
+    const deleteOne = (name: string): Promise<unknown> => {
+      const command = () => new sdk.DeleteObjectCommand(this.#object(name));
+      return this.#ask({ verb: "delete", command, expected: isAbsent, signal });
+    };
     for (let at = 0; at < names.length; at += deletesAtOnce) {
       await Promise.all(names.slice(at, at + deletesAtOnce).map(deleteOne));
     }
@@ -151,109 +163,147 @@ export class S3Blobs implements Blobs {
    * age, or move them where they cannot be read. @throws StoreFailure
    */
   async expiringRules(folders: readonly string[], signal?: AbortSignal): Promise<string[]> {
-    const expires = (rule: string): boolean =>
-      /<(Days|Date)>/.test(elementsOf(rule, "Expiration").join()) ||
-      />(GLACIER|DEEP_ARCHIVE)</.test(elementsOf(rule, "Transition").join());
-    const rules = (await this.#rules(folders, signal)).filter(expires);
-    return rules.map((rule) => textOf(rule, "ID") || "(no id)");
+    const rules = (await this.#rules(folders, signal)).filter(
+      ({ Expiration, Transitions = [] }) =>
+        Expiration?.Days ||
+        Expiration?.Date ||
+        Transitions.some(({ StorageClass = "" }) => /^(GLACIER|DEEP_ARCHIVE)$/.test(StorageClass)),
+    );
+    return rules.map(({ ID }) => ID || "(no id)");
   }
 
-  /** True if what is deleted stays as an old version that no rule expires. @throws StoreFailure */
-  async keepsOldVersions(folders: readonly string[], signal?: AbortSignal): Promise<boolean> {
-    const query = { versioning: "" };
-    const answer = await this.#ask({ verb: "lifecycle", method: "GET", query, signal });
-    if (textOf(answer.body.toString(), "Status") !== "Enabled") return false;
+  /** What deleting leaves for ever: old versions, or delete markers. @throws StoreFailure */
+  async keepsOldVersions(folders: readonly string[], signal?: AbortSignal) {
+    const command = () => new sdk.GetBucketVersioningCommand({ Bucket: this.place.bucket });
+    const request = { verb: "versioning", command, root: "VersioningConfiguration" } as const;
+    const expected = ({ status }: S3Answer): boolean => [404, 405, 501].includes(status);
+    const { output } = await this.#ask({ ...request, expected, signal });
+    if (output?.Status !== "Enabled") return undefined;
     const rules = await this.#rules(folders, signal);
-    return !rules.some((rule) => rule.includes("<NoncurrentVersionExpiration>"));
+    if (!rules.some((rule) => rule.NoncurrentVersionExpiration)) return "versions";
+    return rules.some((rule) => rule.Expiration?.ExpiredObjectDeleteMarker) ? undefined : "markers";
   }
 
   async close(): Promise<void> {
-    this.#link.close();
+    this.#s3.client.destroy();
   }
 
-  /** The enabled lifecycle rules that apply to objects in these folders, as XML. */
-  async #rules(folders: readonly string[], signal: AbortSignal | undefined): Promise<string[]> {
-    const request = { verb: "lifecycle", method: "GET", query: { lifecycle: "" }, signal } as const;
-    const answer = await this.#ask(request, (code) => code === "NoSuchLifecycleConfiguration");
+  #object(name: string) {
+    return { Bucket: this.place.bucket, Key: this.place.prefix + name };
+  }
+
+  /** The enabled lifecycle rules that apply to objects in these folders. */
+  async #rules(folders: readonly string[], signal: AbortSignal | undefined) {
+    const { output } = await this.#ask({
+      ...{ verb: "lifecycle", root: "LifecycleConfiguration", signal },
+      command: () => new sdk.GetBucketLifecycleConfigurationCommand({ Bucket: this.place.bucket }),
+      expected: ({ error }) => error?.Code === "NoSuchLifecycleConfiguration",
+    });
     const paths = folders.map((folder) => this.place.prefix + folder);
-    return elementsOf(answer.body.toString(), "Rule").filter((rule) => {
-      const below = textOf(rule, "Prefix") ?? "";
-      return (
-        textOf(rule, "Status") === "Enabled" &&
-        // No object of a store has tags.
-        elementsOf(rule, "Tag").length === 0 &&
-        paths.some((path) => path.startsWith(below) || below.startsWith(path))
-      );
+    return (output?.Rules ?? []).filter(({ Status, Filter, Prefix }) => {
+      const below = Filter?.And?.Prefix ?? Filter?.Prefix ?? Prefix ?? "";
+      // No object of a store has tags.
+      if (Status !== "Enabled" || Filter?.Tag || Filter?.And?.Tags?.length) return false;
+      return paths.some((path) => path.startsWith(below) || below.startsWith(path));
     });
   }
 
   /** False if names may be left: deleting them one by one then works, or tells the reason. */
   async #deleteMany(names: readonly string[], signal: AbortSignal | undefined): Promise<boolean> {
-    const keys = names.map(
-      (name) => `<Object><Key>${asXml(this.place.prefix + name)}</Key></Object>`,
-    );
-    const body = Buffer.from(`<Delete><Quiet>true</Quiet>${keys.join("")}</Delete>`);
-    const md5 = createHash("md5").update(body).digest("base64");
-    const headers = { "content-type": "application/xml", "content-md5": md5 };
-    const stallMs = manyNamesStallMs.delete;
-    const answer = await this.#ask(
-      { verb: "delete", method: "POST", query: { delete: "" }, headers, body, stallMs, signal },
+    const Delete = {
+      Quiet: true,
+      Objects: names.map((name) => ({ Key: this.place.prefix + name })),
+    };
+    const { status, output } = await this.#ask({
+      ...{ verb: "delete", root: "DeleteResult", stallMs: 60_000, signal },
+      command: () => new sdk.DeleteObjectsCommand({ Bucket: this.place.bucket, Delete }),
       // A timeout or an expired token is a 400 too, and says nothing about the service.
-      (_code, refused) =>
-        [400, 405, 501].includes(refused.status) &&
-        this.#refusal(refused, "delete").kind !== "unavailable",
-    );
-    if (answer.status >= 300) this.#deletesMany = false;
-    return answer.status < 300 && codeOf(answer) === undefined;
-  }
-
-  /** A success, or an error that the caller expects. @throws StoreFailure */
-  async #ask(
-    request: S3Request,
-    isExpected?: (code: string | undefined, answer: LinkAnswer) => boolean,
-  ): Promise<LinkAnswer> {
-    const answer = await this.#send(request).catch((error: unknown) => {
-      throw error instanceof NoAnswer ? this.#unreached(error) : error;
+      expected: (answer) =>
+        answer.status < 300 ||
+        ([400, 405, 501].includes(answer.status) &&
+          refusalOf(answer, "delete", this).kind !== "unavailable"),
     });
-    if (answer.status < 300 || isExpected?.(codeOf(answer), answer)) return answer;
-    const { kind, why } = this.#refusal(answer, request.verb);
-    throw new StoreFailure(kind, `${this.label}: ${why}`);
+    if (status >= 300) this.#deletesMany = false;
+    return output !== undefined && !output.Errors?.length;
   }
 
-  #refusal(answer: LinkAnswer, verb: Asked["verb"]): Refusal {
-    return refusalOf(answer, { place: this.place, keys: this.keys, verb });
+  /** A success, or an error that the caller expects. @throws StoreFailure, the signal's reason */
+  async #ask<Input extends In, Output extends Out>(
+    request: S3Request<Input, Output>,
+  ): Promise<Answer<Output>> {
+    const { keys, place } = this;
+    const attempt = async (watch: Watch): Promise<Answer<Output> & { mayRepeat: boolean }> => {
+      const [key, { region }] = [await keys.current(), place];
+      const answer = await this.#send(request, watch);
+      const code = answer.error?.Code;
+      place.region = rightRegionOf(answer) ?? place.region;
+      const isOtherKey = rejectsKey(code) && (await keys.renew(key));
+      // The SDK sets its clock by every answer.
+      const isSkewed = code === "RequestTimeTooSkewed";
+      const isMoved = (rightRegionOf(answer) ?? region) !== region;
+      return { ...answer, mayRepeat: isOtherKey || isSkewed || isMoved };
+    };
+    try {
+      let answer = await watched(request, attempt);
+      // Only a refusal is repeated here, so the first attempt has written nothing.
+      if (answer.mayRepeat) answer = await watched(request, attempt);
+      if (answer.output !== undefined || request.expected?.(answer)) return answer;
+      const { kind, why } = refusalOf(answer, request.verb, this);
+      throw new StoreFailure(kind, `${this.label}: ${why}`);
+    } catch (error) {
+      if (!(error instanceof NoAnswer)) throw error;
+      this.#s3.handler.forgetConnections();
+      const isPlain = error.message.includes("speak TLS") && !this.chosenEndpoint;
+      const fix = isPlain ? "; add ?insecure=1 to the URL for plain HTTP" : "";
+      const kind = error.isMisaddressed && !this.#hasAnswered ? "failed" : "unavailable";
+      throw new StoreFailure(kind, `${this.label} cannot be reached: ${error.message}${fix}`);
+    }
   }
 
-  /** Where nobody has named a region, the service's word for it is taken. */
-  async #send(request: S3Request): Promise<LinkAnswer> {
-    const region = this.#region;
-    const answer = await this.#sendFor(region, request);
-    this.#serverName = answer.headers.server?.toString();
-    const right = this.place.region === undefined ? rightRegionOf(answer) : undefined;
-    if (right === undefined || right === region || answer.wasRepeated) return answer;
-    this.#region = right;
-    return this.#sendFor(right, request);
+  /** Reads the whole answer before the SDK does, which would take half a listing for all of it. */
+  async #send<Input extends In, Output extends Out>(
+    { verb, root, command }: S3Request<Input, Output>,
+    watch: Watch,
+  ): Promise<Answer<Output>> {
+    const sent = command(watch);
+    let answer: S3Answer | undefined;
+    let proxy: URL | undefined;
+    sent.middlewareStack.add(
+      (next) => async (args) => {
+        proxy = proxyFor(args.request as HttpRequest, this.place);
+        const result = await next(args);
+        const response = result.response as HttpResponse;
+        const { statusCode: status, headers, body: stream } = response;
+        const { socket } = stream;
+        this.#hasAnswered = true;
+        this.serverName = headers.server;
+        // MinIO closes the connection after it has refused a body, and does not say so.
+        if (status >= 300 && verb === "create") stream.once("end", () => socket.destroy());
+        const body = await watch.download(stream);
+        answer = { status, headers, body, proxy };
+        const isObject = verb === "get" && headers["last-modified"] !== undefined;
+        if (status < 300 && !isObject && !consistsOf(body.toString(), root)) {
+          throw new Error("the answer is no success");
+        }
+        response.body = Readable.from([body]);
+        return result;
+      },
+      { step: "deserialize", priority: "low" },
+    );
+    try {
+      const output = await this.#s3.client.send(sent, { abortSignal: watch.signal });
+      return { ...(answer as S3Answer), output };
+    } catch (error) {
+      if (answer !== undefined) return { ...answer, error: error as Error };
+      if (error instanceof LockdError) throw error;
+      const failed = noAnswerOf(error, proxy?.hostname ?? this.place.endpoint, "AWS_CA_BUNDLE");
+      if (proxy) failed.message += ` (through the proxy ${proxy.host})`;
+      throw failed;
+    }
   }
 
-  async #sendFor(region: string, request: S3Request): Promise<LinkAnswer> {
-    const { method, name, query, body, stallMs, signal } = request;
-    const path = s3Target(this.place, name, query);
-    const headers = { host: this.place.host, ...request.headers };
-    const sent = { method, path, headers, body, stallMs, signal };
-    const key = await this.keys.current(signal);
-    if (key === undefined) return this.#link.send(sent);
-    const signed = this.#signer.sign(sent, { key, region, now: new Date() });
-    return this.#link.send({ ...sent, headers: signed });
-  }
-
-  #unreached({ message, isLasting }: NoAnswer): StoreFailure {
-    const fix = message.includes("speak TLS") ? "; add ?insecure=1 to the URL for plain HTTP" : "";
-    const why = `${this.label} cannot be reached: ${message}${fix}`;
-    return new StoreFailure(isLasting ? "failed" : "unavailable", why);
-  }
-
-  #time(text: string | undefined, what: string): number {
-    const time = Date.parse(text ?? "");
+  #time(text: string | Date | undefined, what: string): number {
+    const time = new Date(text ?? "").getTime();
     if (Number.isNaN(time)) throw this.#malformed(`a valid ${what}`);
     return time;
   }
@@ -262,4 +312,20 @@ export class S3Blobs implements Blobs {
     const why = `${this.place.endpoint} answered without ${lacking}; check that it serves S3`;
     return new StoreFailure("failed", `${this.label}: ${why}`);
   }
+}
+
+/** Whether the XML ends as a whole `root` element does; without a root, whether it is empty. */
+function consistsOf(xml: string, root: string | undefined): boolean {
+  const end = xml.slice(xml.lastIndexOf("<")).trim();
+  return root ? new RegExp(`^<(/${root}\\s*|${root}\\b[^>]*/)>$`).test(end) : xml.trim() === "";
+}
+
+/** Object Lock demands a checksum, and every service knows MD5. Node.js in FIPS mode does not. */
+async function checksumOf(body: BlobBody, signal: AbortSignal | undefined) {
+  const sum = createHash(getFips() ? "sha256" : "md5");
+  for await (const chunk of body instanceof Uint8Array ? [body] : body.open()) {
+    signal?.throwIfAborted();
+    sum.update(chunk);
+  }
+  return { [getFips() ? "ChecksumSHA256" : "ContentMD5"]: sum.digest("base64") };
 }

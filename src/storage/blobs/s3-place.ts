@@ -1,110 +1,90 @@
-/** Where the requests for an `s3://` or `aws://` URL go, and what each new object is sent with. */
+/** Where an `s3://` or `aws://` URL leads, by its options, the settings and the AWS profile. */
 import { failure } from "../../api/errors.ts";
-import type { S3Url } from "../store-url.ts";
+import { refuseGoogle, type S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
-import type { LinkPlace } from "./http-link.ts";
+import { loadSharedConfigFiles } from "./s3-sdk.ts";
 
-export interface S3Place extends LinkPlace {
-  readonly kind: S3Url["kind"];
-  readonly label: string;
-  /** The service's host; `host` has the bucket before it unless the bucket is in the path. */
-  readonly endpoint: string;
-  readonly bucket: string;
-  /** Empty, or a slash and the bucket. */
-  readonly bucketPath: string;
-  readonly prefix: string;
-  /** Undefined if nobody has named one. */
-  readonly region: string | undefined;
-  /** The condition that the name is free, and encryption by the service. */
-  readonly createHeaders: Readonly<Record<string, string>>;
-}
+export type S3Place = Awaited<ReturnType<typeof s3Place>>;
 
-const awsHost = /\.amazonaws\.com(\.cn)?$/;
-const alibabaHost = /\.aliyuncs\.com$/;
+/** A setting of the AWS CLI, and the variable or the profile that gave it. */
+export type Setting = { readonly value: string; readonly source: string } | undefined;
 
 /** @throws invalid_store */
-export function s3Place(url: S3Url, settings: BlobSettings): S3Place {
-  const { kind, bucket, prefix, isSecure } = url;
+export async function s3Place(url: S3Url, settings: BlobSettings) {
+  const { env = process.env } = settings;
+  const { kind, bucket, prefix } = url;
   const label = `${kind}://${kind === "s3" ? `${url.host}/` : ""}${bucket}/${prefix}`.slice(0, -1);
   const refuse = (why: string): Error => failure("invalid_store", `${label}: ${why}`);
-  const region = regionOf(url, settings);
+  const { files, setting, isOn } = await awsSettings(url, env, refuse);
+  const named = settings.awsRegion || env.LOCKD_AWS_REGION || env.AWS_REGION;
+  const region =
+    kind === "aws"
+      ? named || env.AWS_DEFAULT_REGION || url.region || setting("region")?.value
+      : (url.region ?? /\bs3[.-](?:dualstack\.)?([\w-]+)\.amazonaws\./.exec(url.host ?? "")?.[1]);
   if (kind === "aws" && region === undefined) {
-    throw refuse("name the bucket's region with --aws-region, AWS_REGION or ?region=");
+    throw refuse("name the bucket's region with ?region=, AWS_REGION or the AWS profile");
   }
   if (region !== undefined && !/^[\w-]+$/.test(region)) {
     throw refuse(`"${region}" is not a region; write it like eu-north-1`);
   }
-  const named = url.host ?? `s3.${region}.amazonaws.com${region?.startsWith("cn-") ? ".cn" : ""}`;
-  const parsed = URL.parse(`${isSecure ? "https" : "http"}://${named}`);
-  if (parsed === null || parsed.href !== `${parsed.origin}/`) {
-    throw refuse("the endpoint must be a host, or host:port");
+  const isFixed = url.host !== undefined || isOn("ignore_configured_endpoint_urls");
+  const chosen = isFixed ? undefined : setting("endpoint_url", "AWS_ENDPOINT_URL_S3");
+  const given = url.host ? `${url.isSecure ? "https" : "http"}://${url.host}` : chosen?.value;
+  const endpoint = given === undefined ? undefined : URL.parse(given);
+  // Only the AWS CLI's settings may have a path. The text is not quoted: it may hold a password.
+  const whole = `${endpoint?.origin}${chosen ? endpoint?.pathname : "/"}`;
+  if (endpoint === null || (endpoint && !(endpoint.href === whole && /^https?:/.test(whole)))) {
+    if (!chosen) throw refuse("the endpoint must be a host, or host:port");
+    throw refuse(`${chosen.source} must be a URL like https://host:port, without user or query`);
   }
-  const { host: endpoint, hostname } = parsed;
-  // Certificates cover one label before the endpoint, so a bucket with dots goes into the path.
-  const fitsHost = /^[a-z0-9-]+$/.test(bucket);
-  const wantsHost = awsHost.test(hostname) || alibabaHost.test(hostname);
-  const inPath = url.pathStyle ?? !(fitsHost && wantsHost);
-  const host = inPath ? endpoint : `${bucket}.${endpoint}`;
-  if (!URL.canParse(`http://${host}`)) throw refuse(`${host} is no host; leave out path-style`);
-  const createHeaders = { ...conditionOf(hostname), ...encryptionOf(url, settings) };
-  if (/[^ -~]/.test(Object.values(createHeaders).join())) {
-    throw refuse("the KMS key id holds a line break or the like");
-  }
+  if (endpoint) refuseGoogle(endpoint.host, label);
+  // Self-hosted services rarely have a name for each bucket.
+  const hasNames = !endpoint || /\.(amazonaws\.com(\.cn)?|aliyuncs\.com)$/.test(endpoint.hostname);
+  const style = url.host ? undefined : setting("s3.addressing_style")?.value;
+  // A key without a mode means KMS: nobody names a key in order not to use it.
+  const ofAws = settings.awsKmsKeyId || env.LOCKD_AWS_KMS_KEY_ID || env.AWS_KMS_KEY_ID;
+  const keyId = url.kmsKeyId || (kind === "aws" && ofAws) || settings.s3KmsKeyId;
+  const mode = settings.s3Sse ?? (keyId ? "aws:kms" : undefined);
+  const kmsKeyId = (mode !== "AES256" && keyId) || undefined;
+  if (/[^ -~]/.test(kmsKeyId ?? "")) throw refuse("the KMS key id holds a line break or the like");
   return {
-    kind,
-    label,
-    endpoint,
-    host,
-    isSecure,
-    bucket,
-    bucketPath: inPath ? `/${escaped(bucket)}` : "",
-    prefix,
-    region,
-    createHeaders,
+    ...{ kind, label, bucket, prefix, region, env, files, refuse },
+    /** Undefined if the SDK chooses the host. */
+    url: endpoint,
+    chosenBy: chosen?.source,
+    isSecure: endpoint ? endpoint.protocol === "https:" : url.isSecure,
+    pathStyle: url.pathStyle ?? (style === "path" || (style !== "virtual" && !hasNames)),
+    isFips: !url.host && isOn("use_fips_endpoint"),
+    isDualStack: !url.host && (isOn("use_dualstack_endpoint") || isOn("s3.use_dualstack_endpoint")),
+    caBundle: kind === "aws" || url.isSecure ? setting("ca_bundle") : undefined,
+    encryption: { ServerSideEncryption: mode, SSEKMSKeyId: kmsKeyId },
   };
 }
 
-/** Path and sorted query of a request for an object or, without a name, for the bucket. */
-export function s3Target(
-  { bucketPath, prefix }: Pick<S3Place, "bucketPath" | "prefix">,
-  name: string | undefined,
-  query: Readonly<Record<string, string>> = {},
-): string {
-  const key = name === undefined ? "" : `/${escaped(prefix + name).replaceAll("%2F", "/")}`;
-  const path = bucketPath + key || "/";
-  const options = Object.keys(query).sort();
-  const pairs = options.map((option) => `${option}=${escaped(query[option] ?? "")}`);
-  return pairs.length === 0 ? path : `${path}?${pairs.join("&")}`;
-}
-
-/** As signatures want it: everything but letters, digits and `-._~`. */
-function escaped(text: string): string {
-  const percent = (sign: string): string => `%${sign.charCodeAt(0).toString(16).toUpperCase()}`;
-  return encodeURIComponent(text).replace(/[!'()*]/g, percent);
-}
-
-function regionOf(url: S3Url, { awsRegion, env = process.env }: BlobSettings): string | undefined {
-  if (url.kind === "s3") {
-    return url.region ?? /\bs3[.-](?:dualstack\.)?([\w-]+)\.amazonaws\./.exec(url.host ?? "")?.[1];
-  }
-  const fromEnv = env.LOCKD_AWS_REGION || env.AWS_REGION || env.AWS_DEFAULT_REGION;
-  return awsRegion || fromEnv || url.region;
-}
-
-function conditionOf(hostname: string): Record<string, string> {
-  if (/(^|\.)googleapis\.com$/.test(hostname)) return { "x-goog-if-generation-match": "0" };
-  if (alibabaHost.test(hostname)) return { "x-oss-forbid-overwrite": "true" };
-  return { "if-none-match": "*" };
-}
-
-/** A key without a mode means KMS: nobody names a key in order not to use it. */
-function encryptionOf(url: S3Url, settings: BlobSettings): Record<string, string> {
-  const { env = process.env } = settings;
-  const ofAws = settings.awsKmsKeyId || env.LOCKD_AWS_KMS_KEY_ID || env.AWS_KMS_KEY_ID;
-  const keyId = url.kmsKeyId || (url.kind === "aws" && ofAws) || settings.s3KmsKeyId;
-  const mode = settings.s3Sse ?? (keyId ? "aws:kms" : undefined);
-  if (mode === undefined) return {};
-  const header = "x-amz-server-side-encryption";
-  if (mode !== "aws:kms" || !keyId) return { [header]: mode };
-  return { [header]: mode, [`${header}-aws-kms-key-id`]: keyId };
+/** Read here and not by the SDK, which knows only `process.env` and does not tell the source. */
+async function awsSettings(
+  { kind }: S3Url,
+  env: NonNullable<BlobSettings["env"]>,
+  refuse: (why: string) => Error,
+) {
+  const name = env.AWS_PROFILE || env.AWS_DEFAULT_PROFILE;
+  const files = {
+    ignoreCache: true,
+    ...(name && { profile: name }),
+    ...(env.AWS_CONFIG_FILE && { configFilepath: env.AWS_CONFIG_FILE }),
+    ...(env.AWS_SHARED_CREDENTIALS_FILE && { filepath: env.AWS_SHARED_CREDENTIALS_FILE }),
+  };
+  const read = kind === "aws" ? await loadSharedConfigFiles(files) : undefined;
+  const section = name || "default";
+  const profile = { ...read?.configFile[section], ...read?.credentialsFile[section] };
+  const setting = (key: string, ...variables: string[]): Setting => {
+    const variable = [...variables, `AWS_${key.toUpperCase()}`].find((one) => env[one]?.trim());
+    if (variable) return { value: env[variable]?.trim() ?? "", source: variable };
+    const services = key === "endpoint_url" && profile.services;
+    const ofServices = services ? read?.configFile[`services.${services}`] : {};
+    if (!ofServices) throw refuse(`the AWS config file has no section [services ${services}]`);
+    const value = ofServices[`s3.${key}`] || profile[key];
+    return value ? { value, source: `${key} of the AWS profile ${section}` } : undefined;
+  };
+  return { files, setting, isOn: (key: string) => /^true$/i.test(setting(key)?.value ?? "") };
 }

@@ -1,20 +1,6 @@
 /** What an error answer of S3 means, and what to do about it. */
 import type { StoreFailureKind } from "../../engine/ports/store.ts";
-import type { LinkAnswer } from "./http-link.ts";
-import type { S3Keys } from "./s3-keys.ts";
-import type { S3Place } from "./s3-place.ts";
-import { textOf } from "./xml-text.ts";
-
-export interface Refusal {
-  readonly kind: StoreFailureKind;
-  readonly why: string;
-}
-
-export interface Asked {
-  readonly place: S3Place;
-  readonly keys: S3Keys;
-  readonly verb: "create" | "get" | "list" | "delete" | "lifecycle";
-}
+import { chainSource, type S3Connection } from "./s3-client.ts";
 
 const permissionOf = {
   create: "s3:PutObject",
@@ -23,79 +9,102 @@ const permissionOf = {
   list: "s3:ListBucket",
   delete: "s3:DeleteObject",
   lifecycle: "s3:GetLifecycleConfiguration",
+  versioning: "s3:GetBucketVersioning",
 } as const;
+
+export type Verb = keyof typeof permissionOf;
+
+export interface S3Answer {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly body: Buffer;
+  readonly proxy: URL | undefined;
+  /** What the SDK has read from the body of an error. */
+  readonly error?: { readonly Code?: string; readonly Region?: string; readonly message: string };
+}
 
 /** Stores allow 15 minutes. Far below that, the request was held up and the clocks are right. */
 const skewMsHarmless = 5 * 60_000;
 
 /** Codes that may pass although their status is that of a lasting error. */
 const passing = /^(RequestTimeout|IncompleteBody|BadDigest|XAmzContentSHA256Mismatch|.*Throttl.*)$/;
+const expiredKey = /^(ExpiredToken|TokenRefreshRequired)$/;
+const wrongKey = /^(InvalidAccessKeyId|SignatureDoesNotMatch|InvalidToken(Id)?)$/;
 
-export function codeOf({ body }: LinkAnswer): string | undefined {
-  return textOf(body.toString(), "Code");
-}
+export const rejectsKey = (code = ""): boolean => expiredKey.test(code) || wrongKey.test(code);
 
 /** The bucket's region, if the answer says that the request was meant for another. */
-export function rightRegionOf(answer: LinkAnswer): string | undefined {
-  if (answer.status !== 301 && answer.status !== 400) return undefined;
-  if (!/Redirect|AuthorizationHeader|Region|Location/.test(codeOf(answer) ?? "")) return undefined;
-  const region = answer.headers["x-amz-bucket-region"] ?? textOf(answer.body.toString(), "Region");
-  return typeof region === "string" && /^[\w-]+$/.test(region) ? region : undefined;
+export function rightRegionOf({ headers, error }: S3Answer): string | undefined {
+  if (!/Redirect|AuthorizationHeader|Region|Location/.test(error?.Code ?? "")) return undefined;
+  return /^[\w-]+$/.exec(headers["x-amz-bucket-region"] ?? error?.Region ?? "")?.[0];
 }
 
 /** Only the code and the message are quoted: the rest of an answer may repeat the session token. */
-export function refusalOf(answer: LinkAnswer, asked: Asked): Refusal {
-  const { status } = answer;
-  const { place, keys, verb } = asked;
-  const code = codeOf(answer) ?? "";
+export function refusalOf(
+  answer: S3Answer,
+  verb: Verb,
+  { place, keys }: Pick<S3Connection, "place" | "keys">,
+): { readonly kind: StoreFailureKind; readonly why: string } {
+  const { status, error } = answer;
+  const code = error?.Code ?? "";
   const said = `${status} ${code}`.trim();
-  const failed = (why: string): Refusal => ({ kind: "failed", why: `${why} (${said})` });
-  const mayPass: Refusal = { kind: "unavailable", why: said };
+  const failed = (why: string) => ({ kind: "failed", why: `${why} (${said})` }) as const;
+  const mayPass = { kind: "unavailable", why: said } as const;
+  const sse = place.encryption.ServerSideEncryption;
+  if (status < 300 && !/<html/i.test(answer.body.toString())) {
+    return {
+      ...mayPass,
+      why: `the answer has the status ${status}, but holds an error or is cut off`,
+    };
+  }
   if (status === 507 || /Quota|StorageFull/.test(code)) {
     return { kind: "full", why: `the bucket has no space left (${said})` };
   }
   if (status === 501) {
     if (verb !== "create") return failed("the service does not implement this request");
-    if (Object.keys(place.createHeaders).length > 1) {
-      return failed(
-        "the service lacks conditional writes, or the encryption that --s3-sse asks for",
-      );
-    }
+    if (sse) return failed(`the service lacks conditional writes, or the encryption ${sse}`);
     return failed("the service has no conditional writes, which lockd needs; use another");
+  }
+  if (/^(Permanent|Temporary)Redirect$/.test(code)) {
+    const region = rightRegionOf(answer) ?? "another region";
+    return failed(`the bucket is in ${region}; name that region's host, or use aws:// without one`);
   }
   if (status >= 500 || [307, 408, 409, 412, 429, 499].includes(status)) return mayPass;
   if (passing.test(code)) return mayPass;
   if (code === "NoSuchBucket") return failed(`there is no bucket ${place.bucket}; create it first`);
   if (code === "RequestTimeTooSkewed") {
     const aheadMs = Date.now() - Date.parse(answer.headers.date ?? "");
-    if (Math.abs(aheadMs) < skewMsHarmless) return mayPass;
+    if (!(Math.abs(aheadMs) >= skewMsHarmless)) return mayPass;
     const minutes = Math.round(Math.abs(aheadMs) / 60_000);
     const how = `${minutes} minutes ${aheadMs > 0 ? "ahead of" : "behind"}`;
     return failed(`this machine's clock is ${how} the store's; set it, with NTP for example`);
   }
-  if (/^(ExpiredToken|TokenRefreshRequired)$/.test(code)) {
-    if (keys.expired()) return mayPass;
-    return failed(`the session token that goes with ${keys.source} has expired; get a new one`);
+  if (expiredKey.test(code)) {
+    const expired = failed(`the session token from ${keys.source} has expired; get a new one`);
+    return keys.source === chainSource ? { ...expired, kind: "unavailable" } : expired;
   }
-  const region = rightRegionOf(answer);
-  if (region !== undefined && region !== place.region) {
-    const option = place.kind === "aws" ? "--aws-region " : "?region=";
-    return failed(`the bucket is in the region ${region}; use ${option}${region}`);
-  }
-  if (/^(InvalidAccessKeyId|SignatureDoesNotMatch|InvalidToken(Id)?)$/.test(code)) {
+  if (wrongKey.test(code)) {
     const part = code.startsWith("InvalidToken") ? "session token" : "access key or its secret";
     return failed(`the ${part} is wrong; it comes from ${keys.source}`);
   }
   if (/HTTP request (was sent )?to (an )?HTTPS/.test(answer.body.toString())) {
-    return failed("the service wants TLS; leave out insecure=1");
+    return failed(
+      `the service wants TLS; ${place.chosenBy ? "use https://" : "leave out insecure=1"}`,
+    );
+  }
+  if (code === "" && answer.proxy && [403, 407].includes(status)) {
+    return failed(
+      `the proxy ${answer.proxy.host} refuses ${place.endpoint}; log in, or set NO_PROXY`,
+    );
   }
   if (code === "") return failed(`${place.endpoint} does not answer like S3; check host and port`);
-  const message = (textOf(answer.body.toString(), "Message") ?? "refused").slice(0, 300);
+  const message = (error?.message ?? "").slice(0, 300).replace(/\.$/, "");
   if (status !== 401 && status !== 403) return failed(message);
-  const fix =
-    keys.source === "anonymous"
-      ? "set LOCKD_S3_ACCESS_KEY_ID and LOCKD_S3_SECRET_ACCESS_KEY"
-      : `the key from ${keys.source} needs ${permissionOf[verb]}`;
+  let fix = `the key from ${keys.source} needs ${permissionOf[verb]}`;
+  if (verb === "create" && !sse) fix += "; if the bucket demands encryption, set LOCKD_S3_SSE";
+  if (/create|get/.test(verb) && sse?.includes("kms")) fix += ", kms:GenerateDataKey, kms:Decrypt";
+  if (keys.source === "anonymous")
+    fix = "set LOCKD_S3_ACCESS_KEY_ID and LOCKD_S3_SECRET_ACCESS_KEY";
   const kind = verb === "create" || verb === "delete" ? "read_only" : "failed";
-  return { kind, why: `${message.replace(/\.$/, "")} (${said}); ${fix}` };
+  return { kind, why: `${message} (${said}); ${fix}` };
 }

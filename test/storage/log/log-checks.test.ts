@@ -112,13 +112,13 @@ test("a failure does not stop later checks, and AWS gets a policy", async (conte
 
 test("versions without expiry and unreadable rules are warnings", async (context) => {
   const { s3, verify } = await bucket(context);
-  const versioned = { status: 200, body: "<V><Status>Enabled</Status></V>" };
-  s3.before = ({ verb, key }) => (verb === "get" && key === "" ? versioned : undefined);
+  s3.versioning = "Enabled";
   const rules = async () => check(await verify(), "LifecycleRules");
   expect(await rules()).toMatchObject({ ok: true, warning: expect.stringMatching(/versioning/) });
   s3.lifecycle =
     "<Rule><Status>Enabled</Status><NoncurrentVersionExpiration><NoncurrentDays>1" +
-    "</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
+    "</NoncurrentDays></NoncurrentVersionExpiration><Expiration><ExpiredObjectDeleteMarker>" +
+    "true</ExpiredObjectDeleteMarker></Expiration></Rule>";
   expect(await rules()).toEqual({ name: "LifecycleRules", ok: true });
   s3.before = ({ verb }) => (verb === "lifecycle" ? { status: 403, code: "Denied" } : undefined);
   expect(await rules()).toMatchObject({ ok: true, warning: expect.stringMatching(/be read/) });
