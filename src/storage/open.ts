@@ -186,12 +186,13 @@ export async function backendHash(
 /** If two processes open an empty store at once, the second adopts the first one's hash. */
 async function keepHash(store: Store, proposal: string): Promise<string> {
   const put = { kind: "put", name: backendIdName, bytes: Buffer.from(proposal) } as const;
-  const { kind } = await store.apply([{ ...put, when: { kind: "absent" } }]);
-  if (kind === "applied") return proposal;
+  const result = await store.apply([{ ...put, when: { kind: "absent" } }]);
+  if (result.kind === "applied") return proposal;
   // Another process was first, or the outcome is unknown: use whatever is stored now.
   const found = await storedHash(store);
-  if (found === undefined) throw new Error("the name of the island could not be written");
-  return found;
+  if (found !== undefined) return found;
+  const why = result.kind === "unknown" ? `: ${result.cause}` : "";
+  throw new Error(`the name of the island could not be written${why}`);
 }
 
 async function storedHash(store: Store): Promise<string | undefined> {

@@ -6,6 +6,7 @@ import {
   type Step,
   type Store,
   StoreFailure,
+  unknownOutcomeText,
 } from "./store.ts";
 
 /** Attempts to write a plan whose outcome is unknown; the steps are idempotent. */
@@ -98,7 +99,7 @@ export class BulkWriter {
       if (result.kind === "applied") return;
       if (attempt < attemptsMax) continue;
       const cause = result.kind === "unknown" ? result.cause : undefined;
-      const detail = `${this.#store.label}: the outcome of a write could not be found out`;
+      const detail = unknownOutcomeText(this.#store.label, cause);
       throw new StoreFailure("unavailable", detail, { cause });
     }
   }

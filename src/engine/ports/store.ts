@@ -347,11 +347,26 @@ export type StoreFailureKind =
 export class StoreFailure extends Error {
   override readonly name = "StoreFailure";
   readonly kind: StoreFailureKind;
+  /** Set if the service itself said that it is busy: the pause it asked for, or 0. */
+  readonly retryAfterMs: number | undefined;
 
-  constructor(kind: StoreFailureKind, message: string, options?: { readonly cause?: unknown }) {
+  constructor(
+    kind: StoreFailureKind,
+    message: string,
+    options?: { readonly cause?: unknown; readonly retryAfterMs?: number | undefined },
+  ) {
     super(message, options);
     this.kind = kind;
+    this.retryAfterMs = options?.retryAfterMs;
   }
+}
+
+/** The message for a write whose result was `unknown`: it names the store, and each cause once. */
+export function unknownOutcomeText(store: string, ...causes: unknown[]): string {
+  const errors = causes.filter((cause) => cause instanceof Error);
+  const why = [...new Set(errors.map(({ message }) => message))].join("; then ");
+  const text = `the outcome of a write could not be found out${why && `: ${why}`}`;
+  return why.includes(store) ? text : `${store}: ${text}`;
 }
 
 /** A server owns the shared log, so others may neither read nor write it. */

@@ -19,6 +19,8 @@ import {
   planStepsMax,
   recordBytesMax,
   type Step,
+  StoreFailure,
+  unknownOutcomeText,
   type VersionTag,
 } from "../ports/store.ts";
 import { engineErrorOf } from "../store-failure.ts";
@@ -65,6 +67,8 @@ export class Change<Answer> implements View {
   #writeId: string | undefined;
   /** Plans of unknown outcome. */
   #open: Attempt<Answer>[] | undefined;
+  /** Why the store could not tell the outcome of the last of them. */
+  #whyOpen: unknown;
   /** The open attempts that may still be applied. */
   #late: readonly Attempt<Answer>[] = [];
 
@@ -163,7 +167,10 @@ export class Change<Answer> implements View {
       return this.#counted(attempt);
     }
     this.#forgetHeld();
-    if (result.kind === "unknown") this.#open = [...(this.#open ?? []), attempt];
+    if (result.kind === "unknown") {
+      this.#open = [...(this.#open ?? []), attempt];
+      this.#whyOpen = result.cause;
+    }
     return this.#open === undefined ? undefined : this.#findOut(this.#open);
   }
 
@@ -275,8 +282,12 @@ export class Change<Answer> implements View {
   }
 
   #unknownOutcome(cause: unknown): Error {
-    const detail = `${this.#names()}: the outcome of a write could not be found out`;
-    return failure("store_unavailable", detail, { outcomeUnknown: true, cause });
+    // Any other error is a refusal that followed from the write, and would mislead.
+    const ofStore = [cause, (cause as Error)?.cause].find((one) => one instanceof StoreFailure);
+    const text = unknownOutcomeText(this.#ports.store.label, this.#whyOpen, ofStore);
+    const detail = [this.#names(), text].filter(Boolean).join(": ");
+    const details = { outcomeUnknown: true, cause: cause ?? this.#whyOpen };
+    return failure("store_unavailable", detail, details);
   }
 }
 

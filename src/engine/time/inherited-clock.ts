@@ -5,7 +5,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { Clock, Instant, MachineClock } from "../ports/clock.ts";
-import type { Store } from "../ports/store.ts";
+import { type Store, unknownOutcomeText } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { mayStepBack, storeTimeName } from "./stored-time.ts";
 import {
@@ -32,6 +32,7 @@ interface Clocks {
 /** The log's own clock if it inherited none. @throws store errors */
 export async function inheritedClock(clocks: Clocks): Promise<Clock> {
   const { store, log } = clocks;
+  let why = "";
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     const stored = await callStore(() => store.get(storeTimeName));
     const last = stored && decodeStoreTime(stored.bytes);
@@ -39,9 +40,11 @@ export async function inheritedClock(clocks: Clocks): Promise<Clock> {
     if (last.boot === onTheLog) return goingOnFrom(last, log);
     const bytes = encodeStoreTime(await handedOver(last, clocks));
     const when = { kind: "tag", tag: stored.tag } as const;
-    await callStore(() => store.apply([{ kind: "put", name: storeTimeName, bytes, when }]));
+    const step = { kind: "put", name: storeTimeName, bytes, when } as const;
+    const result = await callStore(() => store.apply([step]));
+    if (result.kind === "unknown") why = `: ${unknownOutcomeText(store.label, result.cause)}`;
   }
-  throw failure("store_unavailable", `${store.label}: its clock could not be written`);
+  throw failure("store_unavailable", `${store.label}: its clock could not be written${why}`);
 }
 
 async function handedOver(last: StoreTime, { store, machine, log }: Clocks): Promise<StoreTime> {

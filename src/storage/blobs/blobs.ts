@@ -21,10 +21,15 @@ export type BlobBody = Uint8Array | LargeBody;
  * `made` only when the name was free and now holds the body, whole and durable. In every other case
  * the caller has to look with `get`: the request may have landed, or may land at any later time.
  */
-export type Created =
-  | { readonly made: true; readonly at: number }
-  /** `why` is for logs and messages: a status, or what became of the connection. */
-  | { readonly made: false; readonly why: string };
+export type Created = { readonly made: true; readonly at: number } | NotMade;
+
+export interface NotMade {
+  readonly made: false;
+  /** For logs and messages: a status, or what became of the connection. */
+  readonly why: string;
+  /** As in `StoreFailure`. */
+  readonly retryAfterMs?: number | undefined;
+}
 
 export interface ByteRange {
   readonly from: number;

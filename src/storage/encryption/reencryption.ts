@@ -12,6 +12,7 @@ import {
   type Step,
   type Store,
   StoreFailure,
+  unknownOutcomeText,
 } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { scanPage } from "../pages.ts";
@@ -110,7 +111,7 @@ export class Reencryption {
       const result = await this.#store.apply([...steps]);
       if (result.kind === "applied") break;
       if (result.kind === "unknown") {
-        const detail = `${this.#store.label}: the outcome of a write could not be found out`;
+        const detail = unknownOutcomeText(this.#store.label, result.cause);
         throw new StoreFailure("unavailable", detail, { cause: result.cause });
       }
       // Whoever was faster has deleted that record, or written it under the active key.

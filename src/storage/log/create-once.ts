@@ -121,8 +121,7 @@ export class StoreProbe {
       throw this.#unfit(`a name that was just created was ${held ? "overwritten" : "not found"}`);
     }
     if (held !== undefined) return { name, held };
-    const why = answers.find((one) => !one.made)?.why ?? "";
-    throw this.#requests.notMade(name, why);
+    throw this.#requests.notMade(name, answers.find((one) => !one.made) ?? { why: "" });
   }
 
   async #create(name: string, text: string) {

@@ -177,7 +177,7 @@ export class LogLine {
         if (created.made) return this.#made(frame, bytes.length, created.at);
         const { at, blob } = await requests.get(name, undefined, { signal, attempts: 1 });
         this.refuseUntrusted(at);
-        if (blob === undefined) throw requests.notMade(name, created.why);
+        if (blob === undefined) throw requests.notMade(name, created);
         return this.#learn(blob, frame);
       });
     } catch (error) {
@@ -329,7 +329,7 @@ export async function hasFrame(
   signal?: AbortSignal,
 ): Promise<boolean> {
   const name = numberedName(framePrefix, number);
-  const { blob } = await requests.get(name, undefined, { signal, attempts: 2 });
+  const { blob } = await requests.get(name, undefined, { signal, attempts: 2, onBusy() {} });
   return blob !== undefined && decodeLogFrame(blob.bytes, requests.place(name)).writer === writer;
 }
 

@@ -7,6 +7,7 @@ import {
   type Created,
   deleteNamesMax,
   type Got,
+  type NotMade,
 } from "../blobs/blobs.ts";
 import { LogClock } from "./log-clock.ts";
 import type { LogPorts } from "./log-ports.ts";
@@ -16,6 +17,8 @@ export interface Patience {
   readonly signal?: AbortSignal | undefined;
   /** Fewer attempts than the retry policy allows. */
   readonly attempts?: number;
+  /** Called when the service says that it is busy. If given, `attempts` then no longer holds. */
+  readonly onBusy?: () => void;
 }
 
 /** Bytes of a large object that one request reads. */
@@ -24,6 +27,8 @@ export const rangeBytes = 4 * 1024 * 1024;
 export class LogRequests {
   readonly ports: LogPorts;
   readonly clock: LogClock;
+  /** Why a request is being repeated, for those who give up waiting for it. */
+  lastFailure: string | undefined;
 
   constructor(ports: LogPorts) {
     this.ports = ports;
@@ -49,12 +54,13 @@ export class LogRequests {
       const created = await this.create(name, body, signal);
       if (created.made) return;
       const { blob } = await this.get(name, { from: 0, length: 1 }, { signal, attempts: 1 });
-      if (blob === undefined) throw this.notMade(name, created.why);
+      if (blob === undefined) throw this.notMade(name, created);
     });
   }
 
-  notMade(name: string, why: string): StoreFailure {
-    return new StoreFailure("unavailable", `${this.place(name)} could not be written: ${why}`);
+  notMade(name: string, { why, retryAfterMs }: Omit<NotMade, "made">): StoreFailure {
+    const text = `${this.place(name)} could not be written: ${why}`;
+    return new StoreFailure("unavailable", text, { retryAfterMs });
   }
 
   get(name: string, range: ByteRange | undefined, patience: Patience): Promise<Got> {
@@ -107,19 +113,29 @@ export class LogRequests {
   async repeated<T>(
     operation: string,
     name: string,
-    { signal, attempts = Infinity }: Patience,
+    { signal, attempts = Infinity, onBusy }: Patience,
     call: () => Promise<T>,
   ): Promise<T> {
     const { retry, telemetry, random } = this.ports;
-    const attemptsMax = Math.min(attempts, retry.attempts);
+    let attemptsMax = Math.min(attempts, retry.attempts);
     for (let attempt = 1; ; attempt += 1) {
       signal?.throwIfAborted();
+      let askedMs = 0;
       try {
-        return await call();
+        const answer = await call();
+        this.lastFailure = undefined;
+        return answer;
       } catch (error) {
         signal?.throwIfAborted();
         const mayPass = error instanceof StoreFailure && error.kind === "unavailable";
-        if (!mayPass || attempt >= attemptsMax) throw error;
+        if (!mayPass) throw error;
+        this.lastFailure = error.message;
+        if (onBusy !== undefined && error.retryAfterMs !== undefined) {
+          attemptsMax = retry.attempts;
+          onBusy();
+        }
+        if (attempt >= attemptsMax) throw error;
+        askedMs = Math.min(error.retryAfterMs ?? 0, retry.maxDelayMs);
         const fields = { operation, name, attempt, max_attempts: attemptsMax };
         telemetry.warn("storage.backend.core", "storage transient error", {
           ...fields,
@@ -129,7 +145,8 @@ export class LogRequests {
       }
       const delayMs = retry.baseDelayMs * retry.multiplier ** (attempt - 1);
       const jitter = 0.5 + random.fraction() / 2;
-      await this.ports.pause(Math.min(delayMs, retry.maxDelayMs) * jitter, signal);
+      const pauseMs = Math.max(askedMs, Math.min(delayMs, retry.maxDelayMs) * jitter);
+      await this.ports.pause(pauseMs, signal);
     }
   }
 

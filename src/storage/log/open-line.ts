@@ -20,7 +20,7 @@ const headBytes = 256 * 1024;
 /** Frames asked for at first: a small store has at most 16 behind its checkpoint. */
 const firstWindow = 9;
 
-/** The first request gets this little patience: the address may simply be wrong. */
+/** The first request gets this little patience: the address may be wrong, unless it says "busy". */
 const reachMsMax = 10_000;
 const reachAttemptsMax = 3;
 
@@ -72,7 +72,8 @@ export async function reach(
   const timer = requests.clock.schedule(reachMsMax, giveUp);
   const signal = outer === undefined ? late.signal : AbortSignal.any([outer, late.signal]);
   try {
-    return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax });
+    const onBusy = (): void => timer.cancel();
+    return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax, onBusy });
   } finally {
     timer.cancel();
   }

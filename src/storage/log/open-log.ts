@@ -30,7 +30,7 @@ const retryDefault: RetryPolicy = {
   maxDelayMs: 5_000,
   multiplier: 2,
 };
-const s3RetryDefault = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayMs: 15_000 };
+const bucketRetry = { ...retryDefault, attempts: 12, baseDelayMs: 500, maxDelayMs: 15_000 };
 
 /** A process's hold on a log: its connections and its replica. */
 export interface OpenNode extends LogNode {
@@ -46,7 +46,6 @@ async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Pr
     import("../../host/pause.ts"),
   ]);
   const machine = given?.machine ?? new SystemClock();
-  const isS3 = url.kind === "s3" || url.kind === "aws";
   const ports: LogPorts = {
     blobs: given?.blobs ?? (await openBlobs(url, settings)),
     machine,
@@ -54,7 +53,7 @@ async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Pr
     telemetry: silentTelemetry,
     pause: (delayMs, signal) => pause(machine, delayMs, signal),
     times: logTimes,
-    retry: { ...(isS3 ? s3RetryDefault : retryDefault), ...settings.retry },
+    retry: { ...(url.kind === "disk" ? retryDefault : bucketRetry), ...settings.retry },
     bufferBytesMax: settings.bufferBytesMax,
     ...given,
   };

@@ -51,7 +51,7 @@ export class OwnerWriter extends LogWriter {
   async leave(): Promise<void> {
     const { line } = this;
     this.#stopReading();
-    const giveUp = (): void => void line.end(this.#passive("the store does not answer"));
+    const giveUp = (): void => void line.end(this.#passive());
     const timer = line.node.requests.clock.schedule(renewalWaitMs, giveUp);
     await this.idle();
     const before = line.mark;
@@ -101,7 +101,7 @@ export class OwnerWriter extends LogWriter {
       isRenewed = true;
     });
     await within(this.line.node.requests.clock, renewalWaitMs, renewal);
-    if (!isRenewed) throw this.#passive("the store does not answer");
+    if (!isRenewed) throw this.#passive();
   }
 
   /** Renews in time, and ends the ownership when that keeps failing. */
@@ -114,13 +114,11 @@ export class OwnerWriter extends LogWriter {
     }
     const began = this.#began;
     const renewal = this.flush();
-    const why = (error?: unknown): string =>
-      error instanceof Error ? error.message : "the store does not answer";
     const check = (error?: unknown): void => {
       this.#timer?.cancel();
       if (this.#began === undefined) return;
       if (this.#began !== began) this.#watchLease();
-      else this.line.end(this.#passive(why(error)));
+      else this.line.end(this.#passive(error instanceof Error ? error.message : undefined));
     };
     const timer = clock.schedule((1 - renewShare) * this.#leaseMs + lastTryMs, check);
     this.#timer = timer;
@@ -135,7 +133,7 @@ export class OwnerWriter extends LogWriter {
     this.#timer?.cancel();
   }
 
-  #passive(why: string): StoreFailure {
+  #passive(why = this.line.node.requests.lastFailure ?? "the store does not answer"): StoreFailure {
     return new StoreFailure("passive", `this server does not own ${this.line.label}: ${why}`);
   }
 }
