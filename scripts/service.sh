@@ -8,6 +8,7 @@
 # `run` prints the endpoint when the service is ready. When it is interrupted, or with --tied when
 # its input closes, it ends the service and deletes the data. Exit code 3: not installed.
 # S3 key and secret: lockd-test, lockd-test-secret. Azure account and key: lockdtest, bG9ja2Q=.
+# With AZURITE_PEM, a file of certificate and key, Azurite speaks TLS and takes Entra ID's tokens.
 # Ceph comes from the Debian packages radosgw, ceph-mon, ceph-osd and ceph-common.
 set -euo pipefail
 
@@ -65,6 +66,8 @@ await() {
   done
 }
 
+listens() (exec 3<>"/dev/tcp/127.0.0.1/$port")
+
 # A request without curl, which a bare machine may lack.
 answers() (
   exec 3<>"/dev/tcp/127.0.0.1/$port"
@@ -84,11 +87,12 @@ run_minio() {
 run_azurite() {
   needs azurite-blob "scripts/service.sh install azurite"
   PATH=$root/node_modules/.bin:$PATH
-  # The client library is usually newer than the versions that Azurite knows.
+  local tls=()
+  [ -z "${AZURITE_PEM:-}" ] || tls=(--oauth basic --cert "$AZURITE_PEM" --key "$AZURITE_PEM")
   AZURITE_ACCOUNTS=lockdtest:bG9ja2Q= spawn azurite-blob --blobHost 127.0.0.1 --blobPort "$port" \
-    --inMemoryPersistence --skipApiVersionCheck --disableTelemetry --silent
-  await answers /lockdtest
-  echo "http://127.0.0.1:$port/lockdtest"
+    --inMemoryPersistence --disableTelemetry --silent ${tls[@]+"${tls[@]}"}
+  await listens
+  echo "http${AZURITE_PEM:+s}://127.0.0.1:$port/lockdtest"
 }
 
 # One monitor on the next port, one storage daemon that keeps its data in memory, one gateway.
@@ -141,7 +145,7 @@ case "$verb $name ${port:+port}" in
     if [ "${4:-}" = --tied ]; then while read -r _; do :; done; else wait; fi
     ;;
   *)
-    sed -n '2,11s/^# \{0,1\}//p' "$0" >&2
+    sed -n '2,12s/^# \{0,1\}//p' "$0" >&2
     exit 2
     ;;
 esac

@@ -1,7 +1,7 @@
 /** What is special about Azure. It all stands in one file, because Azurite is slow to start. */
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { inspect } from "node:util";
 import { describe, expect, type TestContext, test } from "vitest";
 import { azureAccess } from "../../src/storage/blobs/azure-access.ts";
@@ -9,6 +9,7 @@ import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
 import { type AzureUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { describeBlobs } from "../conformance/blob-suite.ts";
 import { Place } from "../e2e/lockd-process.ts";
+import { freePort } from "../storm/storm-server.ts";
 import { azureContainer } from "../support/azure-container.ts";
 import { blobsAt } from "../support/test-blobs.ts";
 
@@ -63,7 +64,8 @@ describe("credentials", () => {
     ["azure:///box", { AZURE_STORAGE_KEY: "hush" }, "name the account"],
     ["azure://a.b/box", { AZURE_STORAGE_KEY: "hush" }, "an account's name"],
     ["azure://acc/My_Box", { AZURE_STORAGE_KEY: "hush" }, "a container's name"],
-    ["azure://acc/box", {}, "set LOCKD_AZURE_ACCOUNT_KEY or LOCKD_AZURE_SAS_TOKEN"],
+    ["azure://acc/box?endpoint=http://h", {}, "LOCKD_AZURE_SAS_TOKEN; Entra ID needs https://"],
+    ["azure://acc/box", { LOCKD_AZURE_SAS_TOKEN_FILE: "sv=1&sig=hush" }, "a token, not a path"],
     ["azure://acc/box", { AZURE_STORAGE_KEY: "A=b;AccountKey=hush" }, "connection string"],
     ["azure://acc/box", { AZURE_STORAGE_KEY: "hush!" }, "base64"],
     ["azure://acc/box", { AZURE_SAS_TOKEN: "sv=hush" }, "in quotes"],
@@ -133,11 +135,31 @@ describe("on a server that misbehaves", () => {
       requests += 1;
       response.writeHead(503, { "x-ms-error-code": "ServerBusy", connection: "close" }).end();
     });
-    expect(await blobs.create("log/1", body)).toEqual({ made: false, why: "503 ServerBusy" });
+    expect(await blobs.create("log/1", body)).toMatchObject({ made: false, why: "503 ServerBusy" });
     await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
     await expect(blobs.list("log/")).rejects.toMatchObject({ kind: "unavailable" });
     await expect(blobs.delete(["log/1"])).rejects.toMatchObject({ kind: "unavailable" });
     expect(requests).toBe(4);
+  });
+
+  test("a connection is kept, and a refused one is named", async (context) => {
+    const sockets = new Set<Socket>();
+    const blobs = await served(context, ({ socket, method }, response) => {
+      sockets.add(socket);
+      const headers = { "last-modified": new Date().toUTCString(), etag: "1", "content-length": 1 };
+      if (method === "PUT") response.writeHead(201).end();
+      else response.writeHead(200, headers).end("x");
+    });
+    for (const name of ["log/1", "log/2"]) {
+      expect(await blobs.create(name, body)).toMatchObject({ made: true });
+      expect(await blobs.get(name)).toMatchObject({ blob: { size: 1 } });
+    }
+    expect(sockets.size).toBe(1);
+    const env = { AZURE_SAS_TOKEN: "sig=hush" };
+    const url = `azure://acc/box?endpoint=http://127.0.0.1:${await freePort()}/acc`;
+    const error = await (await blobsAt(url, { env })).list("log/").catch((thrown) => thrown);
+    expect(error.message).toMatch(/azure:\/\/acc\/box .*ECONNREFUSED/);
+    expect(inspect(error, { depth: null })).not.toContain("hush");
   });
 
   test("a 404 that is not Azure's does not mean that a name is free", async (context) => {

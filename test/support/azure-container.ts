@@ -10,9 +10,19 @@ export async function azureContainer(context: Pick<TestContext, "skip">, prefix 
   const sdk = await import("@azure/storage-blob");
   const credential = new sdk.StorageSharedKeyCredential(account, key);
   const containerName = `lockd-${randomUUID()}`;
+  const pipeline = sdk.newPipeline(credential);
+  // Azurite refuses the SDK's own version of the API.
+  pipeline.factories.push({
+    create: (next) => ({
+      sendRequest(request) {
+        request.headers.set("x-ms-version", "2023-11-03");
+        return next.sendRequest(request);
+      },
+    }),
+  });
   return {
     url: `azure://${account}/${containerName}/${prefix}?endpoint=${endpoint}`,
-    client: new sdk.ContainerClient(`${endpoint}/${containerName}`, credential),
+    client: new sdk.ContainerClient(`${endpoint}/${containerName}`, pipeline),
     keyEnv: { LOCKD_AZURE_ACCOUNT_KEY: key },
     token(rights: string, leftMs = hourMs): string {
       const permissions = sdk.ContainerSASPermissions.parse(rights);

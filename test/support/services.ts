@@ -21,8 +21,9 @@ const script = path.join(import.meta.dirname, "../../scripts/service.sh");
 const notInstalled = 3;
 const running = new Map<Service, Promise<Started>>();
 
-async function start(name: Service): Promise<Started> {
-  const child = spawn(script, ["run", name, String(await freePort()), "--tied"]);
+async function start(name: Service, more: NodeJS.ProcessEnv = {}): Promise<Started> {
+  const env = { ...process.env, ...more };
+  const child = spawn(script, ["run", name, String(await freePort()), "--tied"], { env });
   let stderr = "";
   child.stderr.on("data", (chunk: Buffer) => {
     stderr += chunk.toString();
@@ -51,6 +52,12 @@ async function endpointOf(name: Service, context: Skips): Promise<string> {
 /** `endpoint` ends in the account. */
 export async function azurite(context: Skips) {
   return { endpoint: await endpointOf("azurite", context), account: "lockdtest", key: "bG9ja2Q=" };
+}
+
+/** The endpoint of an Azurite of its own that speaks TLS and takes the tokens of Entra ID. */
+export async function azuriteWithOAuth(context: Skips, pemFile: string): Promise<string> {
+  const started = await start("azurite", { AZURITE_PEM: pemFile });
+  return "missing" in started ? context.skip(started.missing) : started.endpoint;
 }
 
 export interface RealBucket {

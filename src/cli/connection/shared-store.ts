@@ -1,4 +1,5 @@
 /** What a command needs for a store that is a shared log: the way to it, and to its owner. */
+import path from "node:path";
 import type { LocalLockdOptions } from "../../local/local-options.ts";
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
@@ -33,7 +34,13 @@ export function sharedStore(
       return { credentials, bundleAdvice };
     },
   };
-  return { options, variables: client === undefined ? {} : { LOCKD_CLIENT_BUNDLE: client } };
+  // The token's file must also be found after a `cd`.
+  const file = options.log?.settings?.azureSasTokenFile;
+  const variables = {
+    ...(client !== undefined && { LOCKD_CLIENT_BUNDLE: client }),
+    ...(file && /^[^/]/.test(file) && { LOCKD_AZURE_SAS_TOKEN_FILE: path.resolve(file) }),
+  };
+  return { options, variables };
 }
 
 /** The variables that name the lease of a key or a message. */

@@ -150,7 +150,8 @@ export interface KeepingPlan {
  * whole environment may overflow the pipe while the watchdog is still starting.
  */
 const reachingNames =
-  /^((LOCKD|XDG|AWS|AZURE)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS|SSL_CERT_.*)$/;
+  /^((LOCKD|XDG|AWS|AZURE|IDENTITY|MSI|IMDS|SSL_CERT)_.*|HOME|PATH|TMPDIR|NODE_EXTRA_CA_CERTS)$/;
+const proxyNames = /^(https?|all|no)_proxy$/i;
 
 function islandWords(island: OnIsland["island"]): string[] {
   if (island === undefined) return [];
@@ -168,7 +169,7 @@ export function keepingPlan(
   const keepAlive = [process.execPath, process.argv[1] ?? "", "keepalive", `--ttl=${ttlSeconds}s`];
   // Drop the command's mark, or the renewals would be killed along with the command.
   const reaching = Object.entries(env).filter(
-    ([name]) => reachingNames.test(name) && name !== runLeasesVariable,
+    ([name]) => (reachingNames.test(name) || proxyNames.test(name)) && name !== runLeasesVariable,
   );
   return {
     commands: leases.map(({ namespace, key, leaseId, fencingToken, txnId, island }) => [

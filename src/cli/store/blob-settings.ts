@@ -1,6 +1,6 @@
 /** The settings of a shared store, from flags, environment and config file. */
 import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
-import type { LoadedConfig } from "../connection/config-file.ts";
+import { expandHome, type LoadedConfig } from "../connection/config-file.ts";
 import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSize, parseTimeLimit } from "../values.ts";
@@ -20,6 +20,7 @@ export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv):
     azureKey: given("azure-key"),
     azureEndpoint: given("azure-endpoint"),
     azureSasToken: given("azure-sas-token"),
+    azureSasTokenFile: tokenFileOf(settings, env),
     bufferBytesMax: size("s3-encrypt-buffer-budget"),
     retry: retryOf(settings),
   };
@@ -32,6 +33,14 @@ export function commandBlobSettings(
   flags: Partial<Record<SettingName, string>> = {},
 ): BlobSettings {
   return blobSettingsOf(readSettings({ flags, env, config }), env);
+}
+
+/** The file wins over a token from the same source, but not over one from a stronger source. */
+function tokenFileOf(settings: SettingValues, env: NodeJS.ProcessEnv): string | undefined {
+  const { "azure-sas-token-file": file, "azure-sas-token": token } = settings;
+  const order = ["flag", "env", "file", "default"];
+  if (token.text !== "" && order.indexOf(token.source) < order.indexOf(file.source)) return;
+  return expandHome(file.text.trim(), env) || undefined;
 }
 
 function encryptionByS3(text: string): BlobSettings["s3Sse"] {

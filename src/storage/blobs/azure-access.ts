@@ -1,4 +1,5 @@
 /** Where an Azure container is and what opens it. Loads no SDK and sends nothing. */
+import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import type { AzureUrl } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
@@ -9,9 +10,11 @@ export interface AzureAccess {
   readonly account: string;
   /** Without a slash at its end. */
   readonly endpoint: string;
-  readonly source: "account_key" | "sas_token";
-  /** The flag, option or variable that gave the secret. */
+  readonly source: "account_key" | "sas_token" | "entra_id";
+  /** The flag, option, variable or file that gave the secret. */
   readonly origin: string;
+  /** The absolute path of the file that holds the SAS token, if it comes from one. */
+  readonly file?: string;
 }
 
 type Candidate = readonly [origin: string, value: string | undefined];
@@ -31,8 +34,11 @@ const keyVariables = [
   "AZURE_STORAGE_KEY",
 ];
 
+export const noCredentials = "no credentials; set LOCKD_AZURE_ACCOUNT_KEY or LOCKD_AZURE_SAS_TOKEN";
+
 /**
- * Any SAS token wins over any account key.
+ * Any SAS token wins over any account key; Entra ID is for when there is neither. `secret` is empty
+ * if it has to be fetched.
  * @throws invalid_store
  */
 export function azureAccess(
@@ -53,19 +59,28 @@ export function azureAccess(
     refuse,
   );
   const sas = firstOf([
+    ["--azure-sas-token-file", settings.azureSasTokenFile],
     ["--azure-sas-token", settings.azureSasToken],
     ["the URL's option sas", url.sas],
-    ...variables(sasVariables),
+    ...variables(["LOCKD_AZURE_SAS_TOKEN_FILE", ...sasVariables]),
   ]);
   const given = sas ?? firstOf([["--azure-key", settings.azureKey], ...variables(keyVariables)]);
+  const place = { label, account, endpoint };
   if (given === undefined) {
-    throw refuse("no credentials; set LOCKD_AZURE_ACCOUNT_KEY or LOCKD_AZURE_SAS_TOKEN");
+    if (endpoint.startsWith("http:")) throw refuse(`${noCredentials}; Entra ID needs https://`);
+    return { access: { ...place, source: "entra_id", origin: "Entra ID" }, secret: "" };
+  }
+  if (/file$/i.test(given.origin)) {
+    if (/sig(=|%3D)/i.test(given.value)) throw refuse(`${given.origin} holds a token, not a path`);
+    const file = path.resolve(given.value);
+    const origin = `the file ${file}`;
+    return { access: { ...place, source: "sas_token", origin, file }, secret: "" };
   }
   const source = sas === undefined ? "account_key" : "sas_token";
   const secret = (sas === undefined ? keyOf : tokenOf)(given.value, (why) =>
     refuse(`${given.origin} ${why}`),
   );
-  return { access: { label, account, endpoint, source, origin: given.origin }, secret };
+  return { access: { ...place, source, origin: given.origin }, secret };
 }
 
 function firstOf(candidates: readonly Candidate[]) {
@@ -107,7 +122,8 @@ function keyOf(text: string, refuse: Refuse): string {
   );
 }
 
-function tokenOf(text: string, refuse: Refuse): string {
+export function tokenOf(text: string, refuse: Refuse): string {
+  if (/[\r\n]/.test(text)) throw refuse("holds several lines; give only the token");
   if (/^https?:/i.test(text)) throw refuse("holds a URL; give only what follows its question mark");
   // A token that was decoded once too often has a bare + in its signature, which would be a space.
   const token = text.replace(/^\?/, "").replace(/[+ ]/g, "%2B");

@@ -2,13 +2,14 @@
  * Blobs in an Azure container. A container that is missing counts as empty, and the first write
  * makes it. Once it has been seen, its absence is a failure: a log must not go on in a new one.
  */
-import { Readable } from "node:stream";
-import type { ContainerClient, IHttpClient } from "@azure/storage-blob";
+import type { Agent } from "node:http";
+import type { ContainerClient, WebResource } from "@azure/storage-blob";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
-import type { AzureUrl } from "../store-url.ts";
-import { azureAccess } from "./azure-access.ts";
+import { type AzureUrl, hostnameOf } from "../store-url.ts";
+import { type AzureAccess, azureAccess } from "./azure-access.ts";
 import { type AzureVerb, azureFailure, refusalOf, whyOf } from "./azure-failures.ts";
+import { type AzureSecret, entraId, tokenFile } from "./azure-secret.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import {
   type BlobBody,
@@ -19,85 +20,80 @@ import {
   type Got,
   sizeOfBody,
 } from "./blobs.ts";
-import { HttpLink, NoAnswer } from "./http-link.ts";
+import {
+  NoAnswer,
+  noAnswerOf,
+  pieceBytes,
+  stallMsDefault,
+  uploadStallMs,
+  type Watch,
+  watched,
+} from "./request-watch.ts";
+
+/** Has all that lockd uses. The SDK's own version is newer than Azurite, and some regions, know. */
+const apiVersion = "2023-11-03";
 
 /** Each blob is deleted by a request of its own; so many are on their way. */
 const deletesAtOnce = 8;
 
+/** The SDK reads a listing whole, so that no progress shows. */
+const listStallMs = 10_000;
+
+/** Address translation forgets idle connections without telling either end. */
+const idleMsMax = 30_000;
+
 /** Refusals of a write that say that the name is taken; the last is for a token without `w`. */
 const takenCodes = ["BlobAlreadyExists", "ConditionNotMet", "UnauthorizedBlobOverwrite"];
 
-type Credentials = ReturnType<typeof azureAccess>;
+interface Credentials {
+  readonly access: AzureAccess;
+  readonly secret: AzureSecret;
+}
 
-/** Sends no request yet. @throws invalid_store */
+/** Sends no request to the store yet. @throws invalid_store, store_unusable */
 export async function openAzureBlobs(url: AzureUrl, settings: BlobSettings): Promise<Blobs> {
-  const credentials = azureAccess(url, settings);
-  const { access, secret } = credentials;
-  const sdk = await import("@azure/storage-blob");
-  const { host, protocol } = new URL(access.endpoint);
-  const link = new HttpLink({ host, isSecure: protocol === "https:" });
-  const isSas = access.source === "sas_token";
-  const pipeline = sdk.newPipeline(
-    isSas ? undefined : new sdk.StorageSharedKeyCredential(access.account, secret),
-    { retryOptions: { maxTries: 1 }, httpClient: over(link) },
-  );
-  const address = `${access.endpoint}/${url.container}${isSas ? `?${secret}` : ""}`;
-  try {
-    const container = new sdk.ContainerClient(address, pipeline);
-    return new AzureBlobs({ container, link, prefix: url.prefix }, credentials);
-  } catch {
-    const fix = `an emulator's endpoint ends in the account: ${access.endpoint}/${access.account}`;
-    throw failure("invalid_store", `${access.label}: ${fix}`);
-  }
-}
-
-/** The SDK writes, signs and parses; the link sends, within its time limits. */
-function over(link: HttpLink): IHttpClient {
-  return {
-    async sendRequest(request) {
-      const { method, body: content } = request;
-      const { pathname, search } = new URL(request.url);
-      const size = Number(request.headers.get("content-length"));
-      const answer = await link.send({
-        method,
-        path: pathname + search,
-        headers: request.headers.toJson(),
-        body: typeof content === "function" ? { size, open: content } : content,
-        signal: request.abortSignal as AbortSignal | undefined,
-      });
-      const { status, body } = answer;
-      // A refusal of the second attempt does not show that the first wrote nothing.
-      if (answer.wasRepeated && method === "PUT" && status >= 300) throw new NoAnswer(`${status}`);
-      const headers = request.headers.clone();
-      for (const name of headers.headerNames()) headers.remove(name);
-      for (const [name, value] of Object.entries(answer.headers)) headers.set(name, `${value}`);
-      return request.streamResponseStatusCodes?.has(status)
-        ? { request, status, headers, readableStreamBody: Readable.from([body]) }
-        : { request, status, headers, bodyAsText: body.toString() };
-    },
-  };
-}
-
-interface Connection {
-  readonly container: ContainerClient;
-  readonly link: HttpLink;
-  readonly prefix: string;
+  const { access, secret: value } = azureAccess(url, settings);
+  let secret: AzureSecret = { value };
+  if (access.file !== undefined) secret = await tokenFile(access.file, access);
+  if (access.source === "entra_id") secret = await entraId(access);
+  return new AzureBlobs(await import("./azure-sdk.ts"), url, { access, secret });
 }
 
 class AzureBlobs implements Blobs {
   readonly label: string;
   readonly #container: ContainerClient;
-  readonly #link: HttpLink;
+  readonly #agent: Agent;
+  readonly #hostname: string;
   readonly #prefix: string;
   readonly #credentials: Credentials;
+  #hasAnswered = false;
   #hasSeenContainer = false;
 
-  constructor({ container, link, prefix }: Connection, credentials: Credentials) {
-    this.label = credentials.access.label;
-    this.#container = container;
-    this.#link = link;
-    this.#prefix = prefix;
+  constructor(sdk: typeof import("./azure-sdk.ts"), url: AzureUrl, credentials: Credentials) {
+    const { label, account, endpoint, source } = credentials.access;
+    this.label = label;
+    this.#hostname = hostnameOf(endpoint).replace(/^\[|\]$/g, "");
+    this.#prefix = url.prefix;
     this.#credentials = credentials;
+    const http = process.getBuiltinModule(endpoint.startsWith("http:") ? "http" : "https");
+    this.#agent = new http.Agent({ keepAlive: true, timeout: idleMsMax, noDelay: true });
+    const { value } = credentials.secret;
+    const pipeline = sdk.newPipeline(
+      source === "account_key" ? new sdk.StorageSharedKeyCredential(account, value) : undefined,
+      { retryOptions: { maxTries: 1 } },
+    );
+    pipeline.factories.push({
+      create: (next) => ({ sendRequest: (request) => next.sendRequest(this.#prepared(request)) }),
+    });
+    try {
+      this.#container = new sdk.ContainerClient(`${endpoint}/${url.container}`, pipeline);
+    } catch (error) {
+      const fix =
+        error instanceof TypeError
+          ? "HTTPS_PROXY, ALL_PROXY or HTTP_PROXY must be a URL such as http://proxy:3128"
+          : `an emulator's endpoint ends in the account: ${endpoint}/${account}`;
+      throw failure("invalid_store", `${label}: ${fix}`);
+    }
   }
 
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
@@ -113,20 +109,18 @@ class AzureBlobs implements Blobs {
       if (error instanceof StoreFailure) throw error;
       const isTaken = takenCodes.includes(refusalOf(error)?.code ?? "");
       const failed = azureFailure(error, "write", this.#credentials);
-      if (isTaken || failed.kind === "unavailable") return { made: false, why: whyOf(error) };
-      throw failed;
+      if (!isTaken && failed.kind !== "unavailable") throw failed;
+      return { made: false, why: whyOf(error), retryAfterMs: failed.retryAfterMs };
     }
   }
 
   async get(name: string, range?: ByteRange, signal?: AbortSignal): Promise<Got> {
     const blob = this.#container.getBlobClient(this.#prefix + name);
-    const read = async (): Promise<Got> => {
-      const options = { ...until(signal), maxRetryRequests: 0 };
+    const read = async (watch: Watch): Promise<Got> => {
+      const options = { abortSignal: watch.signal, maxRetryRequests: 0 };
       const answer = await blob.download(range?.from, range?.length, options);
       const { contentRange, readableStreamBody } = answer;
-      const chunks: Buffer[] = [];
-      for await (const chunk of readableStreamBody ?? []) chunks.push(chunk as Buffer);
-      const bytes = Buffer.concat(chunks);
+      const bytes = await watch.download(readableStreamBody as AsyncIterable<Buffer>);
       const size = range === undefined ? bytes.length : Number(contentRange?.split("/")[1]);
       if (Number.isNaN(size)) throw new NoAnswer("the answer ignores the range");
       const written = timeOf(answer.createdOn ?? answer.lastModified);
@@ -137,9 +131,9 @@ class AzureBlobs implements Blobs {
 
   list(prefix: string, next?: string, signal?: AbortSignal, after?: string): Promise<BlobPage> {
     const start = !next && after ? { startFrom: this.#prefix + after } : {};
-    const read = async (): Promise<BlobPage> => {
+    const read = async ({ signal: abortSignal }: Watch): Promise<BlobPage> => {
       const pages = this.#container
-        .listBlobsFlat({ prefix: this.#prefix + prefix, ...start, ...until(signal) })
+        .listBlobsFlat({ prefix: this.#prefix + prefix, ...start, abortSignal })
         .byPage({ maxPageSize: 1000, ...(next === undefined ? {} : { continuationToken: next }) });
       for await (const { date, segment, continuationToken } of pages) {
         // An account with a hierarchical namespace also lists its folders, as empty blobs.
@@ -159,12 +153,8 @@ class AzureBlobs implements Blobs {
   async delete(names: readonly string[], signal?: AbortSignal): Promise<void> {
     const remove = (name: string): Promise<unknown> => {
       const blob = this.#container.getBlobClient(this.#prefix + name);
-      return this.#ask<unknown>(
-        "delete",
-        () => blob.delete(until(signal)),
-        () => {},
-        signal,
-      );
+      const request = (watch: Watch) => blob.delete({ abortSignal: watch.signal });
+      return this.#ask<unknown>("delete", request, () => {}, signal);
     };
     for (let at = 0; at < names.length; at += deletesAtOnce) {
       await Promise.all(names.slice(at, at + deletesAtOnce).map(remove));
@@ -172,21 +162,65 @@ class AzureBlobs implements Blobs {
   }
 
   async close(): Promise<void> {
-    this.#link.close();
+    this.#agent.destroy();
+  }
+
+  /** Runs before the SDK signs a request, and after it has chosen an agent for a proxy. */
+  #prepared(request: WebResource): WebResource {
+    const { access, secret } = this.#credentials;
+    request.headers.set("x-ms-version", apiVersion);
+    request.agent ??= this.#agent;
+    // The SDK would look an IPv6 address up with its brackets.
+    request.requestOverrides = { hostname: this.#hostname };
+    if (access.source === "entra_id")
+      request.headers.set("authorization", `Bearer ${secret.value}`);
+    if (access.source !== "sas_token") return request;
+    request.url += `${request.url.includes("?") ? "&" : "?"}${secret.value}`;
+    return request;
+  }
+
+  /** One request. @throws NoAnswer, the signal's reason, or the SDK's error for an answer */
+  async #send<Answer>(
+    request: (watch: Watch) => Promise<Answer>,
+    signal: AbortSignal | undefined,
+    stallMs = stallMsDefault,
+  ): Promise<Answer> {
+    await this.#credentials.secret.refresh?.(signal);
+    try {
+      const answer = await watched({ stallMs, signal }, request);
+      this.#hasAnswered = true;
+      return answer;
+    } catch (error) {
+      signal?.throwIfAborted();
+      const { response, code, message } = error as NodeJS.ErrnoException & { response?: unknown };
+      this.#hasAnswered ||= response !== undefined;
+      if (response !== undefined) throw error;
+      // The other kept connections are older, and would fail one after the other.
+      for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+      const noAnswer = noAnswerOf({ code, message }, this.#hostname, "NODE_EXTRA_CA_CERTS");
+      noAnswer.isMisaddressed &&= !this.#hasAnswered;
+      throw noAnswer;
+    }
   }
 
   async #put(name: string, body: BlobBody, signal: AbortSignal | undefined): Promise<Created> {
     const blob = this.#container.getBlockBlobClient(this.#prefix + name);
-    const content = body instanceof Uint8Array ? body : () => Readable.from(body.open());
-    const options = { ...until(signal), conditions: { ifNoneMatch: "*" } };
-    const { date } = await blob.upload(content, sizeOfBody(body), options);
+    const size = sizeOfBody(body);
+    const upload = (watch: Watch) => {
+      const isSmall = body instanceof Uint8Array && size <= pieceBytes;
+      const options = { abortSignal: watch.signal, conditions: { ifNoneMatch: "*" } };
+      return blob.upload(isSmall ? body : () => watch.upload(body), size, options);
+    };
+    const { date } = await this.#send(upload, signal, uploadStallMs(size));
     this.#hasSeenContainer = true;
     return { made: true, at: timeOf(date) };
   }
 
   async #makeContainer(signal: AbortSignal | undefined): Promise<void> {
     try {
-      await this.#container.createIfNotExists(until(signal));
+      const make = (watch: Watch) =>
+        this.#container.createIfNotExists({ abortSignal: watch.signal });
+      await this.#send(make, signal);
     } catch (error) {
       if (refusalOf(error)?.status !== 403) throw error;
       const { endpoint, origin } = this.#credentials.access;
@@ -201,13 +235,13 @@ class AzureBlobs implements Blobs {
   /** Only Azure's own word counts as absence: a bare 404 may come from anything on the way. */
   async #ask<Answer>(
     verb: AzureVerb,
-    request: () => Promise<Answer>,
+    request: (watch: Watch) => Promise<Answer>,
     absent: (at: number) => Answer,
     signal: AbortSignal | undefined,
   ): Promise<Answer> {
     const mayBeMissing = !this.#hasSeenContainer;
     try {
-      const answer = await request();
+      const answer = await this.#send(request, signal, verb === "list" ? listStallMs : undefined);
       this.#hasSeenContainer = true;
       return answer;
     } catch (error) {
@@ -219,10 +253,6 @@ class AzureBlobs implements Blobs {
       throw azureFailure(error, verb, this.#credentials);
     }
   }
-}
-
-function until(signal: AbortSignal | undefined): { readonly abortSignal?: AbortSignal } {
-  return signal === undefined ? {} : { abortSignal: signal };
 }
 
 function timeOf(date: Date | undefined): number {

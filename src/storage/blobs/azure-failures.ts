@@ -4,7 +4,8 @@
  */
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { AzureAccess } from "./azure-access.ts";
-import { NoAnswer } from "./http-link.ts";
+import type { AzureSecret } from "./azure-secret.ts";
+import { NoAnswer } from "./request-watch.ts";
 
 /** An answer with an error status. */
 export interface AzureRefusal {
@@ -13,6 +14,8 @@ export interface AzureRefusal {
   readonly code: string;
   /** NaN without a `Date` header. */
   readonly at: number;
+  /** The pause that the answer asks for, or 0. */
+  readonly retryAfterMs: number;
 }
 
 export type AzureVerb = "read" | "list" | "write" | "delete";
@@ -28,6 +31,9 @@ interface SdkError {
 /** Azure refuses a request that is signed with a time further from its own. */
 const skewMsMax = 15 * 60_000;
 
+/** So long after its file has changed, a refused token may be half written, or not valid yet. */
+const renewalMs = 5_000;
+
 const fixOfCode: Readonly<Record<string, string>> = {
   AccountIsDisabled: "enable the storage account",
   AccountRequiresHttps: "use an endpoint that begins with https://",
@@ -37,17 +43,21 @@ const fixOfCode: Readonly<Record<string, string>> = {
   BlobImmutableDueToLegalHold: "use a container without a legal hold",
   BlobImmutableDueToPolicy: "use a container without an immutability policy",
   ContainerNotFound: "the container was deleted while it was in use; restore it",
-  KeyBasedAuthenticationNotPermitted: "the account allows no keys; use a user delegation SAS",
+  KeyBasedAuthenticationNotPermitted:
+    "the account allows no keys; use Entra ID or a delegation SAS",
   SnapshotsPresent: "delete the blob's snapshots, and take none in this container",
 };
 
 export function refusalOf(error: unknown): AzureRefusal | undefined {
   const { response, code } = (error ?? {}) as SdkError;
   if (response === undefined || response.status < 300) return undefined;
+  const at = Date.parse(response.headers.get("date") ?? "");
+  const pause = response.headers.get("retry-after") ?? "";
   return {
     status: response.status,
     code: wordOf(response.headers.get("x-ms-error-code") ?? code),
-    at: Date.parse(response.headers.get("date") ?? ""),
+    at,
+    retryAfterMs: (/^[\d.]+$/.test(pause) ? Number(pause) * 1000 : Date.parse(pause) - at) || 0,
   };
 }
 
@@ -63,19 +73,27 @@ export function whyOf(error: unknown): string {
 export function azureFailure(
   error: unknown,
   verb: AzureVerb,
-  { access, secret }: { readonly access: AzureAccess; readonly secret: string },
+  { access, secret }: { readonly access: AzureAccess; readonly secret: AzureSecret },
 ): StoreFailure {
   const refusal = refusalOf(error);
   const what = `cannot ${verb} ${access.label} at ${access.endpoint}: ${whyOf(error)}`;
-  if (error instanceof NoAnswer && error.isLasting) return new StoreFailure("failed", what);
-  if (refusal === undefined || mayPass(refusal)) return new StoreFailure("unavailable", what);
+  if (error instanceof NoAnswer && error.isMisaddressed) return new StoreFailure("failed", what);
+  // A gateway's 502 or 504 does not show that there is an account behind it.
+  if (refusal === undefined || /^50[24]$/.test(whyOf(error))) {
+    return new StoreFailure("unavailable", what);
+  }
   const isDenied = refusal.status === 401 || refusal.status === 403;
-  const denial = access.source === "sas_token" ? tokenFix : keyFix;
+  const isRenewing = isDenied && performance.now() - (secret.changedMs ?? -Infinity) < renewalMs;
+  if (mayPass(refusal) || isRenewing) {
+    return new StoreFailure("unavailable", what, { retryAfterMs: refusal.retryAfterMs });
+  }
+  const denial = { sas_token: tokenFix, account_key: keyFix, entra_id: roleFix }[access.source];
   const fix =
     fixOfCode[refusal.code] ??
     (isDenied ? denial(refusal, access, secret) : "check the endpoint, account and container");
   const changes = verb === "write" || verb === "delete";
-  return new StoreFailure(isDenied && changes ? "read_only" : "failed", `${what}; ${fix}`);
+  const text = [what, fix, isDenied && secret.problem].filter(Boolean).join("; ");
+  return new StoreFailure(isDenied && changes ? "read_only" : "failed", text);
 }
 
 function mayPass({ status, code }: AzureRefusal): boolean {
@@ -91,11 +109,20 @@ function keyFix({ at }: AzureRefusal, { origin, account }: AzureAccess): string 
   return `check that ${origin} is a key of the account ${account}, and the account's firewall`;
 }
 
-function tokenFix({ at }: AzureRefusal, { origin }: AzureAccess, secret: string): string {
-  const fields = new URLSearchParams(secret);
+function roleFix(): string {
+  const role = "the role Storage Blob Data Contributor";
+  return `check that the identity from Entra ID has ${role}, and the account's firewall`;
+}
+
+function tokenFix(refusal: AzureRefusal, { origin }: AzureAccess, secret: AzureSecret): string {
+  const at = refusal.at || Date.now();
+  const fields = new URLSearchParams(secret.value);
   const token = `the token in ${origin}`;
   const start = Date.parse(fields.get("st") ?? "");
-  const end = Date.parse(fields.get("se") ?? "");
+  // A delegation token also ends with the key that signed it.
+  const end = Math.min(
+    ...["se", "ske"].map((one) => Date.parse(fields.get(one) ?? "") || Infinity),
+  );
   if (end <= at) return `${token} expired at ${new Date(end).toISOString()}; issue a new one`;
   if (start > at) return `${token} is not valid before ${new Date(start).toISOString()}`;
   const rights = "the rights to read, write, delete and list (sp=rwdl)";

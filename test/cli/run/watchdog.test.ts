@@ -9,6 +9,10 @@ test("renewals get the variables that lead to a bucket, and no others", () => {
     AWS_SECRET_ACCESS_KEY: "secret",
     AWS_WEB_IDENTITY_TOKEN_FILE: "/run/token",
     AZURE_STORAGE_ACCOUNT: "account",
+    LOCKD_AZURE_SAS_TOKEN_FILE: "/run/sas",
+    IDENTITY_ENDPOINT: "http://127.0.0.1:1/token",
+    HTTPS_PROXY: "http://127.0.0.1:3128",
+    no_proxy: "localhost",
     NODE_EXTRA_CA_CERTS: "/etc/ca.pem",
     HOME: "/home/ci",
   };

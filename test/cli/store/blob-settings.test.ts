@@ -19,6 +19,14 @@ test("the environment goes before the file", () => {
   });
 });
 
+test("of a SAS token and its file, the one from the stronger source counts", () => {
+  const file = (values: Record<string, string>, env: object) => read(values, env).azureSasTokenFile;
+  const inEnv = { LOCKD_AZURE_SAS_TOKEN: "sig=1" };
+  expect(file({ "azure-sas-token-file": "~/sas" }, { HOME: "/home/a" })).toBe("/home/a/sas");
+  expect(file({ "azure-sas-token-file": "/sas" }, inEnv)).toBeUndefined();
+  expect(file({}, { ...inEnv, LOCKD_AZURE_SAS_TOKEN_FILE: "/sas" })).toBe("/sas");
+});
+
 test.for([
   { "s3-sse": "yes" },
   { "s3-encrypt-buffer-budget": "much" },
