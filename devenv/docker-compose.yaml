@@ -55,8 +55,8 @@ services:
       minio-init: { condition: service_completed_successfully }
 
   minio:
-    # Docker Hub no longer has MinIO's images.
-    image: &minio-image ${MINIO_IMAGE:-quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z}
+    # MinIO's own images can no longer be pulled. Silo is a maintained fork, with mc in its image.
+    image: &minio-image ${MINIO_IMAGE:-docker.io/pgsty/silo:RELEASE.2026-09-16T00-00-00Z}
     command: ["server", "/data", "--address", ":9000", "--console-address", ":9001"]
     environment:
       MINIO_ROOT_USER: *minio-user

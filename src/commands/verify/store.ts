@@ -15,7 +15,8 @@ export default class VerifyStore extends BaseCommand {
     "shared directory: rights, that a name can be created only once, clocks, lifecycle rules " +
     "or mount options. Then what is stored; an encrypted store is decrypted with the server " +
     "bundle (--bundle or the settings). Works beside a server and removes its probes; a missing " +
-    "Azure container is made. Exit code 11 when a check fails.\n" +
+    "Azure container is made. Exit code 11 when a check fails; a warning, as for a service " +
+    "that can be unsafe, leaves it at 0.\n" +
     "Settings kept in a file such as .env.azure or .env.disk: " +
     "set -a; . ./.env.azure; set +a; lockd verify store";
   static override examples = [
