@@ -1,5 +1,5 @@
-import { hash } from "node:crypto";
 import { failure } from "../api/errors.ts";
+import { hash } from "../bytes/checksums.ts";
 import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";

@@ -89,7 +89,10 @@ const settings = {
   ],
   "storage-encryption-snappy": [false, "compress before encrypting"],
   "disable-krypto-pool": [false, "accepted for existing configurations"],
-  "s3-sse": ["", "encryption by S3 itself: AES256 or aws:kms; empty for the bucket's default"],
+  "s3-sse": [
+    "",
+    "encryption by S3: AES256, aws:kms or aws:kms:dsse; empty for the bucket's default",
+  ],
   "s3-kms-key-id": ["", "KMS key for s3://, and for aws:// unless aws-kms-key-id is set"],
   "s3-max-part-size": ["16MiB", "accepted for existing configurations"],
   "s3-encrypt-buffer-budget": ["64MiB", "memory for uploads whose length is not known yet"],

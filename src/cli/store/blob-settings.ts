@@ -1,6 +1,7 @@
 /** The settings of a shared store, from flags, environment and config file. */
 import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
 import { expandHome, type LoadedConfig } from "../connection/config-file.ts";
+import { noteOnce } from "../connection/store-notes.ts";
 import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseSize, parseTimeLimit } from "../values.ts";
@@ -23,6 +24,8 @@ export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv):
     azureSasTokenFile: tokenFileOf(settings, env),
     bufferBytesMax: size("s3-encrypt-buffer-budget"),
     retry: retryOf(settings),
+    // A server logs it when it opens the store.
+    onEndpoint: () => {},
   };
 }
 
@@ -32,7 +35,7 @@ export function commandBlobSettings(
   env: NodeJS.ProcessEnv,
   flags: Partial<Record<SettingName, string>> = {},
 ): BlobSettings {
-  return blobSettingsOf(readSettings({ flags, env, config }), env);
+  return { ...blobSettingsOf(readSettings({ flags, env, config }), env), onEndpoint: noteOnce };
 }
 
 /** The file wins over a token from the same source, but not over one from a stronger source. */
@@ -47,7 +50,8 @@ function encryptionByS3(text: string): BlobSettings["s3Sse"] {
   if (text === "") return undefined;
   if (/^aes256$/i.test(text)) return "AES256";
   if (/^(aws:)?kms$/i.test(text)) return "aws:kms";
-  throw new UsageError(`s3-sse "${text}" must be AES256 or aws:kms`);
+  if (/^(aws:)?kms:dsse$/i.test(text)) return "aws:kms:dsse";
+  throw new UsageError(`s3-sse "${text}" must be AES256, aws:kms or aws:kms:dsse`);
 }
 
 /** Only what is set, since the defaults depend on the kind of store. */

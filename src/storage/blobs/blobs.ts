@@ -72,6 +72,8 @@ export const deleteNamesMax = 1000;
 export interface Blobs {
   /** The store's URL without options and secrets. */
   readonly label: string;
+  /** Set if the environment chose the host: there, the same URL is another store. */
+  readonly chosenEndpoint?: string | undefined;
   /**
    * Bodies are never empty.
    * @throws StoreFailure only when nothing was written and trying again is of no use: "read_only"

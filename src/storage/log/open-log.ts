@@ -64,7 +64,8 @@ async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Pr
 export async function openNode(url: LogUrl, options: OpenLastingOptions): Promise<OpenNode> {
   const requests = await openRequests(url, options.log);
   const { ports } = requests;
-  const replica = await openReplica(url, options);
+  const host = ports.blobs.chosenEndpoint;
+  const replica = await openReplica(host && url.kind === "aws" ? { ...url, host } : url, options);
   return {
     requests,
     replica,
