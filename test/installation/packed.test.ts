@@ -1,0 +1,60 @@
+/** The packed package runs outside the clone, installed with scripts blocked. Needs a registry. */
+import path from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import pins from "../../bin/node-pins.json" with { type: "json" };
+import { nodeMajors } from "../tiers.ts";
+import { pack, User } from "./user.ts";
+
+const system = `${process.platform}-${process.arch}` as keyof typeof pins;
+
+let user: User;
+beforeAll(() => {
+  user = new User("20");
+  const file = pack(user.home);
+  user.run(`npm install --ignore-scripts --global ${file}`);
+  user.run(`npm install --ignore-scripts ${file}`);
+  const tell = "if (/lockd(.js)?$/.test(process.argv[1])) console.log(process.version);";
+  user.write("tell.cjs", tell);
+});
+afterAll(() => user.remove());
+
+/** The version of Node.js on which the command runs, and what it prints on stderr. */
+function versionOfCommand(): readonly string[] {
+  const { stdout, stderr } = user.run('NODE_OPTIONS="-r ./tell.cjs" lockd status k');
+  return [stdout.split("\n")[0] ?? "", stderr];
+}
+
+test("on Node.js 20 the command fetches the pinned Node.js, once", async () => {
+  const before = user.run("ls -A; cat package.json package-lock.json").stdout;
+  const { version } = pins[system];
+  const cached = path.join(user.home, `.cache/lockd/node/${version}-${system}`);
+  const line = `lockd: fetching Node.js ${version} with npm, once, into ${cached}\n`;
+  expect(versionOfCommand()).toEqual([`v${version}`, line]);
+  expect(versionOfCommand()).toEqual([`v${version}`, ""]);
+  expect(user.run("ls -A; cat package.json package-lock.json").stdout).toBe(before);
+  await user.runFirstExample();
+  expect(user.run("lockd autocomplete script bash").stdout).toContain("lockd");
+});
+
+test.each([
+  "npx lockd run k -- echo held",
+  "npm run --silent job",
+  "node_modules/.bin/lockd run k -- echo held",
+  "node node_modules/lockd/bin/lockd.js run k -- echo held",
+  "PATH=/nowhere ../global/bin/lockd run k -- /bin/echo held",
+])("on Node.js 20: %s", (line) => {
+  expect(user.run(line).stdout).toBe("held\n");
+});
+
+test("on Node.js 20 the library says what it needs", () => {
+  const stderr = expect.stringContaining("lockd needs Node.js >= 22.19, this is v20.");
+  expect(user.tryLibrary()).toMatchObject({ status: 1, stderr });
+});
+
+test.each(nodeMajors)("Node.js %s runs the command and the library itself", async (major) => {
+  user.useNode(major);
+  user.run("/bin/rm -rf ../.cache/lockd/node");
+  expect(versionOfCommand()).toEqual([user.run("node --version").stdout.trim(), ""]);
+  await user.runFirstExample();
+  expect(user.tryLibrary()).toEqual({ status: 0, stdout: "", stderr: "" });
+});

@@ -1,0 +1,148 @@
+/** Somebody who installs lockd: an empty home, a project, and one Node.js and npm on the PATH. */
+import assert from "node:assert/strict";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { whereIs } from "../bin/node-places.ts";
+import { installedNode } from "../node-versions/installed-node.ts";
+import { until } from "../support/until.ts";
+
+export const root = path.join(import.meta.dirname, "../..");
+
+/** Linked one by one, because their folder may have a Node.js too. */
+const tools = "sh bash cat cp echo ls ps sleep grep base64 tar gzip git sed uname".split(" ");
+
+/** What would tell lockd or npm about this clone, or about another Node.js. */
+const notInherited =
+  /^(LOCKD_|XDG_|NODE_(OPTIONS|PATH)|(NVM|FNM|VOLTA|ASDF)_|npm_(?!config_(registry|.*proxy|ca)$))/;
+
+/** The settings by which npm reaches its registry and keeps its downloads. */
+const npmFiles = ["userconfig", "globalconfig", "cache"].map((name) => [
+  `npm_config_${name}`,
+  execFileSync("npm", ["config", "get", name], { encoding: "utf8" }).trim(),
+]);
+
+export interface Outcome {
+  readonly status: number | null;
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+export class User {
+  readonly home = realpathSync(mkdtempSync(path.join(tmpdir(), "lockd-user-")));
+  readonly project = path.join(this.home, "project");
+  readonly #bin = path.join(this.home, "tools");
+  readonly #env: NodeJS.ProcessEnv = {
+    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !notInherited.test(name))),
+    ...Object.fromEntries(npmFiles),
+    HOME: this.home,
+    HOMEBREW_PREFIX: path.join(this.home, "brew"),
+    PATH: `${this.home}/global/bin:${this.#bin}`,
+    npm_config_prefix: path.join(this.home, "global"),
+    npm_config_audit: "false",
+    npm_config_prefer_offline: "true",
+    npm_config_update_notifier: "false",
+  };
+
+  /** @param npm The file `npm-cli.js` of the npm to use. */
+  constructor(major: string, npm = realpathSync(whereIs("npm"))) {
+    for (const folder of [this.project, this.#bin]) mkdirSync(folder);
+    for (const name of tools) {
+      if (whereIs(name) !== "") symlinkSync(whereIs(name), path.join(this.#bin, name));
+    }
+    symlinkSync(npm, path.join(this.#bin, "npm"));
+    symlinkSync(path.join(npm, "../npx-cli.js"), path.join(this.#bin, "npx"));
+    this.write("package.json", '{"type":"module","scripts":{"job":"lockd run k -- echo held"}}');
+    this.useNode(major);
+  }
+
+  useNode(major: string): void {
+    rmSync(path.join(this.#bin, "node"), { force: true });
+    symlinkSync(nodeOf(major), path.join(this.#bin, "node"));
+  }
+
+  write(name: string, text: string): void {
+    writeFileSync(path.join(this.project, name), text, { mode: 0o755 });
+  }
+
+  /** Runs a line of shell in the project. */
+  try(line: string): Outcome {
+    const options = { cwd: this.project, env: this.#env, encoding: "utf8" } as const;
+    const { status, stdout, stderr } = spawnSync("/bin/sh", ["-c", line], options);
+    return { status, stdout, stderr };
+  }
+
+  /** The same, for a line that must succeed. */
+  run(line: string): Outcome {
+    const outcome = this.try(line);
+    assert.equal(outcome.status, 0, `${line}\n${outcome.stdout}${outcome.stderr}`);
+    return outcome;
+  }
+
+  /** Runs the README's first example, whose last command waits for jobs until it is stopped. */
+  async runFirstExample(folderOfLockd = ""): Promise<void> {
+    this.write("backup.sh", '#!/bin/sh\necho "holding $LOCKD_KEY"\n');
+    this.write("send-mail.sh", '#!/bin/sh\necho "sent $(cat)"\n');
+    const env = { ...this.#env, PATH: [folderOfLockd, this.#env.PATH].filter(Boolean).join(":") };
+    const options = { cwd: this.project, env, detached: true };
+    const shell = spawn("/bin/sh", ["-ec", readmeBlock("sh")], options);
+    const closed = once(shell, "close");
+    let output = "";
+    for (const stream of [shell.stdout, shell.stderr]) {
+      stream.on("data", (chunk: Buffer) => {
+        output += chunk.toString();
+      });
+    }
+    try {
+      await until(() => shell.exitCode !== null || output.includes("sent "));
+    } finally {
+      if (shell.exitCode === null && shell.pid !== undefined) process.kill(-shell.pid, "SIGTERM");
+      await closed;
+    }
+    assert.match(output, /^holding backup$.*^sent \{"to":"ada@example.org"\}$/ms);
+  }
+
+  /** Runs the README's program, on a store in the home. */
+  tryLibrary(): Outcome {
+    this.write("program.js", readmeBlock("ts").replace("/tmp/my-app", `${this.home}/my-app`));
+    return this.try("node program.js");
+  }
+
+  remove(): void {
+    rmSync(this.home, { recursive: true, force: true });
+  }
+}
+
+/** Packs the clone, which must be built; returns the file. */
+export function pack(directory: string): string {
+  const words = ["pack", "--ignore-scripts", "--silent", "--pack-destination", directory];
+  const name = execFileSync("npm", words, { cwd: root, encoding: "utf8" })
+    .trim()
+    .split("\n")
+    .at(-1);
+  return path.join(directory, name ?? "");
+}
+
+function readmeBlock(language: string): string {
+  const readme = readFileSync(path.join(root, "README.md"), "utf8");
+  const [, block] = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\``, "ms").exec(readme) ?? [];
+  assert.ok(block, `the README has no ${language} block`);
+  return block;
+}
+
+/** A machine's own Node.js 20 saves a download. */
+function nodeOf(major: string): string {
+  const onPath = (process.env.PATH ?? "").split(":").map((folder) => path.join(folder, "node"));
+  const isOld = (node: string) => `${spawnSync(node, ["--version"]).stdout}`.startsWith("v20.");
+  return (major === "20" ? onPath.find(isOld) : undefined) ?? installedNode(major);
+}
