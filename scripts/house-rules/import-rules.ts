@@ -28,6 +28,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
     "~storage",
     "~indexing",
     "~ids",
+    "~lql",
   ],
   cli: [
     "api",

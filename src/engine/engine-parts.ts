@@ -12,11 +12,12 @@ export interface EngineParts {
   readonly options: EngineOptions;
   readonly shell: RecordShell;
   readonly tokenFloor: TokenFloor;
-  /** This and the next three are created on first use. */
+  /** This and the next four are created on first use. */
   readonly index: () => NamespaceIndex | undefined;
   readonly transactions: () => EngineTransactions;
   readonly queues: () => EngineQueues;
   readonly room: () => WaitingRoom;
+  readonly lql: () => Promise<typeof import("./lql-code.ts")>;
   /** Deletes unreferenced objects after a short delay. */
   readonly discard: (objects: readonly string[]) => void;
   /**

@@ -92,6 +92,7 @@ export class Engine implements api.ServedLockd {
       if (isRunning) this.#leased.get().note(name, undefined, record);
     });
   });
+  readonly #lql = new Lazy(() => import("./lql-code.ts"));
   readonly #meter = new Lazy(() => new Meter());
   readonly #observation = new Lazy(() => {
     return new EngineObservation(this.#parts, {
@@ -139,6 +140,7 @@ export class Engine implements api.ServedLockd {
       transactions: () => this.transactions,
       queues: () => this.queues,
       room: () => this.#room.get(),
+      lql: () => this.#lql.get(),
       discard,
       loadLeases: () => this.#leases.get().firstLoad(),
       refuseWhenDraining: () => this.#refuseWhenDraining(),

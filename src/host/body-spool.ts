@@ -1,4 +1,3 @@
-import { randomUUID } from "node:crypto";
 import { type FileHandle, open, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -51,6 +50,7 @@ export async function keepBody(
 
 /** A private temporary file that has no name any more. */
 export async function openUnnamed(directory = tmpdir()): Promise<FileHandle> {
+  const { randomUUID } = process.getBuiltinModule("node:crypto");
   const path = join(directory, `lockd-body-${randomUUID()}`);
   const file = await open(path, "wx+", 0o600);
   await unlink(path);

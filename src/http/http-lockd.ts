@@ -25,6 +25,8 @@ import { keyCalls } from "../api/operations/keys.ts";
 import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
 import type { Transactions } from "../api/transactions.ts";
+import { withIdempotencyKey } from "../host/repeats.ts";
+import { isRepeatableMutate } from "../lql/mutation/repeatable.ts";
 import type { HttpAnswer } from "./exchange.ts";
 import { HttpCarrier, haProbe, renewalProbe } from "./http-carrier.ts";
 import { httpObservation } from "./http-observation.ts";
@@ -41,7 +43,7 @@ import {
   readMembers,
   smallBody,
 } from "./read-answer.ts";
-import { acquireWaiting, isRepeatableMutate, withIdempotencyKey } from "./retry.ts";
+import { acquireWaiting } from "./retry.ts";
 
 /** A lease that is found again later than this after its acquire began is renewed. */
 const freshMsMax = 1_000;

@@ -1,4 +1,3 @@
-import { randomBytes } from "node:crypto";
 import { chunksOf, isReplayable } from "../api/bodies.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LockdApiError, LockdError, LockdProtocolError } from "../api/errors.ts";
@@ -16,6 +15,7 @@ import type {
   Queues,
   QueueWatchEvent,
 } from "../api/queues.ts";
+import { mintRepeatKey, repeatMsMax, withRepeatKey } from "../host/repeats.ts";
 import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpAnswer } from "./exchange.ts";
@@ -24,7 +24,7 @@ import type { Wait } from "./long-polls.ts";
 import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
 import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
-import { type CallProgress, mintRepeatKey, repeatMsMax, withRepeatKey } from "./retry.ts";
+import type { CallProgress } from "./retry.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
 import { deliveryIn, serversReason, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
 
@@ -300,6 +300,7 @@ const boundaryRandomBytes = 20;
 
 /** The multipart form around the payload of an enqueue; the request is its first part. */
 function enqueueForm(request: EnqueueRequest): Envelope {
+  const { randomBytes } = process.getBuiltinModule("node:crypto");
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
   const fields = queueCalls.enqueue.request;
   const meta = printJson(writeMembers(fields, splitExact(fields, request).whole));

@@ -6,10 +6,11 @@ import { errorEntry } from "../api/error-registry.ts";
 import { LockdApiError, LockdTimeoutError } from "../api/errors.ts";
 import { doublingPauses } from "../host/backoff.ts";
 import { pause } from "../host/pause.ts";
+import { isLeaving } from "../host/repeats.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import { heldMsMin } from "./long-polls.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
-import { type CallProgress, hintOf, isLeaving, isUnreached } from "./retry.ts";
+import { type CallProgress, hintOf, isUnreached } from "./retry.ts";
 
 /** Five retries take five seconds. */
 const insistPauseMs = doublingPauses(200, 2_000);

@@ -35,12 +35,9 @@ import {
   LockdTimeoutError,
   LockdTransportError,
 } from "../api/errors.ts";
-import type { AcquireRequest, MutateRequest } from "../api/lockd.ts";
-import type { EnqueueRequest } from "../api/queues.ts";
 import { AcquirePauses, updatePauseMs } from "../host/backoff.ts";
 import { pause } from "../host/pause.ts";
-import { hasStep } from "../lql/mutation/mutation.ts";
-import { parseMutations } from "../lql/mutation/parse-mutations.ts";
+import { isLeaving } from "../host/repeats.ts";
 import { isGatewayFailure } from "./foreign-answer.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
 import type { OutgoingCall } from "./outgoing-call.ts";
@@ -194,12 +191,6 @@ function lacksLeader(error: unknown): boolean {
   return error.code === "tc_not_leader";
 }
 
-/** True if the server has given up the store, or is about to. */
-export function isLeaving(failure: unknown): boolean {
-  if (!(failure instanceof LockdApiError)) return false;
-  return failure.code === "node_passive" || failure.code === "shutdown_draining";
-}
-
 /** True if lockd has not answered, and may do so the next time. */
 export function isUnreached(failure: unknown): boolean {
   return failure instanceof LockdTransportError ? !failure.fatal : isGatewayFailure(failure);
@@ -207,54 +198,4 @@ export function isUnreached(failure: unknown): boolean {
 
 export function hintOf(failure: unknown): number | undefined {
   return failure instanceof LockdApiError ? failure.retryAfterMs : undefined;
-}
-
-/**
- * True if a mutate may be resent although the first attempt may have taken effect: it has no
- * increment or decrement, or a condition would reject the second attempt. A mutate that also
- * commits is never resent, because the first attempt ends its lease.
- */
-export function isRepeatableMutate({
-  release,
-  ifVersion,
-  ifStateEtag,
-  mutations,
-}: MutateRequest): boolean {
-  if (release !== undefined) return false;
-  if (`${ifVersion ?? ""}${ifStateEtag ?? ""}`.trim() !== "") return true;
-  try {
-    return !hasStep(parseMutations(mutations, { now: new Date(), files: "allow" }));
-  } catch {
-    // The server should reject it too; in case it does not, never risk applying it twice.
-    return false;
-  }
-}
-
-/**
- * A key by which a server knows a repeated request, for callers that name none. It is used where a
- * successor may get the request after the first server has carried it out.
- */
-export function mintRepeatKey(): string {
-  return process.getBuiltinModule("node:crypto").randomUUID();
-}
-
-/** So that a repeated acquire does not wait for its own lease, as one that names a key would. */
-export function withIdempotencyKey(request: AcquireRequest): AcquireRequest {
-  if (request.idempotencyKey !== undefined || !request.key?.trim()) return request;
-  return { ...request, idempotencyKey: mintRepeatKey() };
-}
-
-/** Seconds a server remembers the key of an enqueue that may be repeated. */
-const repeatWindowSeconds = 120;
-
-/** How long such an enqueue is repeated; the rest of the window is for its way to the server. */
-export const repeatMsMax = (repeatWindowSeconds - 30) * 1_000;
-
-/** Adds the dedupe key that makes an enqueue safe to retry, unless it already has one. */
-export function withRepeatKey(
-  request: EnqueueRequest,
-  repeatKey: string | undefined,
-): EnqueueRequest {
-  if (repeatKey === undefined || request.dedupeKey !== undefined) return request;
-  return { ...request, dedupeKey: repeatKey, dedupeWindowSeconds: repeatWindowSeconds };
 }

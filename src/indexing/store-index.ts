@@ -20,7 +20,6 @@ import type {
 } from "../engine/query/candidates.ts";
 import { namespaceOfRecord, recordName } from "../engine/record/key-record.ts";
 import { untilAborted } from "../host/pause.ts";
-import { indexPlanOf } from "./index-plan.ts";
 import type { BatchOutcome, RecordBatch } from "./index-writer.ts";
 import type { TermStore } from "./sqlite-term-store.ts";
 
@@ -82,6 +81,8 @@ export class StoreIndex implements NamespaceIndex {
   async candidates(query: CandidateQuery): Promise<CandidatePage> {
     const { namespace, selector, after, limit, signal } = query;
     const { terms, clock } = this.#parts;
+    // Every commit loads this file, but only a query needs LQL.
+    const { indexPlanOf } = await import("./index-plan.ts");
     const plan = indexPlanOf(selector, clock.wallMs());
     // Read first: a commit published during the lookup may be found, yet still counts as pending.
     const pending = this.#pendingOf(namespace);

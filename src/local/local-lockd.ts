@@ -14,7 +14,7 @@ import { CarriedTransactions } from "../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../api/queries.ts";
 import type { Queues } from "../api/queues.ts";
 import type { Transactions } from "../api/transactions.ts";
-import { isRepeatableMutate, withIdempotencyKey } from "../http/retry.ts";
+import { withIdempotencyKey } from "../host/repeats.ts";
 import { LocalCarrier } from "./local-carrier.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { localQueues } from "./local-queues.ts";
@@ -82,13 +82,15 @@ export class LocalLockd implements Lockd {
       lockd.update(request, sent, limited),
     );
 
-  readonly mutate: Lockd["mutate"] = (request, call) =>
-    this.#carrier.start(call, {
+  readonly mutate: Lockd["mutate"] = async (request, call) => {
+    const { isRepeatableMutate } = await import("../lql/mutation/repeatable.ts");
+    return await this.#carrier.start(call, {
       operation: "mutate",
       changes: true,
       repeatable: (outcomeUnknown) => !outcomeUnknown || isRepeatableMutate(request),
       run: (lockd, limited) => lockd.mutate(request, limited),
     });
+  };
 
   readonly remove: Lockd["remove"] = (request, call) =>
     this.#carrier.change("remove", call, (lockd, limited) => lockd.remove(request, limited));

@@ -1,7 +1,7 @@
 /** Attempts to reach one owner of a shared log, at the endpoints that it has left there. */
 import { LockdTransportError, NodePassiveError } from "../api/errors.ts";
 import type { LogOwner } from "../engine/ports/shared-log.ts";
-import { HttpLockd } from "../http/http-lockd.ts";
+import type { HttpLockd } from "../http/http-lockd.ts";
 import type { NamedOwner } from "../http/http-options.ts";
 import type { OwnerOptions } from "./owner-link.ts";
 
@@ -112,6 +112,7 @@ export class OwnerApproach {
   async #carrierTo(endpoint: string): Promise<HttpLockd> {
     const known = this.#carriers.get(endpoint);
     if (known !== undefined) return known;
+    const { HttpLockd } = await import("../http/http-lockd.ts");
     const options = await this.#parts.access(endpoint);
     const owner = { writer: this.owner.writer, isReplaced: this.#parts.isReplaced };
     const lockd = new HttpLockd({ ...options, endpoints: endpoint, owner, failureRetries: 0 });

@@ -14,7 +14,7 @@ export type OwnerFailure = "moved" | "broken";
 
 /** The way to the server that owns a store, if there is one. It makes no retries of its own. */
 export interface OwnerLink {
-  /** Undefined while calls are made in this process. Cheap: it is read for every call. */
+  /** Undefined while calls are made in this process. Read for every call, before `search`. */
   readonly lockd: HttpLockd | undefined;
   /** Set while it is being found out who owns the store; calls wait for it. */
   readonly search?: Promise<void> | undefined;

@@ -4,7 +4,7 @@ import { LockdApiError, type LockdError, LockdTransportError } from "../api/erro
 import { orUndefined } from "../api/or-undefined.ts";
 import { withDetails } from "../api/with-details.ts";
 import { socketPathBytesMax, usableSocketPath } from "../host/socket-path.ts";
-import { HttpLockd } from "../http/http-lockd.ts";
+import type { HttpLockd } from "../http/http-lockd.ts";
 import type { OwnerFailure, OwnerLink, OwnerOptions } from "./owner-link.ts";
 
 /** Name of the socket that a server keeps inside the store directory it owns. */
@@ -44,6 +44,8 @@ export class OwnerSocket implements OwnerLink {
   readonly path: string;
   readonly #options: OwnerOptions;
   readonly #onDied: () => void;
+  search: Promise<void> | undefined;
+  #client: typeof HttpLockd | undefined;
   #lockd: HttpLockd | undefined;
   /** Identity of a socket file that nobody listened on; a new server makes a new file. */
   #dead: string | undefined;
@@ -54,12 +56,21 @@ export class OwnerSocket implements OwnerLink {
     this.#onDied = onDied;
   }
 
-  /** The carrier through the socket; undefined when certainly nobody listens. One `stat` a call. */
+  /**
+   * The carrier through the socket; undefined when certainly nobody listens. One `stat` a call.
+   * The first socket seen starts `search`, which loads the HTTP client.
+   */
   get lockd(): HttpLockd | undefined {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) return undefined;
+    if (this.#client === undefined) {
+      this.search ??= import("../http/http-lockd.ts").then((loaded) => {
+        [this.#client, this.search] = [loaded.HttpLockd, undefined];
+      });
+      return undefined;
+    }
     // No retries here: LocalCarrier makes them, as it knows whether the owner is still there.
-    this.#lockd ??= new HttpLockd({
+    this.#lockd ??= new this.#client({
       ...this.#options,
       socketPath: usableSocketPath(this.path) ?? this.path,
       failureRetries: 0,

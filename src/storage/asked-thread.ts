@@ -1,7 +1,7 @@
 /** Request and response over a worker thread; for journal and index. */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { type MessagePort, Worker } from "node:worker_threads";
+import type { MessagePort, Worker } from "node:worker_threads";
 import { StoreFailure, type StoreFailureKind } from "../engine/ports/store.ts";
 import { storeFailureOf } from "./disk/sqlite-failure.ts";
 
@@ -116,7 +116,8 @@ export function openThread(
 ): ThreadPort {
   const { data: workerData, heapMegabytes: maxOldGenerationSizeMb, transferList = [] } = options;
   const resourceLimits = { maxOldGenerationSizeMb };
-  const worker = new Worker(file, { workerData, transferList, resourceLimits });
+  const threads = process.getBuiltinModule("node:worker_threads");
+  const worker = new threads.Worker(file, { workerData, transferList, resourceLimits });
   worker.on("error", (error) => died(error.message));
   worker.on("exit", (code) => died(`it ended with code ${code}`));
   return worker;

@@ -73,7 +73,8 @@ const engine = (file: string): boolean => engineOrStore(file) && !enginePorts(fi
 const drawing = packages("ink", "react", "yoga-layout");
 const screen = (file: string): boolean => drawing(file) || file.endsWith(".tsx");
 const observing = packages("prom-client", "@opentelemetry");
-const rest = [under("src/server"), packages("yaml", "typescript", "undici"), observing];
+const clouds = packages("@aws-sdk", "@smithy", "@azure");
+const rest = [under("src/server"), packages("yaml", "typescript", "undici"), observing, clouds];
 
 /** The files that belong to one of the parts. */
 function among(files: readonly string[], parts: readonly ((file: string) => boolean)[]): string[] {
@@ -86,10 +87,16 @@ test("a command against a server loads neither engine nor store", () => {
   expect(among(files, [engine, screen, ...rest])).toEqual([]);
 });
 
-test("an inline command loads no HTTP library while nobody owns the store", () => {
-  const files = loadedBy(["status", "k"]);
-  expect(files.some((file) => file.includes("better-sqlite3"))).toBe(true);
-  expect(among(files, [...rest, under("src/http/node-dispatcher")])).toEqual([]);
+// An update needs these without a server too: the body that can be sent again, and JSON's syntax.
+const ofUpdates = under("src/http/outgoing-body", "src/lql/json/compact", "src/lql/json/scan-json");
+
+test.each([
+  ["a database", []],
+  ["a shared log", ["--store", `disk://${directory}/log?shared=true`]],
+])("a command on %s that nobody owns loads neither the HTTP client nor LQL", (_store, words) => {
+  const files = loadedBy(["acquire", "k", ...words]).filter((file) => !ofUpdates(file));
+  expect(among(files, [under("src/engine/lease/grant")])).toHaveLength(1);
+  expect(among(files, [...rest, under("src/http/", "src/multipart/", "src/lql/")])).toEqual([]);
   expect(among(files, [under("src/engine/cluster/", "src/engine/island/island.ts")])).toEqual([]);
 });
 

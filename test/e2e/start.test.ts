@@ -34,12 +34,12 @@ test("help loads almost no Node.js modules", async () => {
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 
-test("a command that asks a server once loads neither TLS nor compression", async () => {
+test("a command that asks a server once loads neither cryptography nor compression", async () => {
   const server = await place.serve();
   try {
     const loaded = await loadedBy(["get", "k", "--public", "-s", server.url]);
     expect(loaded).toContain("http");
-    const without = ["zlib", "https", "tls", "assert", ...threads];
+    const without = ["crypto", "zlib", "https", "tls", "assert", ...threads];
     expect(loaded.filter((name) => without.includes(name))).toEqual([]);
   } finally {
     server.child.kill("SIGTERM");
@@ -47,10 +47,10 @@ test("a command that asks a server once loads neither TLS nor compression", asyn
   }
 });
 
-test("an inline command loads neither HTTP nor TLS", async () => {
+test("an inline command loads neither HTTP nor threads", async () => {
   const loaded = await loadedBy(["acquire"]);
   expect(loaded).toContain("crypto");
-  const without = ["http", "_http_client", "http2", "tls"];
+  const without = ["http", "_http_client", "tls", "child_process", ...threads];
   expect(loaded.filter((name) => without.includes(name))).toEqual([]);
 });
 

@@ -1,6 +1,5 @@
 /** Atomic replacement of the files that commands write. */
 
-import { randomUUID } from "node:crypto";
 import { open, realpath, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
@@ -44,6 +43,7 @@ export async function openReplacement(file: string, given?: number) {
   const isFile = found === undefined || found.isFile();
   const place = found === undefined || !isFile ? file : await writing(file, () => realpath(file));
   // Random, not the process id: containers reuse the same pid, also after a kill.
+  const { randomUUID } = process.getBuiltinModule("node:crypto");
   const temporary = `${place}.tmp-${randomUUID().slice(0, 8)}`;
   const handle = await writing(file, () =>
     isFile ? open(temporary, "wx", mode) : open(file, "w"),

@@ -4,7 +4,6 @@
  * where there is a /proc).
  */
 
-import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
 
@@ -250,6 +249,7 @@ export function procEntry(pid: number): ProcessEntry | undefined {
 
 function psTable(): ProcessEntry[] {
   try {
+    const { execFileSync } = process.getBuiltinModule("node:child_process");
     const text = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid=,stat=,ucomm="], {
       encoding: "utf8",
       timeout: psMsMax,

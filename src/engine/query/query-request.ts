@@ -4,7 +4,6 @@ import { failure } from "../../api/errors.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { parseReturnMode, type QueryEngine, type QueryRequest } from "../../api/queries.ts";
-import { checkSelector } from "../../lql/selector/check-selector.ts";
 
 /** Rows of a query's page when the caller names none, and at most. */
 const queryRowsDefault = 100;
@@ -12,8 +11,8 @@ const queryRowsMax = 1_000;
 
 export type CheckedQuery = ReturnType<typeof checkQuery>;
 
+/** Checks all but the selector, which the caller has checked first. */
 export function checkQuery(request: QueryRequest, defaultNamespace: string) {
-  const selector = checkSelector(request.selector);
   const namespace = normalizeNamespace(request.namespace, defaultNamespace);
   const fields: unknown = request.fields ?? {};
   if (typeof fields !== "object" || Array.isArray(fields)) {
@@ -32,7 +31,7 @@ export function checkQuery(request: QueryRequest, defaultNamespace: string) {
   }
   const { cursor, limit = 0 } = request;
   const rows = limit > 0 ? Math.min(Math.ceil(limit), queryRowsMax) : queryRowsDefault;
-  return { namespace, selector, limit: rows, cursor, engine, waitsForIndex: refresh !== "" };
+  return { namespace, limit: rows, cursor, engine, waitsForIndex: refresh !== "" };
 }
 
 /** Normalises a keyword of a request for comparison. */

@@ -4,7 +4,7 @@
  */
 
 import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
-import { failure, LqlSyntaxError } from "../../api/errors.ts";
+import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/lockd.ts";
 import {
   isQueueStateKey,
@@ -16,7 +16,6 @@ import {
 } from "../../api/names.ts";
 import type { Caller } from "../../api/operations/operation.ts";
 import type { Mutation } from "../../lql/mutation/mutation.ts";
-import { parseMutations } from "../../lql/mutation/parse-mutations.ts";
 import type { CasClaim, LeaseClaim } from "../lease/lease-rules.ts";
 import { ownerLengthMax } from "../limits.ts";
 
@@ -177,8 +176,12 @@ export function checkUpdate(request: api.UpdateRequest, defaultNamespace: string
 
 export type CheckedMutate = ReturnType<typeof checkMutate>;
 
-/** Everything that is checked before the lease; `now` is what NOW stands for. */
-export function checkMutate(request: api.MutateRequest, defaultNamespace: string, now: Date) {
+/** Everything that is checked before the lease. */
+export function checkMutate(
+  request: api.MutateRequest,
+  defaultNamespace: string,
+  parse: (expressions: readonly string[]) => readonly Mutation[],
+) {
   const text = requireKeyText(request);
   if (request.mutations.every((expression) => expression.trim() === "")) {
     throw failure("invalid_body", `${text}: no mutations given; send for example "/count++"`);
@@ -189,19 +192,10 @@ export function checkMutate(request: api.MutateRequest, defaultNamespace: string
   const fencingToken = requireToken(request);
   const cas = checkCas(request);
   const queryHidden = parseQueryHidden(request.queryHidden);
-  const mutations = parsedMutations(request.mutations, now);
+  const mutations = parse(request.mutations);
   const key = normalizeKey(text);
   const claim = { namespace, key, leaseId, txnId, fencingToken };
   return { claim, cas, mutations, queryHidden, release: request.release === "commit" };
-}
-
-function parsedMutations(expressions: readonly string[], now: Date): readonly Mutation[] {
-  try {
-    return parseMutations(expressions, { now, files: "refuse" });
-  } catch (error) {
-    if (!(error instanceof LqlSyntaxError)) throw error;
-    throw failure("invalid_mutations", error.message, { cause: error });
-  }
 }
 
 /** Unlike other requests, validates the namespace and the key last. */

@@ -6,9 +6,8 @@
  * that stages the result checks that the holder's view is still the one that was read; if not, the
  * mutation starts over.
  */
-import { failure, type LockdApiError } from "../../api/errors.ts";
+import { failure, type LockdApiError, LqlSyntaxError } from "../../api/errors.ts";
 import type * as api from "../../api/lockd.ts";
-import { applyMutations, applyToBytes, oneGoBytesMax } from "../../lql/mutation/apply-mutations.ts";
 import { metadataOf } from "../describe-key.ts";
 import type { EngineParts } from "../engine-parts.ts";
 import { recording } from "../garbage.ts";
@@ -71,7 +70,15 @@ export class StateWriter {
       const detail = `the mutations are longer than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
-    const checked = checkMutate(request, defaultNamespace, new Date(clock.wallMs()));
+    const { parseMutations } = await this.#parts.lql();
+    const checked = checkMutate(request, defaultNamespace, (expressions) => {
+      try {
+        return parseMutations(expressions, { now: new Date(clock.wallMs()), files: "refuse" });
+      } catch (error) {
+        if (!(error instanceof LqlSyntaxError)) throw error;
+        throw failure("invalid_mutations", error.message, { cause: error });
+      }
+    });
     const name = recordName(checked.claim.namespace, checked.claim.key);
     return this.#turns.run(name, () => {
       call.signal?.throwIfAborted();
@@ -150,7 +157,8 @@ export class StateWriter {
       const detail = `the document is larger than json-max (${jsonBytesMax} bytes)`;
       throw failure("document_too_large", detail);
     }
-    const whole = await this.#inMemory(state);
+    const { applyMutations, applyToBytes, oneGoBytesMax } = await this.#parts.lql();
+    const whole = await this.#inMemory(state, oneGoBytesMax);
     // Stored states are compact, and mutations keep them so.
     const limits = { compact: true, bytesMax: jsonBytesMax };
     if (whole !== undefined) {
@@ -162,10 +170,10 @@ export class StateWriter {
   }
 
   /** The bytes of a small state; undefined for one that is better streamed. */
-  async #inMemory(state: StoredState | undefined): Promise<Uint8Array | undefined> {
+  async #inMemory(state: StoredState | undefined, bytesMax: number) {
     if (state === undefined) return emptyObject;
     if (state.place.kind === "inline") return state.place.bytes;
-    if (state.size > oneGoBytesMax) return undefined;
+    if (state.size > bytesMax) return undefined;
     const chunks: Uint8Array[] = [];
     for await (const chunk of this.#open(state, undefined)) chunks.push(chunk);
     return Buffer.concat(chunks);

@@ -4,7 +4,6 @@
  * so that no event loop sleeps in here.
  */
 
-import { isMainThread } from "node:worker_threads";
 import Database from "better-sqlite3";
 import { byBytes } from "../../bytes/byte-order.ts";
 import {
@@ -298,7 +297,8 @@ export class SqliteRows {
 
   /** If closing might need free space that is missing, the database stays open until exit. */
   close(): void {
-    if (this.#isAlone || !isMainThread || hasRoom(this.path, smallRoom)) this.#db.close();
+    const isThread = () => !process.getBuiltinModule("node:worker_threads").isMainThread;
+    if (this.#isAlone || hasRoom(this.path, smallRoom) || isThread()) this.#db.close();
     // Exit before Node.js's clean-up closes the database; the log is durable as it is.
     else process.once("exit", () => process.exit());
   }
