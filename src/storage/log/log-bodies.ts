@@ -2,9 +2,9 @@
  * The large bodies of a log. Records of the log's own say which parts hold which body, so that
  * looking one up and listing them needs no request. They ride on the next frame.
  *
- * Parts are deleted only after a frame has forgotten them, and the keep time has passed: others may
- * still be reading. A node that reads such a frame about its own upload stops, because its next
- * plan might name a body that is gone.
+ * Parts of a complete body are deleted only after a frame has forgotten them, and the keep time has
+ * passed: others may still be reading. A node that reads such a frame about its own upload stops,
+ * because its next plan might name a body that is gone.
  */
 import {
   listLimitMax,
@@ -94,6 +94,9 @@ export class LogBodies {
       // Nothing rides on an ended line; the next sweep finds the parts.
       if (ended.aborted) throw error;
       if (this.#partsOf(name)?.id === id) this.#riders.set(bodyPrefix + name, undefined);
+      // Nobody can be reading parts that no record has named. Clean-up repeats this, in case it
+      // fails or a part that was on its way arrives later.
+      else void node.requests.delete(partNames(id, count), ended).catch(() => {});
       this.#forget(id, count);
       throw error;
     } finally {
@@ -158,9 +161,7 @@ export class LogBodies {
     const until = numberedName(forgottenPrefix, since.reduce((a, b) => Math.min(a, b)) - keepMs);
     for (const page of this.#pages(forgottenPrefix)) {
       const due = page.filter(({ name }) => name < until);
-      const names = due.flatMap(({ name, bytes }) =>
-        Array.from({ length: this.#count(bytes) ?? 0 }, (_, part) => partName(idIn(name), part)),
-      );
+      const names = due.flatMap(({ name, bytes }) => partNames(idIn(name), this.#count(bytes)));
       await requests.delete(names, signal);
       for (const { name } of due) this.#riders.set(name, undefined);
       await this.#limitRiders();
@@ -253,6 +254,10 @@ export class LogBodies {
   #stop(why: string): void {
     this.#line.end(new StoreFailure("outdated", `${this.#line.label}: ${why}`));
   }
+}
+
+function partNames(id: string, count = 0): string[] {
+  return Array.from({ length: count }, (_, part) => partName(id, part));
 }
 
 function idIn(forgottenName: string): string {
