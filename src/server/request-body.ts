@@ -10,7 +10,7 @@ import { ClientGone, type Exchange } from "./exchange.ts";
 import { HeldBytes } from "./held-bytes.ts";
 import { type HttpRequest, hasNoBody } from "./http-messages.ts";
 import { checkOutline, JsonOutline, type OutlineRules } from "./json-outline.ts";
-import { bodyValuesMax, collectedBodyBytesMax } from "./limits.ts";
+import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "./limits.ts";
 import { nonBlank } from "./query-string.ts";
 import { RequestChunks } from "./request-chunks.ts";
 
@@ -133,6 +133,8 @@ interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
   readonly tooLargeCode: ErrorCode;
   /** What the call needs in its namespace. */
   readonly access: Access;
+  /** Throws if URL or headers rule the call out. Not called for 1 MiB or less, which is cheap. */
+  readonly checkHead?: () => void;
 }
 
 /**
@@ -157,6 +159,8 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
     return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
   }
   if (!isPermitted) exchange.permit([{ access, namespace: somewhere }]);
+  // A missing right comes first, and may show only in the first bytes.
+  if (length > bodyBytesMaxDefault && (isPermitted || !exchange.caller)) rules.checkHead?.();
   const code = "invalid_body";
   const outline = new JsonOutline({
     code,
@@ -171,6 +175,7 @@ export async function collectLongText(exchange: Exchange, rules: LongBodyRules):
     for await (const chunk of toUtf8Chunks(limited(source, bytesMax, tooLargeCode), "the body")) {
       outline.add(chunk);
       size += chunk.length;
+      if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();
       if (size > collectedBodyBytesMax) held = (held ?? new HeldBytes(exchange)).growTo(size);
       parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
     }

@@ -151,6 +151,21 @@ test("long requests within the limits work", async () => {
   expect(found.json.keys).toEqual(["k"]);
 });
 
+test.each([
+  ["missing_key", "", {}],
+  ["missing_lease", "&key=k", {}],
+  ["missing_txn", "&key=k", { "x-lease-id": "l" }],
+  ["missing_fencing_token", "&key=k", { "x-lease-id": "l", "x-txn-id": "t" }],
+])("a long mutate gets %s before the rest is read", async (error, search, headers) => {
+  const client = (await tlsStory()).http2();
+  const path = `/v1/mutate?namespace=default${search}`;
+  const announced = client.begin(path, { ...headers, "content-length": 9e7 });
+  expect((await until(() => announced.json)).error).toBe(error);
+  const streamed = client.begin(path, headers);
+  streamed.stream.write(`{"mutations":["/a=${"x".repeat(limits.bodyBytesMaxDefault)}`);
+  expect((await until(() => streamed.json)).error).toBe(error);
+});
+
 test("a mutate obeys json-max, whatever its result", async () => {
   const story = await tlsStory({ jsonBytesMax: 1_000 });
   const client = story.http2();

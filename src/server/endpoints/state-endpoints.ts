@@ -1,4 +1,5 @@
 /** Endpoints for the state and metadata of a key. */
+import { failure, LockdApiError } from "../../api/errors.ts";
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
 import { somewhere } from "../../api/operations/operation.ts";
@@ -58,6 +59,7 @@ async function mutate(exchange: Exchange): Promise<void> {
     tooLargeCode: "document_too_large",
     valuesMax: bodyValuesMax,
     access: "write",
+    checkHead: () => requireLease(exchange),
   });
   // A missing key is reported before any error in the body.
   const hasKey = (exchange.query.get("key") ?? "").trim() !== "";
@@ -70,6 +72,15 @@ async function mutate(exchange: Exchange): Promise<void> {
     return [`X-Lockd-Mutate${words}`, String(value)];
   });
   sendUpdated(exchange, result, counters);
+}
+
+/** The engine refuses the same, but only after the whole body has been read and parsed. */
+function requireLease(exchange: Exchange): void {
+  const { key, leaseId, txnId, fencingToken } = readHead(keyCalls.remove, exchange);
+  if (!key?.trim()) throw failure("missing_key", "no key given");
+  if (!leaseId) throw failure("missing_lease", "no lease id given");
+  if (!txnId) throw failure("missing_txn", "no transaction id given");
+  if (!fencingToken) throw failure("missing_fencing_token", "no fencing token given");
 }
 
 function sendUpdated(
@@ -111,6 +122,7 @@ async function queryHiddenOf(exchange: Exchange): Promise<boolean | string | und
     const body = text.trim() === "" ? {} : decodeBody(text, request, { code: "invalid_metadata" });
     return header === undefined || header === "" ? (body.query_hidden as boolean) : header;
   } catch (error) {
+    if (error instanceof LockdApiError && error.code === "request_timeout") throw error;
     return error instanceof Error ? error.message : "a bad body";
   }
 }
