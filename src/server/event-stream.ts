@@ -6,9 +6,7 @@ import type { Exchange } from "./exchange.ts";
  * both sides detect a dead connection.
  */
 export function eventStream(exchange: Exchange, keepAliveMs: number, more: readonly string[] = []) {
-  const { response, request } = exchange;
-  // The idle timeout of the request body does not apply to the stream.
-  request.setTimeout(0);
+  const { response } = exchange;
   const headers = ["Content-Type", "text/event-stream", "Cache-Control", "no-cache"];
   headers.push("X-Accel-Buffering", "no", ...more);
   response.writeHead(200, exchange.head(headers, undefined));

@@ -17,8 +17,8 @@ export interface HttpRequest extends Readable {
   readonly complete: boolean;
   /** The connection, which other requests may be using at the same time. */
   readonly socket: Socket;
-  /** Calls `onIdle` when nothing has moved for `idleMs`; 0 turns that off. */
-  setTimeout(idleMs: number, onIdle?: () => void): unknown;
+  /** Bytes of the body that have arrived. Absent over HTTP/1.1, where the socket counts them. */
+  readonly bytesRead?: number;
 }
 
 /** Emits "finish" when all of it is sent, and "close" when it is over in any way. */

@@ -1,14 +1,14 @@
 import assert from "node:assert";
 import type { Socket } from "node:net";
-import { failure } from "../api/errors.ts";
 import type { Caller } from "../api/operations/operation.ts";
-import { type Clock, pause, within } from "../engine/ports/clock.ts";
+import { pause, within } from "../engine/ports/clock.ts";
 import { probed } from "./guarded-connections.ts";
 import type { HttpRequest, HttpResponse } from "./http-messages.ts";
 import { http1Server } from "./http1-server.ts";
 import { type Connections, Listener, type ListenerAddress, listen } from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterParts } from "./router.ts";
+import { limitStalls, type StallOptions } from "./stalled-bodies.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
 import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
 
@@ -33,8 +33,7 @@ const sys = "server.shutdown.controller";
 /** Gives the store up, after `quiet` has resolved. */
 export type HandOver = (quiet: () => Promise<void>) => Promise<void>;
 
-export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward"> {
-  readonly clock: Clock;
+export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward">, StallOptions {
   readonly listeners: readonly ListenerAddress[];
   /** With it, TCP listeners speak mutual TLS; unix sockets never do. */
   readonly tls?: TlsOptions | undefined;
@@ -48,8 +47,6 @@ export interface ServerOptions extends Omit<RouterParts, "callerOf" | "forward">
   readonly drainGraceMs: number;
   /** Milliseconds of the whole shutdown; 0: no own cap. */
   readonly shutdownTimeoutMs: number;
-  /** Milliseconds a request body may stall; 0: for ever. */
-  readonly bodyIdleTimeoutMs: number;
   /** Awaited after the drain, in which holders still need the cluster; the listeners are open. */
   readonly leaveCluster?: (() => Promise<void>) | undefined;
   readonly onDrained?: ((drain: DrainSummary) => void) | undefined;
@@ -154,7 +151,7 @@ async function connectionsFor(
 ): Promise<{ readonly connections: Connections; readonly tls?: TlsConnections }> {
   const { clock, telemetry, guard } = options;
   const handle = (request: HttpRequest, response: HttpResponse): void => {
-    limitStalls(router, request, response, options.bodyIdleTimeoutMs);
+    limitStalls(router, request, response, options);
     void router.handle(request, response);
   };
   const http1 = http1Server(router, handle, options.tls?.streamsMax);
@@ -165,25 +162,6 @@ async function connectionsFor(
   const { TlsConnections } = await import("./tls/tls-connections.ts");
   const tls = new TlsConnections(options.tls, { clock, telemetry, guard, router, handle, http1 });
   return { connections: tls, tls };
-}
-
-function limitStalls(
-  router: Router,
-  request: HttpRequest,
-  response: HttpResponse,
-  idleMs: number,
-): void {
-  if (idleMs <= 0) return;
-  request.setTimeout(idleMs, () => {
-    if (request.complete) return;
-    const detail = `the request's body stood still for ${idleMs} ms`;
-    const stalled = (): void => void request.destroy(new Error(detail));
-    if (response.headersSent) return stalled();
-    response.once("finish", stalled);
-    router.refuse(request, response, failure("request_timeout", detail));
-  });
-  // The timeout covers only the body: waits and streams that follow may idle indefinitely.
-  request.once("end", () => request.setTimeout(0));
 }
 
 /** Hands the store over or lets its leases drain, then closes the connections. */

@@ -63,7 +63,7 @@ export function servePlan(
     acquireBlockSeconds: wholeSeconds("acquire-block"),
     drainGraceMs: ms("drain-grace"),
     shutdownTimeoutMs: ms("shutdown-timeout"),
-    bodyIdleTimeoutMs: ms("body-idle-timeout"),
+    bodyIdleTimeoutMs: text("body-idle-timeout") === "" ? undefined : ms("body-idle-timeout"),
     sweepIntervalMs: ms("sweeper-interval"),
     sweepGraceMs: ms("idle-sweep-grace"),
     sweepOpsMax: whole("idle-sweep-max-ops", 0),

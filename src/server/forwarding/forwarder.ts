@@ -4,7 +4,7 @@ import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
 import { buffer, json } from "node:stream/consumers";
-import { failure } from "../../api/errors.ts";
+import { failure, LockdApiError } from "../../api/errors.ts";
 import { ownerPath, renewalPath } from "../../api/owner-path.ts";
 import { type Clock, pause } from "../../engine/ports/clock.ts";
 import { type ClientBundle, tlsOptionsOf } from "../../security/bundle.ts";
@@ -68,7 +68,7 @@ export class Forwarder {
 
   /**
    * An answer that breaks off cuts the client's connection, as if it had called the owner itself.
-   * @throws ClientGone, node_passive
+   * @throws ClientGone, node_passive, request_timeout
    */
   async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
     // Without TLS the owner would not check the caller's rights.
@@ -80,8 +80,10 @@ export class Forwarder {
     const over = new AbortController();
     const cut = (): void => void sent.destroy();
     const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
-    const answer = new Promise<http.IncomingMessage | undefined>((resolve) => {
+    const answer = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
       sent.once("response", resolve).on("error", () => resolve(undefined));
+      // The body has stalled, and its client is still there to be told.
+      exchange.request.once("error", (error) => error instanceof LockdApiError && reject(error));
     });
     if (owner.replaced.aborted) cutSoon();
     owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });

@@ -17,6 +17,7 @@ export class StreamRequest extends Readable implements HttpRequest {
   headers: IncomingHttpHeaders;
   rawHeaders: string[] = [];
   complete = false;
+  bytesRead = 0;
   readonly #stream: ServerHttp2Stream;
 
   constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, socket: Socket) {
@@ -27,6 +28,7 @@ export class StreamRequest extends Readable implements HttpRequest {
     this.method = headers[":method"] as string | undefined;
     this.url = headers[":path"] as string | undefined;
     stream.on("data", (chunk: Buffer) => {
+      this.bytesRead += chunk.length;
       if (!this.push(chunk)) stream.pause();
     });
     stream.on("end", () => {
@@ -38,10 +40,6 @@ export class StreamRequest extends Readable implements HttpRequest {
     stream.on("close", () => {
       if (!this.complete) this.destroy(new ClientGone());
     });
-  }
-
-  setTimeout(idleMs: number, onIdle?: () => void): void {
-    this.#stream.setTimeout(idleMs, onIdle);
   }
 
   override _read(): void {

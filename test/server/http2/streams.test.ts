@@ -123,13 +123,14 @@ describe("bodies", () => {
   });
 
   test("one that stalls is ended; its neighbours and a wait go on", async () => {
-    const client = (await tlsStory({ bodyIdleTimeoutMs: 500 })).http2();
+    const { http2, clock } = await tlsStory({ bodyIdleTimeoutMs: 500 });
+    const client = http2();
     const lease = await hold(client);
     const wait = client.send("/v1/acquire", waiting);
     await untilWaiters(client, 1);
     const stalled = client.begin(upload, lease);
     stalled.stream.write("half");
-    await stalled.closed;
+    await until(() => clock.advance(500).then(() => stalled.stream.closed));
     expect([stalled.status, stalled.json.error]).toEqual([408, "request_timeout"]);
     await release(client, lease);
     expect((await wait.closed).status).toBe(200);
