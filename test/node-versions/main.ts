@@ -7,17 +7,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { matches, nodeMajors, onEveryNode, testFiles } from "../tiers.ts";
+import { installedNode } from "./installed-node.ts";
 import { type NodeStart, versionFaults } from "./version-faults.ts";
 
 const root = path.join(import.meta.dirname, "../..");
-
-/** The binary of a major version, installed from npm if it is missing. */
-function installedNode(major: string): string {
-  const script = path.join(root, "scripts/service.sh");
-  execFileSync(script, ["install", `node-${major}`], { stdio: "inherit" });
-  const home = process.env.TEST_SERVICES || path.join(root, "tmp/services");
-  return path.resolve(home, `node-${major}/node_modules/node/bin/node`);
-}
 
 function recordedStarts(file: string): NodeStart[] {
   const lines = existsSync(file) ? readFileSync(file, "utf8").trimEnd().split("\n") : [];
