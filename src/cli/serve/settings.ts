@@ -132,7 +132,10 @@ const settings = {
   "acquire-block": ["60s", "how long an acquire waits when the caller sets no limit"],
   "drain-grace": ["10s", "time held leases get to finish at shutdown; 0s for none"],
   "shutdown-timeout": ["10s", "time of the whole shutdown; 0s for no limit"],
-  "body-idle-timeout": ["0", "end a request whose body stalls so long; 0 for never"],
+  "body-idle-timeout": [
+    "",
+    "end a request whose body stalls so long; 0 for never; default 1m, 5m if its length is unknown",
+  ],
   "sweeper-interval": ["5m", "how often to look for something to tidy up"],
   "idle-sweep-grace": ["5m", "tidy up only after so long without a request"],
   "idle-sweep-max-ops": [1000, "objects looked at in one run"],
