@@ -16,16 +16,19 @@ import {
 import type { AzureUrl, S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { S3Blobs } from "./s3-blobs.ts";
+import { serviceWarning } from "./service-warning.ts";
 
 const logFolders = [framePrefix, checkpointPrefix, contentPrefix];
 
 const minioHint =
   "MinIO on a single drive may lose acknowledged writes in a power cut, and fencing tokens " +
-  "with them; use erasure coding over several drives";
+  "with them; several drives help only with a build after 2025-10-22, as older ones can " +
+  "ignore the condition of a write there";
 
 /** Only Azure's management API tells those rules, and it takes other credentials. */
 const azureHint =
-  "lockd cannot see the account's lifecycle rules; none may delete or archive the store's blobs";
+  "lockd cannot see the account's lifecycle rules; none may delete or archive the store's " +
+  "blobs; soft delete and versioning keep all that lockd deletes";
 
 export async function bucketChecks(
   url: S3Url | AzureUrl,
@@ -36,6 +39,7 @@ export async function bucketChecks(
   if (url.kind === "azure") {
     const { access } = (await import("./azure-access.ts")).azureAccess(url, settings);
     const { endpoint, account, source } = access;
+    const checks = await objectChecks(run, ["ContainerExists", "ListBlobs"], []);
     return {
       endpoint,
       insecure: endpoint.startsWith("http:"),
@@ -43,7 +47,7 @@ export async function bucketChecks(
       prefix,
       credentials: { access_key: account, has_secret: true, source },
       hint: azureHint,
-      checks: await objectChecks(run, ["ContainerExists", "ListBlobs"], []),
+      checks: [...checks, ...(await serviceWarning({ origin: endpoint, bucket: url.container }))],
     };
   }
   const s3 = run.requests.ports.blobs as S3Blobs;
@@ -51,15 +55,18 @@ export async function bucketChecks(
   const lifecycle: NamedCheck = ["LifecycleRules", () => lifecycleRules(s3, run)];
   const checks = await objectChecks(run, ["BucketExists", "ListObjects"], [lifecycle]);
   const needsPolicy = url.kind === "aws" && checks.some(({ ok }) => !ok);
+  const { endpoint, isSecure, bucket } = s3.place;
+  const isMinio = /^minio/i.test(s3.serverName ?? "");
+  const origin = `${isSecure ? "https" : "http"}://${endpoint}`;
   return {
-    endpoint: s3.place.endpoint,
-    insecure: !url.isSecure,
-    bucket: url.bucket,
+    endpoint,
+    insecure: !isSecure,
+    bucket,
     prefix,
     credentials: { access_key: key?.accessKeyId ?? "", has_secret: !!key, source: s3.keys.source },
-    ...(s3.serverName?.startsWith("MinIO") && { hint: minioHint }),
-    checks,
-    ...(needsPolicy && { recommended_policy: iamPolicy(s3) }),
+    ...(isMinio && { hint: minioHint }),
+    checks: [...checks, ...(await serviceWarning({ origin, bucket, isMinio }))],
+    ...(needsPolicy && { recommended_policy: iamPolicy(s3, checks) }),
   };
 }
 
@@ -123,7 +130,10 @@ async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warnin
     rules = await s3.expiringRules(logFolders, signal);
   } catch (error) {
     const fix = "make sure yourself that no rule deletes or archives objects of the store";
-    return { warning: `they cannot be read: ${messageOf(error)}`, fix };
+    return {
+      warning: `they cannot be read, so versioning was not checked either: ${messageOf(error)}`,
+      fix,
+    };
   }
   if (rules.length > 0) {
     throw new StoreUnfit(
@@ -131,23 +141,37 @@ async function lifecycleRules(s3: S3Blobs, { signal }: CheckRun): Promise<Warnin
       "remove that rule, or limit it to another prefix; lockd deletes what it no longer needs",
     );
   }
-  // Many services know no versions.
-  if (!(await s3.keepsOldVersions(logFolders, signal).catch(() => false))) return undefined;
-  return {
-    warning: "the bucket has versioning, and keeps for ever all that lockd deletes",
-    fix: "add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker",
-  };
+  const fix = "add a lifecycle rule with NoncurrentVersionExpiration and ExpiredObjectDeleteMarker";
+  try {
+    const kept = await s3.keepsOldVersions(logFolders, signal);
+    const what =
+      kept === "markers" ? "a marker for all that lockd deletes" : "all that lockd deletes";
+    return kept && { warning: `the bucket has versioning, and keeps for ever ${what}`, fix };
+  } catch (error) {
+    return {
+      warning: `versioning cannot be read: ${messageOf(error)}`,
+      fix: `if it is on, ${fix}`,
+    };
+  }
 }
 
-function iamPolicy({ place: { bucket, prefix, region = "" } }: S3Blobs): object {
-  const partition = /^(cn|us-gov)-/.exec(region)?.[1];
-  const arn = `arn:${partition ? `aws-${partition}` : "aws"}:s3:::${bucket}`;
+/** A refusal may show that the bucket encrypts with KMS by default. */
+function iamPolicy({ place }: S3Blobs, checks: readonly StoreCheck[]): object {
+  const { bucket, prefix, region = "", encryption } = place;
+  const partition = /^(cn|us-gov|eusc)-/.exec(region)?.[1];
+  const arn = `arn:${partition ? `aws-${partition}` : "aws"}`;
   const allow = (Resource: string, Action: string[]) => ({ Effect: "Allow", Action, Resource });
-  return {
-    Version: "2012-10-17",
-    Statement: [
-      allow(arn, ["s3:ListBucket", "s3:GetBucketLocation", "s3:GetLifecycleConfiguration"]),
-      allow(`${arn}/${prefix}*`, ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"]),
-    ],
-  };
+  const reads = ["s3:GetBucketLocation", "s3:GetBucketVersioning", "s3:GetLifecycleConfiguration"];
+  const Statement = [
+    allow(`${arn}:s3:::${bucket}`, ["s3:ListBucket", ...reads]),
+    allow(`${arn}:s3:::${bucket}/${prefix}*`, ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"]),
+  ];
+  const { ServerSideEncryption: mode, SSEKMSKeyId: key = "alias/" } = encryption;
+  if (mode?.includes("kms") || checks.some(({ error }) => /\bkms[:.]/i.test(error ?? ""))) {
+    // A policy cannot name a key by its alias.
+    const id = key.includes("alias/") ? "*" : key;
+    const resource = id.startsWith("arn:") ? id : `${arn}:kms:${region}:*:key/${id}`;
+    Statement.push(allow(resource, ["kms:GenerateDataKey", "kms:Decrypt"]));
+  }
+  return { Version: "2012-10-17", Statement };
 }
