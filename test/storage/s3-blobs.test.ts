@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { createServer } from "node:https";
 import type { AddressInfo } from "node:net";
+import { Readable } from "node:stream";
 import { describe, expect, it, type TestContext } from "vitest";
 import { parseServerBundle, tlsOptionsOf } from "../../src/security/bundle.ts";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
@@ -37,6 +38,10 @@ describe("faults that may pass", () => {
     { status: 500, code: "InternalError" },
     { status: 503, code: "SlowDown" },
     { status: 400, code: "RequestTimeout" },
+    { status: 200, code: "InternalError" },
+    { status: 200, body: " <Error><Code>InternalError</Code></Error>\n" },
+    { status: 200, body: "<Error><Code>Inter" },
+    { status: 200, headers: { "content-length": "100", connection: "close" } },
   ];
 
   it.for(faults)("%j: never made, whether it landed or not", async (fault, context) => {
@@ -59,6 +64,42 @@ describe("faults that may pass", () => {
     const headers = { "content-length": "100", connection: "close" };
     s3.before = inTurn({ status: 200, headers, body: "half" });
     await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  it.for([
+    "",
+    "<ListBucketResult><IsTruncated>false</IsTruncated>",
+    "<ListBucketResult><Contents><Key>store/log/1</Key></Contents>",
+  ])("does not take %j for a listing or for rules", async (body, context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.before = () => ({ status: 200, body });
+    await expect(blobs.list("log/")).rejects.toMatchObject({ kind: "unavailable" });
+    await expect(blobs.expiringRules(["log/"])).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  it("tells an error from an object that looks like one", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const body = "<Error><Code>InternalError</Code></Error>";
+    await blobs.create("content/1", Buffer.from(body));
+    expect(await textAt(blobs, "content/1")).toBe(body);
+    const date = { "last-modified": new Date().toUTCString() };
+    s3.before = inTurn(
+      { status: 200, headers: { ...date, "content-type": "application/xml" }, body },
+      { status: 206, headers: { ...date, "content-range": "bytes 0-9/41" }, body: "half" },
+    );
+    const unavailable = { kind: "unavailable" };
+    await expect(blobs.get("content/1")).rejects.toMatchObject(unavailable);
+    await expect(blobs.get("content/1", { from: 0, length: 10 })).rejects.toMatchObject(
+      unavailable,
+    );
+  });
+
+  it("sends a write once, and says how long a busy service wants to be left", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    s3.after = inTurn({ status: 503, code: "SlowDown", headers: { "retry-after": "2" } }, "cut");
+    expect(await blobs.create("log/1", frame)).toMatchObject({ made: false, retryAfterMs: 2000 });
+    expect(await blobs.create("log/2", frame)).toMatchObject({ made: false });
+    expect(s3.counts.create).toBe(2);
   });
 
   it("ends a waiting call when it is aborted", async (context) => {
@@ -135,6 +176,8 @@ describe("lasting failures name their fix", () => {
     [{ status: 403, code: "QuotaExceeded" }, "full", "no space"],
     [{ status: 501, code: "NotImplemented" }, "failed", "no conditional writes"],
     [{ status: 400, code: "ExpiredToken" }, "failed", "has expired; get a new one"],
+    [{ status: 307, code: "TemporaryRedirect" }, "failed", "name that region's host"],
+    [{ status: 403, code: "AccessDenied" }, "read_only", "encryption, set LOCKD_S3_SSE"],
     [{ status: 404, body: "<html>" }, "failed", "does not answer like S3"],
   ] as const)("%j", async ([fault, kind, text], context) => {
     const { s3, blobs } = await bucket(context);
@@ -205,8 +248,45 @@ describe("what services do differently", () => {
 
   it("never says that nothing was written after an unusual success", async (context) => {
     const { s3, blobs } = await bucket(context);
-    s3.after = inTurn({ status: 201 });
+    s3.after = inTurn({ status: 201 }, { status: 200, body: "<html></html>" });
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: false });
+    expect(await blobs.create("log/2", frame)).toMatchObject({ made: false });
+  });
+
+  it("sends every body as it is, with the checksum that all services know", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const calls: S3Call[] = [];
+    s3.before = (call) => void calls.push(call);
+    await blobs.create("log/1", frame);
+    await blobs.create("log/2", largeBody(600_000));
+    expect(s3.objects.get("store/log/2")?.bytes.length).toBe(600_000);
+    await blobs.delete(["log/1", "log/2"]);
+    expect(calls.map(({ headers }) => headers["content-md5"]?.length)).toEqual([24, 24, 24]);
+    const names = calls.slice(0, 2).flatMap(({ headers }) => Object.keys(headers));
+    expect(names.filter((name) => /checksum|trailer|encoding|expect/.test(name))).toEqual([]);
+  });
+
+  it("stores nothing of a body that changes while it is sent", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    let fill = 0;
+    const open = () => Readable.from([Buffer.alloc(10, fill++)]);
+    expect(await blobs.create("log/1", { size: 10, open })).toMatchObject({ made: false });
+    expect(s3.objects.size).toBe(0);
+  });
+
+  it("tells what a versioned bucket keeps, and when that is unknown", async (context) => {
+    const { s3, blobs } = await bucket(context);
+    const kept = () => blobs.keepsOldVersions(["log/"]);
+    expect(await kept()).toBeUndefined();
+    s3.versioning = "Enabled";
+    expect(await kept()).toBe("versions");
+    s3.lifecycle =
+      "<Rule><Status>Enabled</Status><NoncurrentVersionExpiration><NoncurrentDays>1" +
+      "</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
+    expect(await kept()).toBe("markers");
+    s3.before = inTurn({ status: 501 }, { status: 403, code: "AccessDenied" });
+    expect(await kept()).toBeUndefined();
+    await expect(kept()).rejects.toThrow("needs s3:GetBucketVersioning");
   });
 
   it("refuses a KMS key id that cannot be sent", async (context) => {

@@ -11,7 +11,7 @@ import { certificateBlock, keyBlock } from "../../src/security/issue.ts";
 import { formatPem } from "../../src/security/pem.ts";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
 import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
-import { proxyFor } from "../../src/storage/blobs/s3-client.ts";
+import { proxyFor } from "../../src/storage/blobs/s3-connections.ts";
 import { TestCa } from "../support/certificates.ts";
 import type { S3Call, S3Server } from "../support/s3-server.ts";
 import { blobsAt, ownDirectory, ownS3 } from "../support/test-blobs.ts";
@@ -221,10 +221,8 @@ describe("proxies and CAs", () => {
     ["https://127.0.0.1:9000", https, undefined],
     ["https://localhost", { HTTPS_PROXY: "127.0.0.1:3128" }, "127.0.0.1:3128"],
   ] as const)("%s with %j goes through %s", async ([url, env, expected]) => {
-    const { protocol, hostname, port } = new URL(url);
     const { place } = await open("s3://s3.test/bucket");
-    const request = { protocol, hostname, port: Number(port) };
-    expect(proxyFor(request, { ...place, env })?.host).toBe(expected);
+    expect(proxyFor(new URL(url), { ...place, env })?.host).toBe(expected);
   });
 
   it("a tunnel is logged in, kept, and checked with AWS_CA_BUNDLE", async (context) => {
@@ -236,7 +234,7 @@ describe("proxies and CAs", () => {
     const blobs = await open("s3://s3.test/bucket", { ...env, AWS_CA_BUNDLE });
     expect(await blobs.create("log/1", frame)).toMatchObject({ made: true });
     expect((await blobs.get("log/1")).blob?.bytes).toEqual(frame);
-    expect(proxy.logins).toContain(`Basic ${btoa("me:hid@den")}`);
+    expect(proxy.logins).toEqual([`Basic ${btoa("me:hid@den")}`]);
     await blobs.close();
     const wary = await open("s3://s3.test/bucket", env);
     await expect(wary.get("log/1")).rejects.toThrow(/not trusted.*the proxy 127.0.0.1:\d+\)$/);

@@ -4,7 +4,9 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { openStore } from "../../src/storage/open.ts";
 import { openWitness, witnessUrl } from "../../src/storage/open-witness.ts";
+import { placeOf } from "../../src/storage/store-place.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
+import { votingPlace } from "../../src/storage/voting-place.ts";
 import { TestCa } from "../support/certificates.ts";
 
 const settings = { env: {}, awsRegion: "eu-north-1", azureKey: "c2VjcmV0" };
@@ -21,6 +23,15 @@ test.each([
   const others = { ...settings, awsRegion: "ap-south-1", azureEndpoint: "https://other" };
   expect(witnessUrl(url, others)).toBe(url);
   expect(parseStoreUrl(url).kind).toBe(parseStoreUrl(given).kind);
+});
+
+test("a copy at a host that the environment chooses is another voter", async () => {
+  const place = await placeOf("aws://b/p");
+  const at = (AWS_ENDPOINT_URL: string) =>
+    votingPlace(place, { ...settings, env: { AWS_ENDPOINT_URL, AWS_CONFIG_FILE: "/dev/null" } });
+  expect(await at("")).toBe("aws|endpoint=|bucket=b|prefix=p");
+  expect(await at("https://bucket.vpce-1.s3.eu-north-1.vpce.amazonaws.com")).toBe(await at(""));
+  expect(await at("http://h:1")).toBe("aws|endpoint=h:1|bucket=b|prefix=p");
 });
 
 test("a witness is not in memory, and its URL holds no token", () => {

@@ -6,27 +6,23 @@ import type {
   ServiceInputTypes as In,
   ServiceOutputTypes as Out,
 } from "@aws-sdk/client-s3";
-import { LockdError } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
 import type { S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs.ts";
 import { sizeOfBody } from "./blobs.ts";
-import {
-  NoAnswer,
-  noAnswerOf,
-  pieceBytes,
-  uploadStallMs,
-  type Watch,
-  watched,
-} from "./request-watch.ts";
-import { connectS3, type HttpRequest, proxyFor, type S3Connection } from "./s3-client.ts";
+import { NoAnswer, pieceBytes, uploadStallMs, type Watch, watched } from "./request-watch.ts";
+import { connectS3, type S3Connection } from "./s3-client.ts";
+import type { HttpResponse } from "./s3-connections.ts";
 import { s3Place } from "./s3-place.ts";
 import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-refusal.ts";
 import * as sdk from "./s3-sdk.ts";
 
 /** For services that delete one name a request. */
 const deletesAtOnce = 16;
+
+/** The region, the clock and the key may each have to be corrected. */
+const repeatsMax = 3;
 
 interface S3Request<Input extends In, Output extends Out> {
   readonly verb: Verb;
@@ -40,7 +36,6 @@ interface S3Request<Input extends In, Output extends Out> {
   readonly signal: AbortSignal | undefined;
 }
 
-type HttpResponse = Awaited<ReturnType<sdk.NodeHttpHandler["handle"]>>["response"];
 type Answer<Output> = S3Answer & { readonly output?: Output };
 
 const isAbsent = ({ error }: S3Answer): boolean => error?.Code === "NoSuchKey";
@@ -94,7 +89,8 @@ export class S3Blobs implements Blobs {
     } catch (error) {
       if (signal?.aborted) return { made: false, why: "the request was aborted" };
       if (!(error instanceof StoreFailure) || error.kind !== "unavailable") throw error;
-      return { made: false, why: error.message.replace(`${this.label}: `, "") };
+      const { message, retryAfterMs } = error;
+      return { made: false, why: message.replace(`${this.label}: `, ""), retryAfterMs };
     }
   }
 
@@ -246,10 +242,12 @@ export class S3Blobs implements Blobs {
     try {
       let answer = await watched(request, attempt);
       // Only a refusal is repeated here, so the first attempt has written nothing.
-      if (answer.mayRepeat) answer = await watched(request, attempt);
+      for (let count = 0; answer.mayRepeat && count < repeatsMax; count += 1) {
+        answer = await watched(request, attempt);
+      }
       if (answer.output !== undefined || request.expected?.(answer)) return answer;
-      const { kind, why } = refusalOf(answer, request.verb, this);
-      throw new StoreFailure(kind, `${this.label}: ${why}`);
+      const { kind, why, retryAfterMs } = refusalOf(answer, request.verb, this);
+      throw new StoreFailure(kind, `${this.label}: ${why}`, { retryAfterMs });
     } catch (error) {
       if (!(error instanceof NoAnswer)) throw error;
       this.#s3.handler.forgetConnections();
@@ -262,15 +260,13 @@ export class S3Blobs implements Blobs {
 
   /** Reads the whole answer before the SDK does, which would take half a listing for all of it. */
   async #send<Input extends In, Output extends Out>(
-    { verb, root, command }: S3Request<Input, Output>,
+    request: S3Request<Input, Output>,
     watch: Watch,
   ): Promise<Answer<Output>> {
-    const sent = command(watch);
+    const sent = request.command(watch);
     let answer: S3Answer | undefined;
-    let proxy: URL | undefined;
     sent.middlewareStack.add(
       (next) => async (args) => {
-        proxy = proxyFor(args.request as HttpRequest, this.place);
         const result = await next(args);
         const response = result.response as HttpResponse;
         const { statusCode: status, headers, body: stream } = response;
@@ -278,13 +274,10 @@ export class S3Blobs implements Blobs {
         this.#hasAnswered = true;
         this.serverName = headers.server;
         // MinIO closes the connection after it has refused a body, and does not say so.
-        if (status >= 300 && verb === "create") stream.once("end", () => socket.destroy());
+        if (status >= 300 && request.verb === "create") stream.once("end", () => socket.destroy());
         const body = await watch.download(stream);
-        answer = { status, headers, body, proxy };
-        const isObject = verb === "get" && headers["last-modified"] !== undefined;
-        if (status < 300 && !isObject && !consistsOf(body.toString(), root)) {
-          throw new Error("the answer is no success");
-        }
+        answer = { status, headers, body };
+        if (status < 300 && !isWhole(answer, request)) throw new Error("no success");
         response.body = Readable.from([body]);
         return result;
       },
@@ -295,10 +288,8 @@ export class S3Blobs implements Blobs {
       return { ...(answer as S3Answer), output };
     } catch (error) {
       if (answer !== undefined) return { ...answer, error: error as Error };
-      if (error instanceof LockdError) throw error;
-      const failed = noAnswerOf(error, proxy?.hostname ?? this.place.endpoint, "AWS_CA_BUNDLE");
-      if (proxy) failed.message += ` (through the proxy ${proxy.host})`;
-      throw failed;
+      if (error instanceof NoAnswer) throw error;
+      throw new NoAnswer(`no whole answer (${(error as Error).message})`);
     }
   }
 
@@ -314,10 +305,14 @@ export class S3Blobs implements Blobs {
   }
 }
 
-/** Whether the XML ends as a whole `root` element does; without a root, whether it is empty. */
-function consistsOf(xml: string, root: string | undefined): boolean {
-  const end = xml.slice(xml.lastIndexOf("<")).trim();
-  return root ? new RegExp(`^<(/${root}\\s*|${root}\\b[^>]*/)>$`).test(end) : xml.trim() === "";
+/** S3 may send the status 200 before it knows the outcome, and an error or nothing after it. */
+function isWhole({ headers, body }: S3Answer, { verb, root }: { verb: Verb; root?: string }) {
+  const end = body.subarray(Math.max(0, body.lastIndexOf("<")));
+  if (root) return new RegExp(`^<(/${root}\\s*|${root}\\b[^>]*/)>\\s*$`).test(end.toString());
+  if (verb !== "get") return body.toString().trim() === "";
+  // A user's file may look like an error, but is stored with another type.
+  const isError = /xml/.test(headers["content-type"] ?? "") && end.includes("</Error>");
+  return headers["last-modified"] !== undefined && !isError;
 }
 
 /** Object Lock demands a checksum, and every service knows MD5. Node.js in FIPS mode does not. */

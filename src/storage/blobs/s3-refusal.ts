@@ -18,7 +18,6 @@ export interface S3Answer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | undefined>>;
   readonly body: Buffer;
-  readonly proxy: URL | undefined;
   /** What the SDK has read from the body of an error. */
   readonly error?: { readonly Code?: string; readonly Region?: string; readonly message: string };
 }
@@ -44,14 +43,14 @@ export function refusalOf(
   answer: S3Answer,
   verb: Verb,
   { place, keys }: Pick<S3Connection, "place" | "keys">,
-): { readonly kind: StoreFailureKind; readonly why: string } {
+): { readonly kind: StoreFailureKind; readonly why: string; readonly retryAfterMs?: number } {
   const { status, error } = answer;
   const code = error?.Code ?? "";
   const said = `${status} ${code}`.trim();
   const failed = (why: string) => ({ kind: "failed", why: `${why} (${said})` }) as const;
   const mayPass = { kind: "unavailable", why: said } as const;
   const sse = place.encryption.ServerSideEncryption;
-  if (status < 300 && !/<html/i.test(answer.body.toString())) {
+  if (status < 300 && (verb === "create" || !/<html/i.test(answer.body.toString()))) {
     return {
       ...mayPass,
       why: `the answer has the status ${status}, but holds an error or is cut off`,
@@ -69,7 +68,10 @@ export function refusalOf(
     const region = rightRegionOf(answer) ?? "another region";
     return failed(`the bucket is in ${region}; name that region's host, or use aws:// without one`);
   }
-  if (status >= 500 || [307, 408, 409, 412, 429, 499].includes(status)) return mayPass;
+  if (status === 429 || (status >= 500 && code !== "")) {
+    return { ...mayPass, retryAfterMs: Number(answer.headers["retry-after"]) * 1000 || 0 };
+  }
+  if (status >= 500 || [307, 408, 409, 412, 499].includes(status)) return mayPass;
   if (passing.test(code)) return mayPass;
   if (code === "NoSuchBucket") return failed(`there is no bucket ${place.bucket}; create it first`);
   if (code === "RequestTimeTooSkewed") {
@@ -92,11 +94,7 @@ export function refusalOf(
       `the service wants TLS; ${place.chosenBy ? "use https://" : "leave out insecure=1"}`,
     );
   }
-  if (code === "" && answer.proxy && [403, 407].includes(status)) {
-    return failed(
-      `the proxy ${answer.proxy.host} refuses ${place.endpoint}; log in, or set NO_PROXY`,
-    );
-  }
+  if (status === 407) return failed("the proxy in HTTP_PROXY wants a user and a password");
   if (code === "") return failed(`${place.endpoint} does not answer like S3; check host and port`);
   const message = (error?.message ?? "").slice(0, 300).replace(/\.$/, "");
   if (status !== 401 && status !== 403) return failed(message);

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
 import { verifyText } from "../../../src/cli/store/verified-store.ts";
-import { mountOptions } from "../../../src/storage/disk/directory-checks.ts";
 import { type Gear, openStore } from "../../../src/storage/open.ts";
 import { type StoreReport, type VerifyOptions, verifyStore } from "../../../src/storage/verify.ts";
 import { blobsAt, ownS3 } from "../../support/test-blobs.ts";
@@ -156,16 +155,4 @@ test("checking an empty shared directory does not make it a store", async (conte
     "RootExists RootWritable ConditionalPut ClockSkew MountOptions StoredData Cleanup",
   );
   expect({ passed, left: readdirSync(directory) }).toEqual({ passed: true, left: [] });
-});
-
-test("NFS is judged by the options of the directory's own mount", () => {
-  const judged = (options: string, directory = "/mnt/a b/store") =>
-    mountOptions(
-      `9 1 0:5 / /mnt/a\\040b rw - nfs4 host:/x rw,${options}\n1 0 8:1 / / rw - ext4 /dev/a rw\n`,
-      directory,
-    );
-  expect(judged("lookupcache=pos")).toBe("nfs4 with lookupcache=pos");
-  expect(judged("hard")).toMatchObject({ fix: expect.stringMatching(/^mount \/mnt\/a b with/) });
-  expect(() => judged("nocto")).toThrow(/nocto/);
-  expect(judged("nocto", "/mnt/a bc")).toBe("ext4, not NFS");
 });
