@@ -94,11 +94,13 @@ test.for(["se", "ske"])("a token past its %s is called expired", async (field, c
   expect(inspect(error, { depth: null })).not.toContain("hush");
 });
 
-test("a token that is refused just after a renewal may be half written", async (context) => {
+test("a token that is refused while its file changes is tried again", async (context) => {
   const { azure, file, opened } = await withFile(context);
   writeFileSync(file, "sig=whole");
   const blobs = await opened();
-  writeFileSync(file, "sig=ha");
-  azure.before = () => azureRefusal(403, "AuthenticationFailed");
+  azure.before = () => {
+    writeFileSync(file, "sig=ha");
+    return azureRefusal(403, "AuthenticationFailed");
+  };
   await expect(blobs.get("log/1")).rejects.toMatchObject({ kind: "unavailable" });
 });

@@ -5,6 +5,7 @@ import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { verifyText } from "../../src/cli/store/verified-store.ts";
 import { serviceWarning } from "../../src/storage/blobs/service-warning.ts";
+import { mountOptions } from "../../src/storage/disk/directory-checks.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
 import { verifyStore } from "../../src/storage/verify.ts";
 import { ownS3 } from "../support/test-blobs.ts";
@@ -98,4 +99,23 @@ test.for([
   expect(ofKey).toEqual(
     resource && { Effect: "Allow", Action, Resource: expect.stringMatching(resource) },
   );
+});
+
+test("NFS is judged by the options of the directory's own mount", () => {
+  const judged = (options: string, directory = "/mnt/a b/store") =>
+    mountOptions(
+      `9 1 0:5 / /mnt/a\\040b rw - nfs4 host:/x rw,${options}\n1 0 8:1 / / rw - ext4 /dev/a rw\n`,
+      directory,
+    );
+  const exported = "make sure that the file server exports it with sync";
+  expect(judged("lookupcache=pos")).toMatchObject({ fix: exported });
+  expect(judged("soft,lookupcache=none")).toMatchObject({
+    warning: expect.stringMatching(/^with soft, .*export is async/),
+    fix: `mount /mnt/a b without soft; ${exported}`,
+  });
+  const smb = mountOptions("9 1 0:5 / /mnt rw - cifs //host/x rw,soft,nostrictsync", "/mnt");
+  expect(smb).toMatchObject({ warning: expect.stringContaining("nostrictsync") });
+  expect(judged("hard")).toMatchObject({ fix: expect.stringMatching(/^mount \/mnt\/a b with/) });
+  expect(() => judged("nocto")).toThrow(/nocto/);
+  expect(judged("nocto", "/mnt/a bc")).toBe("ext4, not NFS");
 });

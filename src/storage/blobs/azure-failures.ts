@@ -83,6 +83,7 @@ export function azureFailure(
     return new StoreFailure("unavailable", what);
   }
   const isDenied = refusal.status === 401 || refusal.status === 403;
+  if (isDenied && access.file !== undefined) secret.refresh?.();
   const isRenewing = isDenied && performance.now() - (secret.changedMs ?? -Infinity) < renewalMs;
   if (mayPass(refusal) || isRenewing) {
     return new StoreFailure("unavailable", what, { retryAfterMs: refusal.retryAfterMs });

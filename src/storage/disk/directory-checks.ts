@@ -12,6 +12,19 @@ import { cleanUp, rootExists, rootWritable } from "./disk-checks.ts";
 
 const probeStart = ".lockd-verify-";
 
+const asyncExport =
+  "lockd cannot see whether the NFS export is async, which loses acknowledged writes in a crash " +
+  "of the file server, so that fencing tokens repeat";
+
+/** Mount options of NFS and SMB. On SMB, `soft` is the default and is left alone. */
+const unsafeOptions = [
+  ["soft", "a request that times out fails, although it may have been carried out"],
+  ["softerr", "a request that times out fails, although it may have been carried out"],
+  ["softreval", "cached answers are used while the file server is away"],
+  ["nostrictsync", "a sync does not reach the file server's disk"],
+  ["cache=loose", "reads may miss what other machines have written"],
+] as const;
+
 export async function directoryChecks(directory: string, run: CheckRun): Promise<Checked> {
   const { requests, stored, leaseMs, signal } = run;
   // Beside the log, since the first blob within it would decide what kind of store this is.
@@ -67,12 +80,21 @@ export function mountOptions(mounts: string, directory: string): string | Warnin
   });
   // The deepest one, and of two at one place the later.
   const mount = above.sort((a, b) => a.point.length - b.point.length).at(-1);
-  if (mount === undefined) return "not known on this system; NFS wants lookupcache=positive";
+  if (mount === undefined) return "not known here; NFS wants a sync export, lookupcache=positive";
   const { point, type, options } = mount;
-  if (!/^nfs4?$/.test(type)) return `${type}, not NFS`;
-  const lookups = options.find((one) => /^lookupcache=(pos|none)/.test(one));
-  if (lookups !== undefined) return `${type} with ${lookups}`;
-  const fix = `mount ${point} with lookupcache=positive, on every machine`;
-  if (!options.includes("nocto")) return { warning: "NFS caches that a name is missing", fix };
-  throw new StoreUnfit("with nocto, NFS hides what other machines write for up to a minute", fix);
+  const isNfs = /^nfs4?$/.test(type);
+  const cachesAbsence = isNfs && !options.some((one) => /^lookupcache=(pos|none)/.test(one));
+  const mountWith = `mount ${point} with lookupcache=positive, on every machine`;
+  if (cachesAbsence && options.includes("nocto")) {
+    const text = "with nocto, NFS hides what other machines write for up to a minute";
+    throw new StoreUnfit(text, mountWith);
+  }
+  const found = unsafeOptions
+    .filter(([option]) => options.includes(option) && (isNfs || option !== "soft"))
+    .map(([option, why]) => [`with ${option}, ${why}`, `mount ${point} without ${option}`]);
+  if (cachesAbsence) found.unshift(["NFS caches that a name is missing", mountWith]);
+  if (isNfs) found.push([asyncExport, "make sure that the file server exports it with sync"]);
+  if (found.length === 0) return `${type}, not NFS`;
+  const [warning = "", fix = ""] = [0, 1].map((at) => found.map((one) => one[at]).join("; "));
+  return { warning, fix };
 }
