@@ -69,9 +69,9 @@ function checkDependencies() {
  * not belong there, and no command must see half a `dist/`.
  */
 async function buildInCache(isDone) {
-  if (!hasBuildTools) setup.checkDownloadsAllowed();
+  if (!hasBuildTools) setup.checkDownloadsAllowed("install a file made by `npm pack` instead");
   await setup.once(setup.usableCache(), isDone, async (work) => {
-    console.error(`lockd: building ${root}, once; this takes about a minute`);
+    console.error(`lockd: building ${root}, once; this takes a minute or two`);
     for (const name of inputs.filter(has)) {
       await fs.promises.cp(path.join(root, name), path.join(work, name), { recursive: true });
     }

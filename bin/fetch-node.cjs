@@ -40,7 +40,7 @@ function thisSystem() {
 /** `npm pack` only downloads: nothing of the package is installed or run before it is checked. */
 async function download(pin, work) {
   const name = `${pin.package}@${pin.version}`;
-  await setup.npm(["pack", name], work);
+  await setup.npm(["pack", name, `--pack-destination=${work}`], work);
   const archive = path.join(work, `${pin.package}-${pin.version}.tgz`);
   const hash = crypto.createHash("sha512").update(fs.readFileSync(archive));
   const found = `sha512-${hash.digest("base64")}`;

@@ -41,9 +41,9 @@ function failure(message, next) {
   return Object.assign(new Error(message), { next });
 }
 
-function checkDownloadsAllowed() {
+function checkDownloadsAllowed(next) {
   if (["", "0", "false"].includes(process.env.LOCKD_NO_DOWNLOAD || "")) return;
-  throw failure("LOCKD_NO_DOWNLOAD forbids downloads");
+  throw failure("LOCKD_NO_DOWNLOAD forbids downloads", next);
 }
 
 /** Returns the cache that the start script chose, once it is known that programs can run there. */
@@ -151,10 +151,15 @@ function run(program, words, { stdout = "pipe", ...options }) {
     });
     running.on("close", (code, signal) => {
       if (code === 0) return resolve();
-      const lines = output.split("\n").filter(Boolean).slice(0, outputLinesMax);
+      const lines = output.split("\n").filter(isTelling).slice(0, outputLinesMax);
       reject(failure([`${name} failed (${signal || `exit code ${code}`})`, ...lines].join("\n  ")));
     });
   });
+}
+
+/** False for empty lines and the frames of a stack trace. */
+function isTelling(line) {
+  return line.trim() !== "" && !line.includes("    at ");
 }
 
 function isAllowed(file, mode) {

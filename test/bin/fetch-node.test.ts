@@ -95,7 +95,7 @@ test("the first command fetches it and says so in one line; later ones need no P
   const { stdout, stderr, pid } = places.run([script, "tell", "a b"], allowed());
   expect(JSON.parse(stdout)).toMatchObject({ pid, words: ["tell", "a b"] });
   expect(stderr).toBe(`lockd: fetching Node.js 24.0.0 with npm, once, into ${at(cached)}\n`);
-  expect(textOf("npm-calls")).toMatch(/^pack node-x@24\.0\.0 .*--ignore-scripts/);
+  expect(textOf("npm-calls")).toMatch(/^pack node-x@24\.0\.0 --pack-destination=.*--ignore-scr/);
   for (const start of [allowed(), { folders: [old] }, { env: { PATH: "" } }]) {
     expect(places.run([script, "exit", "7"], start)).toMatchObject({ status: 7, stderr: "" });
   }
