@@ -149,8 +149,20 @@ async function rollBack(session: Session): Promise<boolean> {
     await session.release({ rollback: true, timeoutMs });
     return true;
   } catch {
-    session.lease.end();
+    session.lease.abandon();
     return false;
+  }
+}
+
+/** Repeats a rollback that reached no server, or the acquire would wait out that lease. */
+async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Promise<void> {
+  const { clock, backoff, random, closeTimeoutMs: timeoutMs } = lease.options;
+  const [pauses, settled] = [new AcquirePauses(backoff, random), new AbortController()];
+  acquiring.finally(() => settled.abort()).catch(() => {});
+  const request = { ...lease.address(), rollback: true };
+  const call = lease.carrierCall({ timeoutMs, signal: settled.signal });
+  while (await lease.lockd.release(request, call).then(() => false, isTransient)) {
+    await pause(clock, pauses.next(undefined), settled.signal);
   }
 }
 
@@ -214,6 +226,7 @@ class Attempts {
   readonly #request: AcquireRequest;
   readonly #call: CallOptions;
   readonly #pauses: AcquirePauses;
+  #previous: HeldLease | undefined;
 
   constructor(client: ClientBase, request: AcquireRequest, call: CallOptions) {
     const { backoff, random } = client.options;
@@ -240,13 +253,17 @@ class Attempts {
     const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
     const { timeoutMs = forUpdateTimeoutMs } = this.#call;
     const limit = new CallLimit(clock, { ...this.#call, timeoutMs });
-    const { lease, state } = await acquireLease(this.#client, this.#request, limit.left, true);
+    const acquiring = acquireLease(this.#client, this.#request, limit.left, true);
+    if (this.#previous?.abandoned === true)
+      rollBackDuring(acquiring, this.#previous).catch(() => {});
+    const { lease, state } = await acquiring;
+    this.#previous = lease;
     if (state !== undefined) return { lease, state: new Snapshot(state) };
     try {
       return { lease, state: await new StateCalls(lease).get(limit.left) };
     } catch (error) {
       const call = lease.carrierCall({ timeoutMs: closeTimeoutMs });
-      await releaseLease(lease, call, { rollback: true }).catch(() => lease.end());
+      await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
       throw error;
     }
   }

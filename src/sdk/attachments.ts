@@ -60,7 +60,7 @@ export function attachmentStore(lease: HeldLease): AttachmentStore {
     const body: BodyOutStream = {
       async *[Symbol.asyncIterator]() {
         try {
-          yield* untilOver(source, lease);
+          yield* untilOver(lease.watchBody({ body: source }).body, lease);
         } finally {
           open.delete(body);
         }

@@ -1,7 +1,7 @@
 import type { AttachmentInfo } from "../api/attachments.ts";
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import type { LeaseAddress, Lockd } from "../api/lockd.ts";
+import type { BodyOut, LeaseAddress, Lockd } from "../api/lockd.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
@@ -56,6 +56,8 @@ export class HeldLease {
   dirty = false;
   /** True after a release or an update-and-commit that may have committed. */
   commitUnknown = false;
+  /** True if the session ended without a release, so that the server may still hold the lease. */
+  abandoned = false;
   /** Settles with the last update-and-commit; never rejects. */
   committing: Promise<unknown> | undefined;
   /** Version and etag after the last confirmed change: what a commit would publish. */
@@ -191,6 +193,25 @@ export class HeldLease {
     this.#raised ??= new WeakSet();
     if (typeof marked === "object" && marked !== null) this.#raised.add(marked);
     return marked;
+  }
+
+  /** The answer with a body that records its errors: it may break off after the call returned. */
+  watchBody<Answer extends { readonly body: BodyOut }>(answer: Answer): Answer {
+    const { body } = answer;
+    if (body instanceof Uint8Array) return answer;
+    const iterate = (): AsyncIterator<Uint8Array> => {
+      const chunks = body[Symbol.asyncIterator]();
+      return {
+        next: () => chunks.next().catch((error: unknown) => Promise.reject(this.remember(error))),
+        return: async () => (await chunks.return?.()) ?? { done: true, value: undefined },
+      };
+    };
+    return { ...answer, body: { [Symbol.asyncIterator]: iterate, close: () => body.close() } };
+  }
+
+  abandon(): void {
+    this.abandoned = true;
+    this.end();
   }
 
   raisedHere(error: unknown): boolean {

@@ -46,7 +46,7 @@ export class StateCalls implements StateAccess {
       const state = await lease.lockd.get(lease.address(), lease.carrierCall(o));
       lease.sawToken(state.fencingToken);
       if (state.exists) lease.sawState(state);
-      return new Snapshot(state);
+      return new Snapshot(lease.watchBody(state));
     });
   }
 

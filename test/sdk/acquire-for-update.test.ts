@@ -263,6 +263,22 @@ describe("acquireForUpdate", () => {
     expect(await client.load("orders/1")).toBe(1);
   });
 
+  it.each(["get", "update"] as const)(
+    "does not wait for its own lease after a failed %s and a rollback that found no server",
+    async (call) => {
+      const { client, lockd, clock } = sessionFixture();
+      const refused = new LockdTransportError("transport", "connection refused");
+      lockd.fail(call, refused).fail("release", refused, 3 + lostReleaseRetries);
+      const [ttlMs, startedMs] = [600_000, clock.monotonicMs()];
+      const update = client.acquireForUpdate({ ...request, ttlMs }, async (context) => {
+        await context.save((await context.loadOr(0)) + 1);
+      });
+      await advancing(clock, update);
+      expect(clock.monotonicMs() - startedMs).toBeLessThan(ttlMs / 2);
+      expect(await client.load("orders/1")).toBe(1);
+    },
+  );
+
   it("gives the lease back and runs again when the commit was certainly not made", async () => {
     const { client, lockd, clock } = sessionFixture({ failureRetries: 1 });
     lockd.fail("release", lostAnswer(), 2 * (1 + lostReleaseRetries));
