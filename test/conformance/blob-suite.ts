@@ -1,7 +1,8 @@
 /** What every adapter of the blob port has to do. */
 import { createHash } from "node:crypto";
 import { describe, expect, it, type TestContext } from "vitest";
-import type { Blobs, LargeBody, ListedBlob } from "../../src/storage/blobs/blobs.ts";
+import type { Blobs, LargeBody } from "../../src/storage/blobs/blobs.ts";
+import { listed } from "../support/test-blobs.ts";
 
 /** Opens an empty store for one test, or skips it. The suite closes the store. */
 export type OpenBlobs = (context: TestContext) => Blobs | Promise<Blobs>;
@@ -15,17 +16,6 @@ const bytes = (text: string): Buffer => Buffer.from(text);
 
 export async function textAt(blobs: Blobs, name: string): Promise<string | undefined> {
   return (await blobs.get(name)).blob?.bytes.toString();
-}
-
-async function listed(blobs: Blobs, prefix: string, after?: string): Promise<ListedBlob[]> {
-  const all: ListedBlob[] = [];
-  let next: string | undefined;
-  do {
-    const page = await blobs.list(prefix, next, undefined, after);
-    all.push(...page.blobs);
-    next = page.next;
-  } while (next !== undefined);
-  return all;
 }
 
 export async function namesBelow(blobs: Blobs, prefix: string): Promise<string[]> {

@@ -1,4 +1,4 @@
-/** The combinations of store and transport on which the suites run. */
+/** The stores and transports on which the suites run. Real services are in `shared/`. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
@@ -127,7 +127,6 @@ export const setUps: Readonly<Record<string, SetUp>> = {
     countsWaiters: false,
     open: async () => closing(new LocalLockd({ store: "aws://bucket/suite", log: newLog() })),
   },
-  "over HTTP on mem://": { suites: general, open: () => served({}) },
   "over HTTP by Node's own client on mem://": {
     suites: general,
     open: () => served({}, { httpLibrary: "node" }),
@@ -135,13 +134,6 @@ export const setUps: Readonly<Record<string, SetUp>> = {
   "over HTTP on disk://": {
     suites: withWatching,
     open: inDirectory((directory) => served({ directory })),
-  },
-  "over HTTP on a shared log": {
-    suites: withWatching,
-    open: async () => {
-      const store = await openStore("aws://bucket/suite", { gear: "exclusive", log: newLog() });
-      return served({ around: () => store });
-    },
   },
   "over WebSocket on disk://": {
     tier: "fast",

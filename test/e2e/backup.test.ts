@@ -15,8 +15,8 @@ import { HttpLockd } from "../../src/http/http-lockd.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { stage } from "../engine/island/story.ts";
-import { AnswerCutter } from "../support/answer-cutter.ts";
 import { Islands } from "../support/islands.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 import { testEngine } from "../support/test-engine.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";
@@ -143,7 +143,7 @@ test("a connection that breaks leaves no file, and the command says so", async (
   expect((await place.run(put, { env: lease })).code).toBe(0);
   expect((await place.run(["release", "big"], { env: lease })).code).toBe(0);
   // The backup is proxied through this process, so that it cannot finish before it is cut.
-  const way = await AnswerCutter.before(server.url);
+  const way = await TcpProxy.before(server.url);
   const backup = place.start(["backup", "lost.backup", "-s", way.url]);
   await until(() => {
     const [written] = readdirSync(place.directory).filter((name) => name.startsWith("lost"));

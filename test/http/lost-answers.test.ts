@@ -5,17 +5,17 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { createClient } from "../../src/index.ts";
 import type { LockdClient } from "../../src/sdk/types.ts";
-import { AnswerCutter } from "../support/answer-cutter.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 
 const request = { key: "orders/1", owner: "w1", ttlMs: 600_000 };
 
 let server: RealServer;
-let way: AnswerCutter;
+let way: TcpProxy;
 let client: LockdClient;
 beforeEach(async () => {
   server = await startRealServer({});
-  way = await AnswerCutter.before(server.url);
+  way = await TcpProxy.before(server.url);
   client = createClient({ endpoints: way.url, closeTimeoutMs: 60_000 });
 });
 afterEach(async () => {
@@ -28,7 +28,7 @@ describe("an answer that got lost", () => {
   test("of an acquire: the retry gets the same lease, long before it expires", async () => {
     way.loseNext();
     const session = await client.acquire(request);
-    expect(way.cut).toBe(1);
+    expect(way.faults).toBe(1);
     // A single grant, not a second one after the first lease expired.
     expect(session.fencingToken).toBe(1);
     await session.save({ n: 1 });
@@ -39,7 +39,7 @@ describe("an answer that got lost", () => {
   test("of an acquire, three times over: still the same lease", async () => {
     way.loseNext(3);
     const session = await client.acquire(request);
-    expect([way.cut, session.fencingToken]).toEqual([3, 1]);
+    expect([way.faults, session.fencingToken]).toEqual([3, 1]);
   });
 
   test("of a release: released once, and the next holder's lease is left alone", async () => {
@@ -47,7 +47,7 @@ describe("an answer that got lost", () => {
     await session.save({ n: 1 });
     way.loseNext();
     await session.release();
-    expect(way.cut).toBe(1);
+    expect(way.faults).toBe(1);
     const next = await client.acquire({ ...request, waitMs: "none" });
     expect([next.fencingToken, next.version]).toEqual([2, 1]);
   });
@@ -58,7 +58,7 @@ describe("an answer that got lost", () => {
       way.loseNext();
       await client.enqueue("q", `payload ${round}`);
     }
-    expect(way.cut).toBe(3);
+    expect(way.faults).toBe(3);
     const payloads: string[] = [];
     for (;;) {
       const message = await client.dequeue("q", { owner: "w", waitMs: "none" });

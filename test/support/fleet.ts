@@ -37,7 +37,7 @@ export function planOf(flags: Settings, { env: given, isRestored = false }: Laun
 }
 
 /** Real time that can jump without any timer noticing, as for a process that was frozen. */
-class SkippingClock extends SystemClock {
+export class SkippingClock extends SystemClock {
   aheadMs = 0;
 
   override wallMs(): Instant {

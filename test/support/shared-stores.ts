@@ -4,8 +4,12 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
+import { commandBlobSettings } from "../../src/cli/store/blob-settings.ts";
+import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
+import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { azureContainer } from "./azure-container.ts";
 import { realBucket } from "./services.ts";
+import { blobsAt } from "./test-blobs.ts";
 
 /** What a user would set: `LOCKD_STORE`, and the variables with the credentials. */
 export interface SharedStore {
@@ -49,6 +53,16 @@ export const sharedStores = {
 /** A store of its own below another one's prefix, with the same credentials. */
 export function storeBelow({ url, env }: SharedStore, name: string = randomUUID()): SharedStore {
   return { url: url.replace(/\/*(?=\?|$)/, `/${name}`), env };
+}
+
+/** What a command would make of these variables. */
+export function settingsIn(env: SharedStore["env"]): BlobSettings {
+  return commandBlobSettings({ path: undefined, values: {} }, env);
+}
+
+/** The objects of a store, below its log. */
+export function blobsOf({ url, env }: SharedStore): Promise<Blobs> {
+  return blobsAt(url, settingsIn(env));
 }
 
 /** Lies among the run's caches, which are removed at its end (`caches.ts`). */

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
-import type { Blobs } from "../../src/storage/blobs/blobs.ts";
+import type { Blobs, ListedBlob } from "../../src/storage/blobs/blobs.ts";
 import { openBlobs } from "../../src/storage/blobs/open-blobs.ts";
 import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { S3Server } from "./s3-server.ts";
@@ -24,4 +24,16 @@ export function ownDirectory(context: Pick<TestContext, "onTestFinished">): stri
   const directory = mkdtempSync(path.join(tmpdir(), "lockd-shared-"));
   context.onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   return directory;
+}
+
+/** All pages of a listing. */
+export async function listed(blobs: Blobs, prefix: string, after?: string): Promise<ListedBlob[]> {
+  const all: ListedBlob[] = [];
+  let next: string | undefined;
+  do {
+    const page = await blobs.list(prefix, next, undefined, after);
+    all.push(...page.blobs);
+    next = page.next;
+  } while (next !== undefined);
+  return all;
 }
