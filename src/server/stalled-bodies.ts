@@ -8,7 +8,7 @@ import { type HttpRequest, type HttpResponse, hasNoBody } from "./http-messages.
 import type { Router } from "./router.ts";
 
 /** A client that announces a length has its bytes; any other may be waiting for a pipe. */
-const idleMsDefault = { announced: 60_000, unannounced: 5 * 60_000 };
+const idleSecondsDefault = { announced: 60, unannounced: 5 * 60 };
 
 /** A body must grow by `bytesMin` within `timeouts` times the idle timeout. */
 const trickle = { bytesMin: 1024, timeouts: 10 };
@@ -33,7 +33,7 @@ export function limitStalls(
   // Most bodies arrive with their headers, and need no timer.
   void router.endOfTurn().then(() => {
     if (request.complete || request.destroyed) return;
-    watchBody(request, response, clock, bodyIdleTimeoutMs ?? idleMsDefault[kind]);
+    watchBody(request, response, clock, bodyIdleTimeoutMs ?? idleSecondsDefault[kind] * 1000);
   });
 }
 

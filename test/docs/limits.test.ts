@@ -63,6 +63,8 @@ the headers of a part | multipart/multipart-decoder partHeaderBytesMax \
 parameters | server/query-string parametersMax malformedParametersMax
 URL and headers | server/limits headerBytesMax server/http2/http2-server headerListBytesMax
 time for the headers | server/limits headersTimeoutMs
+a .pause in a body | server/stalled-bodies announced unannounced
+the least that a body | server/stalled-bodies bytesMin
 requests pipelined | server/pipelines pipelinedRequestsMax
 open calls | server/wire/upgrade callsMaxDefault
 a WebSocket message | api/wire/protocol messageBytesMax \
