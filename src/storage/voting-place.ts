@@ -20,11 +20,10 @@ export async function votingPlace(place: StorePlace, settings: BlobSettings): Pr
   if (url.kind === "disk") return `disk|${url.directory}`;
   const prefix = `prefix=${url.prefix.slice(0, -1)}`;
   if (url.kind !== "azure") {
-    const chosen = url.host
-      ? undefined
-      : (await import("./blobs/s3-place.ts")).s3Place(url, settings);
+    const { s3Place } = await import("./blobs/s3-place.ts");
+    const chosen = url.host ? undefined : await s3Place({ ...url, region: "any" }, settings);
     // At AWS, every endpoint leads to the same bucket.
-    const other = (await chosen)?.url?.host.replace(/.*\.amazonaws\.com$/, "");
+    const other = chosen?.url?.host.replace(/.*\.amazonaws\.com$/, "");
     return `${url.kind}|endpoint=${url.host ?? other ?? ""}|bucket=${url.bucket}|${prefix}`;
   }
   const { endpoint } = azureAccess(url, settings).access;

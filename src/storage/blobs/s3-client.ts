@@ -1,5 +1,5 @@
 /** The SDK's client for a bucket, and its credentials. */
-import { getFips, hash } from "node:crypto";
+import { createHash, getFips } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { NoAnswer } from "./request-watch.ts";
 import { type HttpRequest, handlerOf, proxyFor } from "./s3-connections.ts";
@@ -30,7 +30,9 @@ export async function connectS3(given: S3Place) {
   const place = { ...given, region: given.region ?? "us-east-1", endpoint: "" };
   const { url, isFips, isDualStack, pathStyle, refuse } = place;
   const handler = handlerOf(place);
-  const { source, credentials } = credentialsOf(place, handler);
+  const { source, credentials } = credentialsOf(place, {
+    handle: (request: HttpRequest) => handler.handle(request),
+  });
   const client = new sdk.S3Client({
     credentials,
     logger,
@@ -103,7 +105,9 @@ function adaptRequests(client: sdk.S3Client, place: S3Place, isAnonymous: boolea
       const { method, hostname, headers, body } = request;
       if (!place.isSecure) request.protocol = "http:";
       // Older services delete many names only with this checksum.
-      if (method === "POST" && !getFips()) headers["content-md5"] = hash("md5", body, "base64");
+      if (method === "POST" && !getFips()) {
+        headers["content-md5"] = createHash("md5").update(body).digest("base64");
+      }
       if (method === "PUT" && hostname.endsWith(".aliyuncs.com")) {
         delete headers["if-none-match"];
         headers["x-oss-forbid-overwrite"] = "true";

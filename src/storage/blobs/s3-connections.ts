@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import { BlockList, isIPv4 } from "node:net";
-import { createSecureContext, getCACertificates } from "node:tls";
+import tls from "node:tls";
 import { parsePem } from "../../security/pem.ts";
 import { NoAnswer, noAnswerOf } from "./request-watch.ts";
 import type { S3Place } from "./s3-place.ts";
@@ -12,7 +12,7 @@ import { HttpProxyAgent, HttpsProxyAgent, NodeHttpHandler } from "./s3-sdk.ts";
 export type HttpRequest = Parameters<NodeHttpHandler["handle"]>[0];
 export type HttpResponse = Awaited<ReturnType<NodeHttpHandler["handle"]>>["response"];
 
-/** For a request to STS or SSO; those to the bucket bring their own limit. */
+/** For a request to STS or SSO, where the SDK would wait a minute. */
 const loginMsMax = 15_000;
 
 /** Also for STS and SSO, whose hosts may take another route than the bucket's. */
@@ -38,7 +38,9 @@ export function handlerOf(place: S3Place) {
         new NodeHttpHandler(proxy ? through(proxy) : { httpAgent: options, httpsAgent: options });
       handlers.set(proxy?.href, handler);
       const result = await handler.handle(request, { abortSignal }).catch((error: unknown) => {
-        const failed = noAnswerOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
+        const failed = abortSignal.aborted
+          ? new NoAnswer(`${request.hostname} did not answer`)
+          : noAnswerOf(error, proxy?.hostname ?? request.hostname, "AWS_CA_BUNDLE");
         if (proxy) failed.message += ` (through the proxy ${proxy.host})`;
         throw failed;
       });
@@ -90,7 +92,7 @@ function trustOf({ caBundle, refuse }: S3Place) {
     );
     if (blocks.length === 0) throw new Error(`${file} holds no certificate`);
     const own = blocks.map(({ bytes }) => new X509Certificate(bytes).toString());
-    return { secureContext: createSecureContext({ ca: [...getCACertificates(), ...own] }) };
+    return { secureContext: tls.createSecureContext({ ca: [...tls.getCACertificates(), ...own] }) };
   } catch (error) {
     throw refuse(`${source} must name a PEM file of CA certificates: ${(error as Error).message}`);
   }
