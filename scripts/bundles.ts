@@ -5,6 +5,7 @@
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { type BuildOptions, build, type Metafile, type Plugin } from "esbuild";
+import own from "../package.json" with { type: "json" };
 
 const root = path.join(import.meta.dirname, "..");
 
@@ -20,8 +21,10 @@ const plainWebSockets = {
   "process.env.WS_NO_UTF_8_VALIDATE": '"1"',
 };
 
-/** Loaded as installed: native code, and packages of which an application may have a copy. */
-const installed = ["better-sqlite3", "snappy", "@opentelemetry/api", "@azure/identity"];
+/** Loaded as installed; all other packages are bundled, and so is oclif's parser. */
+const installed = Object.keys({ ...own.dependencies, ...own.peerDependencies }).filter(
+  (name) => name !== "@oclif/core",
+);
 
 /** Tools that oclif and Ink load only during development. */
 const neverLoaded = ["typescript", "ts-node", "tsx", "react-devtools-core"];
@@ -147,6 +150,21 @@ function loadedWhenUsed(imports: ReadonlyMap<string, LazyImport>): Plugin {
   };
 }
 
+/** A user's bundler lets a package be missing only if `require` stands directly in a `try`. */
+const optionalPeers: Plugin = {
+  name: "optional-peers",
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /.*/ }, ({ path: name, namespace }) =>
+      Object.hasOwn(own.peerDependencies, name) && namespace === "file"
+        ? { path: name, namespace: "optional" }
+        : undefined,
+    );
+    onLoad({ filter: /.*/, namespace: "optional" }, ({ path: name }) => ({
+      contents: `try { module.exports = require("${name}"); } catch (error) { throw error; }`,
+    }));
+  },
+};
+
 /** Everything that starts as a separate process or thread, except the watchdog. */
 const programs = {
   "lock-contender": "src/storage/disk/lock-contender.ts",
@@ -177,7 +195,7 @@ async function commonJs(): Promise<Metafile[]> {
   files.set("src/tui/main.tsx", "./load-dashboard.cjs");
   // The plugins of oclif load the installed package, so the command that runs them does too.
   files.set("@oclif/core", "@oclif/core");
-  const options = { ...asCommonJs, plugins: [loadedFrom(files)] };
+  const options = { ...asCommonJs, plugins: [loadedFrom(files), optionalPeers] };
   const entryPoints = {
     launch: "src/cli/launch.ts",
     "watchdog-main": "src/cli/run/watchdog-main.ts",

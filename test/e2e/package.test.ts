@@ -13,6 +13,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { type BuildOptions, build } from "esbuild";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import own from "../../package.json" with { type: "json" };
 
 const root = path.join(import.meta.dirname, "../..");
 const directory = mkdtempSync(path.join(tmpdir(), "lockd-pack-"));
@@ -32,14 +33,19 @@ beforeAll(() => {
   const tarball = path.join(directory, packed?.filename ?? "");
   execFileSync("tar", ["-xzf", tarball, "--strip-components=1", "-C", place]);
   // Reuse the installed dependencies; fetching them again would test the network.
-  symlinkSync(path.join(root, "node_modules"), path.join(place, "node_modules"));
+  for (const name of Object.keys(own.dependencies)) {
+    const link = path.join(place, "node_modules", name);
+    mkdirSync(path.dirname(link), { recursive: true });
+    symlinkSync(path.join(root, "node_modules", name), link);
+  }
   writeFileSync(path.join(directory, "package.json"), '{"type":"module"}');
 });
 
 /** Runs a program of the consumer project and returns its standard output. */
-function run(file: string): string {
+function run(file: string, env: NodeJS.ProcessEnv = process.env): string {
   return execFileSync(process.execPath, ["--no-warnings", path.join(directory, file)], {
     encoding: "utf8",
+    env,
   });
 }
 
@@ -50,11 +56,36 @@ test("the package has the program, the library and its types, and nothing else",
   expect(
     files.filter((file) => /^dist\/types\/(engine|server|tui)\/.*\.d\.ts$/.test(file)),
   ).toEqual([]);
-  const { version } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8")) as {
-    version: string;
-  };
+  expect(lockd("version")).toContain(own.version);
+});
+
+/** Runs the packed command and returns its standard output. */
+function lockd(...words: readonly string[]): string {
+  const env = { ...process.env, LOCKD_CONFIG_DIR: path.join(directory, "config") };
   const command = path.join(place, "bin/lockd.js");
-  expect(execFileSync(process.execPath, [command, "version"]).toString()).toContain(version);
+  return execFileSync(process.execPath, [command, ...words], { env, encoding: "utf8" });
+}
+
+test("oclif's plugin finds the commands without their files", () => {
+  expect(lockd("autocomplete", "script", "bash")).toContain("LOCKD_AC_BASH_SETUP_PATH");
+});
+
+test("the licences of the bundled packages are shipped", () => {
+  const notices = readFileSync(path.join(place, "dist/THIRD-PARTY-NOTICES.txt"), "utf8");
+  for (const name of ["@aws-sdk/client-s3", "ink", "undici", "ws"] as const) {
+    const title = `${name} ${own.devDependencies[name]} \\(.+\\)`;
+    expect(notices).toMatch(RegExp(`^${title}\n\n[^=]+Copyright`, "im"));
+  }
+});
+
+test("the library imports no name that would keep Node.js 20.0 from loading it", () => {
+  const text = readFileSync(path.join(place, "dist/index.js"), "utf8");
+  const imports = text.match(/^import .* from "[^"]+";$/gm) ?? [];
+  expect(imports.length).toBeGreaterThan(0);
+  const newer = /\b(crc32|hash|glob|globSync|styleText|parseEnv|addAbortListener|zstd\w+)\b/;
+  expect(imports.filter((line) => newer.test(line))).toEqual([]);
+  // SQLite and the SDKs are loaded when they are used.
+  expect(imports.filter((line) => /better-sqlite3|packages\//.test(line))).toEqual([]);
 });
 
 const program = `
@@ -142,11 +173,23 @@ const uses = (store: string): string => `
 const names = "{ connect, LockdError, openLockd, startConsumers }";
 const right = { connected: "transport", answers: { keys: [], payload: "hello" } };
 
-test("CommonJS requires it", () => {
+test("CommonJS requires it, and can be bundled without the optional packages", async () => {
   const text = `const ${names} = require("lockd");\n(async () => {${uses(`${directory}/cjs`)}})();`;
   writeFileSync(path.join(directory, "program.cjs"), text);
   expect(JSON.parse(run("program.cjs"))).toEqual(right);
+  const entryPoints = [path.join(directory, "program.cjs")];
+  const options = { bundle: true, platform: "node", write: false, logLevel: "silent" } as const;
+  expect((await build({ ...options, entryPoints })).errors).toEqual([]);
 });
+
+/** Made-up credentials, so that no SDK looks for real ones. */
+const loopbackKeys = {
+  HOME: directory,
+  LOCKD_S3_ACCESS_KEY_ID: "id",
+  LOCKD_S3_SECRET_ACCESS_KEY: "secret",
+  AWS_EC2_METADATA_DISABLED: "true",
+  LOCKD_AZURE_ACCOUNT_KEY: "c2VjcmV0",
+};
 
 describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) => {
   const type = format === "esm" ? "mjs" : "cjs";
@@ -168,8 +211,30 @@ describe.each(["esm", "cjs"] as const)("bundled into one file, as %s", (format) 
     expect(JSON.parse(run(file))).toEqual(right);
   });
 
+  test("it reaches buckets through the SDKs", async () => {
+    const contents = `import { createServer } from "node:http";
+      import { openLockd } from "lockd";
+      const agents = new Set();
+      const server = createServer((request, response) => {
+        agents.add(/aws-sdk-js|azsdk-js/.exec(request.headers["user-agent"])?.[0]);
+        response.writeHead(403, { connection: "close" }).end();
+      }).listen(0, "127.0.0.1", async () => {
+        const at = "127.0.0.1:" + server.address().port;
+        const azure = "azure://account/container?endpoint=http://" + at;
+        for (const store of ["s3://" + at + "/bucket?insecure=1", azure]) {
+          await openLockd({ store }).catch(() => {});
+        }
+        console.log([...agents].join());
+        server.close();
+      });`;
+    const stdin = { contents, resolveDir: directory };
+    const into = path.join(directory, `buckets-${format}`);
+    const file = await bundle(into, { stdin, external: ["better-sqlite3"] });
+    expect(run(file, loopbackKeys)).toBe("aws-sdk-js,azsdk-js\n");
+  });
+
   test.runIf(format === "cjs")("with SQLite inside, it says to leave that out", async () => {
-    const file = await bundle(path.join(directory, "database-inside"), { external: ["@a*"] });
+    const file = await bundle(path.join(directory, "database-inside"), {});
     expect(run(file)).toContain("let a bundler leave it out");
   });
 
