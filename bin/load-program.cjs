@@ -1,7 +1,7 @@
-// Loads dist/launch.cjs with cached bytecode from an earlier run, which halves lockd's own start-up
-// time. Node's compile cache holds only what is compiled at load time; this cache is written at the
-// end of a run and has every function the command used. If there is no cache directory, or anything
-// is wrong with the cache, the program is simply compiled.
+// Loads dist/launch.cjs with cached bytecode from an earlier run, through `vm.Script`. Node's
+// compile cache holds only what is compiled at load time; this cache is written at the end of a run
+// and has every function the command used. If there is no cache directory, or anything is wrong
+// with the cache, the program is simply compiled.
 const { Buffer } = require("node:buffer");
 const fs = require("node:fs");
 const module_ = require("node:module");
@@ -9,7 +9,7 @@ const path = require("node:path");
 const process = require("node:process");
 const vm = require("node:vm");
 
-/** Cache files are 0.1 to 0.8 MB each, one per combination of usage, build and Node version. */
+/** Cache files are 1 to 2 MB each, one per combination of usage, build and Node version. */
 const cacheFilesMax = 64;
 
 /** The group and world write bits. */
@@ -93,9 +93,10 @@ function writeCache(file, bytes) {
   const fresh = `${file}.${process.pid}`;
   try {
     if (!isThere(directory) || !isOurs(fs.lstatSync(directory))) return;
-    const names = fs.readdirSync(directory).filter((name) => name !== "node");
-    if (names.length >= cacheFilesMax) {
-      for (const name of names) fs.rmSync(path.join(directory, name), { force: true });
+    const names = fs.readdirSync(directory);
+    // Node's own cache goes too: it grows with every version and every place of installation.
+    for (const name of names.length > cacheFilesMax ? names : []) {
+      fs.rmSync(path.join(directory, name), { force: true, recursive: true });
     }
     fs.writeFileSync(fresh, bytes, { mode: 0o600, flag: "wx", flush: true });
     fs.renameSync(fresh, file);
@@ -161,9 +162,9 @@ function cacheFile(directory, source, words) {
 /** Returns the program's exports, and `keep`, which saves the cache after the command has run. */
 exports.loadProgram = (root, words) => {
   const directory = cacheDirectory();
-  // Node's own compile cache covers the packages that are not bundled.
+  // Node's own compile cache covers the packages that are loaded from other files.
   const ofPackages = directory === undefined ? undefined : path.join(directory, "node");
-  if (ofPackages !== undefined && isThere(ofPackages) && !isIntruding(ofPackages))
+  if (ofPackages !== undefined && isThere(ofPackages) && isOurs(fs.statSync(ofPackages)))
     module_.enableCompileCache?.(ofPackages);
   const filename = path.join(root, "dist", "launch.cjs");
   const source = readWrapped(filename);

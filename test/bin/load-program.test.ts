@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import {
   chmodSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -154,6 +155,21 @@ test("odd arguments share a cache file, and a full cache is cleared", () => {
   expect(kept()).toEqual([expect.stringMatching(/-other$/)]);
   const directory = path.dirname(only());
   for (let n = 0; n < 64; n += 1) writeFileSync(path.join(directory, `old-${n}`), "");
+  const ofOldNode = path.join(directory, "node", "v22.0.0");
+  mkdirSync(ofOldNode);
   run(["get"]);
   expect(kept()).toEqual([expect.stringMatching(/-get$/)]);
+  expect(existsSync(ofOldNode)).toBe(false);
+});
+
+test.each([
+  ["if only its owner can write there", 0o700, 1],
+  ["not if others can", 0o777, 0],
+])("Node's cache of packages is used %s", (_when, mode, folders) => {
+  build("one", "00000000000000a1");
+  const ofPackages = path.join(place, "cache", "lockd", "code", "node");
+  mkdirSync(ofPackages, { recursive: true });
+  chmodSync(ofPackages, mode);
+  expect(run(["get"])).toBe("one / get");
+  expect(readdirSync(ofPackages)).toHaveLength(folders);
 });
