@@ -1,5 +1,5 @@
 /** Services that pass every probe from one machine, and can still grant a lease twice. */
-import type { StoreCheck, Warning } from "../run-checks.ts";
+import type { StoreCheck } from "../run-checks.ts";
 import { hostnameOf } from "../store-url.ts";
 
 const twice = "so two machines can hold one lease";
@@ -23,13 +23,6 @@ const byName: readonly (readonly [RegExp, warning: string, fix: string])[] = [
   ],
 ];
 
-const minio: Warning = {
-  warning:
-    "on several drives or nodes, a MinIO built before 2025-10-22 ignores the condition of a " +
-    `write when it lacks a read quorum, ${twice}; lockd cannot see the version`,
-  fix: "run a build that has the fix (github.com/minio/minio/pull/21653)",
-};
-
 interface Service {
   /** The endpoint as a URL. */
   readonly origin: string;
@@ -46,5 +39,9 @@ export async function serviceWarning({ origin, bucket, isMinio }: Service): Prom
   // This needs no rights. Only a single drive has a quorum of 1; without an answer, lockd warns.
   const options = { redirect: "manual", signal: AbortSignal.timeout(2_000) } as const;
   const health = await fetch(`${origin}/minio/health/cluster`, options).catch(() => undefined);
-  return health?.headers.get("x-minio-write-quorum") === "1" ? [] : [{ ...check, ...minio }];
+  if (health?.headers.get("x-minio-write-quorum") === "1") return [];
+  const warning =
+    "on several drives or nodes, a MinIO built before 2025-10-22 ignores the condition of a " +
+    `write when it lacks a read quorum, ${twice}; lockd cannot see the version`;
+  return [{ ...check, warning, fix: "run a build with github.com/minio/minio/pull/21653" }];
 }

@@ -95,14 +95,9 @@ export class StoreProbe {
 
   /** Has a time limit of its own, since it also follows an abort. @throws StoreFailure */
   async remove(more: readonly string[] = []): Promise<void> {
-    const late = new AbortController();
-    const giveUp = (): void => late.abort(new Error(`no answer within ${deleteMsMax / 1000} s`));
-    const timer = this.#requests.clock.schedule(deleteMsMax, giveUp);
-    try {
-      await this.#requests.delete([...this.names, ...more], late.signal);
-    } finally {
-      timer.cancel();
-    }
+    const text = `no answer within ${deleteMsMax / 1000} s`;
+    const { timer, signal } = this.#requests.deadline(deleteMsMax, text);
+    await this.#requests.delete([...this.names, ...more], signal).finally(() => timer.cancel());
   }
 
   async #race(sinceUpMs: number): Promise<{ name: string; held: string }> {

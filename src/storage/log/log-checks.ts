@@ -3,7 +3,6 @@ import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { StoreFailure } from "../../engine/ports/store.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { openBlobs } from "../blobs/open-blobs.ts";
 import { outcome, type StoreCheck } from "../run-checks.ts";
@@ -43,14 +42,8 @@ export async function logChecks(url: LogUrl, options: VerifyOptions): Promise<Ch
   const { requests } = node;
   const { msMax = wholeMsMax, leaseMs = leaseMsDefault } = options;
   const endsMs = requests.clock.monotonicMs() + msMax;
-  const limited = (delayMs: number) => {
-    const late = new AbortController();
-    const text = `${blobs.label} did not answer in time`;
-    const giveUp = (): void => late.abort(new StoreFailure("unavailable", text));
-    const timer = requests.clock.schedule(delayMs, giveUp);
-    const signal = AbortSignal.any([late.signal, ...(options.signal ? [options.signal] : [])]);
-    return { signal, timer };
-  };
+  const text = `${blobs.label} did not answer in time`;
+  const limited = (delayMs: number) => requests.deadline(delayMs, text, options.signal);
   const [first, whole] = [limited(msMax * checksShare), limited(msMax)];
   try {
     const stored = new StoredLog(node);

@@ -40,6 +40,16 @@ export class LogRequests {
     return `${this.ports.blobs.label}/${name}`;
   }
 
+  /** The signal aborts with `outer`, or with the failure `text` when the timer fires. */
+  deadline(delayMs: number, text: string, outer?: AbortSignal) {
+    const late = new AbortController();
+    const timer = this.clock.schedule(delayMs, () =>
+      late.abort(new StoreFailure("unavailable", text)),
+    );
+    const signal: AbortSignal = outer ? AbortSignal.any([outer, late.signal]) : late.signal;
+    return { timer, signal };
+  }
+
   /** One attempt. */
   async create(name: string, body: BlobBody, signal?: AbortSignal): Promise<Created> {
     const sentUpMs = this.clock.upMs();

@@ -66,11 +66,8 @@ export async function reach(
   { requests }: Pick<LogNode, "requests">,
   outer: AbortSignal | undefined,
 ) {
-  const late = new AbortController();
   const detail = `${requests.ports.blobs.label} did not answer within ${reachMsMax / 1000} s`;
-  const giveUp = (): void => late.abort(new StoreFailure("unavailable", detail));
-  const timer = requests.clock.schedule(reachMsMax, giveUp);
-  const signal = outer === undefined ? late.signal : AbortSignal.any([outer, late.signal]);
+  const { timer, signal } = requests.deadline(reachMsMax, detail, outer);
   try {
     const onBusy = (): void => timer.cancel();
     return await listCheckpoints(requests, { signal, attempts: reachAttemptsMax, onBusy });
