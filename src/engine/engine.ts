@@ -21,12 +21,12 @@ import { acquireLease, ttlSecondsOf } from "./lease/acquire.ts";
 import { heldUntilUnix, leaseEnd } from "./lease/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./lease/release.ts";
 import { WaitingRoom } from "./lease/waiting-room.ts";
-import { Meter } from "./metering/meter.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
 import { KnownLeases } from "./observe/known-leases.ts";
 import { storedNamespaces } from "./observe/stored-names.ts";
 import type { EngineOptions } from "./options.ts";
 import type { Monotonic } from "./ports/clock.ts";
+import type { Meter } from "./ports/metrics.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
 import { EngineQueues } from "./queue/engine-queues.ts";
 import {
@@ -93,7 +93,6 @@ export class Engine implements api.ServedLockd {
     });
   });
   readonly #lql = new Lazy(() => import("./lql-code.ts"));
-  readonly #meter = new Lazy(() => new Meter());
   readonly #observation = new Lazy(() => {
     return new EngineObservation(this.#parts, {
       known: this.#leases.get(),
@@ -197,7 +196,7 @@ export class Engine implements api.ServedLockd {
   }
 
   get meter(): Meter {
-    return this.#meter.get();
+    return this.#options.meter ?? { count() {}, observe() {} };
   }
 
   #newSweeper(): Sweeper {

@@ -1,6 +1,7 @@
 import type { QrfState } from "../api/observation.ts";
 import type { RestoreStore } from "./backup/engine-backups.ts";
 import type { Clock } from "./ports/clock.ts";
+import type { Meter } from "./ports/metrics.ts";
 import type { IslandOptions } from "./ports/peers.ts";
 import type { Random } from "./ports/random.ts";
 import type { Store } from "./ports/store.ts";
@@ -16,6 +17,7 @@ export interface EngineOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly telemetry: Telemetry;
+  readonly meter?: Meter | undefined;
   /** Namespace of requests that name none; already normalised. */
   readonly defaultNamespace: string;
   readonly jsonBytesMax: number;

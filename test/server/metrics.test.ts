@@ -25,7 +25,7 @@ beforeAll(async () => {
     version: "1.2.3",
     profiling: true,
   });
-  ({ engine, store } = testEngine());
+  ({ engine, store } = testEngine({ meter: counted.engineMeter }));
   const machine = new MachineLoadSampler();
   const inFlight = new CallsInFlight();
   metrics = await startMetrics({

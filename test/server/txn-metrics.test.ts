@@ -11,9 +11,10 @@ const machine = new MachineLoadSampler();
 let parts: TestEngine;
 let metrics: RunningMetrics;
 beforeAll(async () => {
-  parts = testEngine({ transactions: { backendHash: "here" } });
+  const counted = new LockdMetrics({ defaultNamespace: "default", version: "1", profiling: false });
+  parts = testEngine({ meter: counted.engineMeter, transactions: { backendHash: "here" } });
   metrics = await startMetrics({
-    metrics: new LockdMetrics({ defaultNamespace: "default", version: "1.2.3", profiling: false }),
+    metrics: counted,
     lockd: () => parts.engine,
     listener: { proto: "tcp", host: "127.0.0.1", port: 0 },
     telemetry: silentTelemetry,
@@ -78,4 +79,14 @@ test("events are counted under the expected labels", async () => {
   expect(open).toMatch(/# EOF\n$/);
   // OpenMetrics names counter families differently; the Prometheus format keeps its names.
   expect(await scrape()).toContain(`${counted}\n`);
+});
+
+test("label values beyond a thousand series of a metric are counted together", async () => {
+  const counted = new LockdMetrics({ defaultNamespace: "default", version: "1", profiling: false });
+  for (let at = 0; at < 1_003; at += 1) {
+    counted.engineMeter.count("txn.fanout.attempts", ["commit", `island-${at}`]);
+  }
+  const { body } = await counted.text(false, async () => {});
+  const lines = body.match(/^lockd_txn_fanout_attempts_total\{.*/gm);
+  expect([lines?.length, lines?.at(-1)]).toEqual([1_001, expect.stringMatching(/"_other"\} 3$/)]);
 });

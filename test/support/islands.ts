@@ -7,6 +7,7 @@
  * A server's first letter names its island, and the first server of an island to start owns the
  * store. Time stands still except in `run`, `until` and `clock.advance`.
  */
+
 import { failure } from "../../src/api/errors.ts";
 import type { ClusterHooks } from "../../src/engine/cluster/node-parts.ts";
 import { ServerNode } from "../../src/engine/cluster/server-node.ts";
@@ -25,6 +26,7 @@ import { Rng } from "../sim/rng.ts";
 import { simRandom } from "../sim/sim-random.ts";
 import { endpointOf, IslandNetwork, type Listener, nameOf } from "./island-network.ts";
 import { settled } from "./manual-clock.ts";
+import { RecordingMeter } from "./recording-meter.ts";
 import { ScriptedStore } from "./scripted-store.ts";
 
 export { asServer, endpointOf, nameOf, type SentCall } from "./island-network.ts";
@@ -176,6 +178,7 @@ export class Islands extends IslandNetwork {
       return { store: storeWith(store, calls), url, place: url };
     };
     const engine = new Engine({
+      meter: new RecordingMeter(),
       ...{ ...ports, store: storeWith(inner, { apply }) },
       ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024, acquireBlockSeconds: 60 },
       ...{ defaultTtlSeconds: 300, maxTtlSeconds: 1_800 },

@@ -54,6 +54,7 @@ export async function startObservedServer(
   const engine = new Engine({
     ...ports,
     index: () => index,
+    meter: observers.measures?.engineMeter,
     qrfState: observers.qrfState,
     defaultNamespace: "default",
     jsonBytesMax: 1024 * 1024,

@@ -3,6 +3,7 @@ import type { EngineOptions } from "../../src/engine/options.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { ManualClock } from "./manual-clock.ts";
+import { RecordingMeter } from "./recording-meter.ts";
 import { ScriptedStore } from "./scripted-store.ts";
 
 /** Ids that count up, in the right form, and a fraction that is always one half. */
@@ -37,6 +38,7 @@ export function testEngine(
   const clock = new ManualClock();
   const store = options.store ?? new ScriptedStore();
   const engine = new Engine({
+    meter: new RecordingMeter(),
     clock,
     random: countingRandom(),
     telemetry: silentTelemetry,

@@ -110,6 +110,7 @@ async function newEngine(
     ...plan,
     ...ports,
     version,
+    meter: measures?.engineMeter,
     qrfState: observers.qrfState,
     transactions: { ...plan.transactions, backendHash: hash },
     island: ties,

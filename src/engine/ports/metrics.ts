@@ -95,18 +95,10 @@ export const histogramBounds: readonly number[] = [
   1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000,
 ];
 
-/** One series of a counter: the values of its labels, in the metric's order. */
-export interface CounterSeries {
-  readonly values: readonly string[];
-  readonly total: number;
-}
-
-export interface HistogramSeries {
-  readonly values: readonly string[];
-  /** Count per bucket, not cumulative; the last bucket is above all bounds. */
-  readonly buckets: readonly number[];
-  readonly sum: number;
-  readonly count: number;
+/** Receives the engine's metrics. `values` are the label values, in the metric's order. */
+export interface Meter {
+  count(name: EngineCounter, values: readonly string[], by?: number): void;
+  observe(name: EngineHistogram, values: readonly string[], value: number): void;
 }
 
 /** The consumers of queues served by this process. */
@@ -119,11 +111,6 @@ export interface QueueConsumers {
     readonly queue: string;
     readonly waiting: number;
   }[];
-}
-
-export interface MeterReader {
-  counterSeries(name: EngineCounter): readonly CounterSeries[];
-  histogramSeries(name: EngineHistogram): readonly HistogramSeries[];
 }
 
 /** Label names and values. Keep the values few, unless the receiver bounds them. */

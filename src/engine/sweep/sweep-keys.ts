@@ -9,7 +9,7 @@
 import { isQueueStateKey } from "../../api/names.ts";
 import type { EngineParts } from "../engine-parts.ts";
 import { cleanedIfExpired } from "../lease/lease-rules.ts";
-import type { Meter } from "../metering/meter.ts";
+import type { Meter } from "../ports/metrics.ts";
 import type { Store } from "../ports/store.ts";
 import {
   type KeyRecord,

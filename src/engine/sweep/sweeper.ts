@@ -3,9 +3,10 @@
  * and a page at a time. A run ends when its budget is spent, and the next one resumes where it
  * stopped.
  */
-import type { Meter } from "../metering/meter.ts";
+
 import type { EngineOptions } from "../options.ts";
 import type { Clock, Monotonic } from "../ports/clock.ts";
+import type { Meter } from "../ports/metrics.ts";
 import type { NamedObject } from "../ports/store.ts";
 import { callStore, isDamage } from "../store-failure.ts";
 

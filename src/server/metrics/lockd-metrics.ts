@@ -2,14 +2,24 @@
  * A server's metrics, in their own registry. Loaded only if a metrics listener is configured.
  * Gauges of current state are sampled at each scrape.
  */
-import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import {
+  AggregatorRegistry,
+  Counter,
+  collectDefaultMetrics,
+  Gauge,
+  Histogram,
+  Registry,
+  type RegistryContentType,
+} from "prom-client";
+import {
+  engineCounters,
+  engineHistograms,
   histogramBounds,
   type IndexMeasures,
   type MeasureLabels,
+  type Meter,
 } from "../../engine/ports/metrics.ts";
 import { type MetricName, type MetricRow, metricTable, prometheusName } from "./metric-table.ts";
-import { expose, SeriesTree } from "./series.ts";
 
 type NamesOf<Kind extends MetricRow["kind"]> = {
   [Name in MetricName]: (typeof metricTable)[Name]["kind"] extends Kind ? Name : never;
@@ -23,9 +33,10 @@ export interface MetricsSettings {
 }
 
 export class LockdMetrics implements IndexMeasures {
-  readonly registry = new Registry();
   readonly defaultNamespace: string;
-  readonly #metrics: ReadonlyMap<string, SeriesTree | Gauge>;
+  readonly engineMeter: Meter;
+  readonly registry = new Registry();
+  readonly #metrics: ReadonlyMap<string, Counter | Histogram | Gauge>;
   readonly #namespaces = new LabelValues();
   readonly #queues = new LabelValues();
   #scrapes: Promise<unknown> = Promise.resolve();
@@ -42,14 +53,15 @@ export class LockdMetrics implements IndexMeasures {
       registers: [registry],
     }).set({ service_name: "lockd", service_version: settings.version }, 1);
     if (settings.profiling) collectDefaultMetrics({ register: registry });
+    this.engineMeter = engineMeterIn(registry);
   }
 
   count(name: NamesOf<"counter">, by: number, labels: MeasureLabels): void {
-    (this.#metrics.get(name) as SeriesTree).add(this.#bounded(labels), by);
+    (this.#metrics.get(name) as Counter).inc(this.#bounded(labels), by);
   }
 
   observe(name: NamesOf<"histogram">, value: number, labels: MeasureLabels): void {
-    (this.#metrics.get(name) as SeriesTree).add(this.#bounded(labels), value);
+    (this.#metrics.get(name) as Histogram).observe(this.#bounded(labels), value);
   }
 
   gauge(name: NamesOf<"gauge">): Gauge {
@@ -66,25 +78,12 @@ export class LockdMetrics implements IndexMeasures {
     return { lockd_namespace: first, lockd_queue: this.#queues.of(queue, "_none", first) };
   }
 
-  /**
-   * Renders a scrape after `sample` has set the gauges. Scrapes run one at a time, as the output
-   * format is a property of the registry.
-   */
+  /** Renders a scrape after `sample` has set the gauges, which one scrape does at a time. */
   text(openMetrics: boolean, sample: () => Promise<unknown>) {
     const scrape = this.#scrapes.then(async () => {
       await sample();
-      const type = openMetrics
-        ? Registry.OPENMETRICS_CONTENT_TYPE
-        : Registry.PROMETHEUS_CONTENT_TYPE;
-      this.registry.setContentType(type as typeof Registry.PROMETHEUS_CONTENT_TYPE);
-      // For OpenMetrics, prom-client permanently strips `_total` from counter names: restore them.
-      const named = this.registry.getMetricsAsArray() as unknown as { name: string }[];
-      const names = named.map(({ name }) => name);
-      try {
-        return { type, body: await this.registry.metrics() };
-      } finally {
-        for (const [at, metric] of named.entries()) metric.name = names[at] ?? metric.name;
-      }
+      const registry = openMetrics ? await openMetricsCopy(this.registry) : this.registry;
+      return { type: registry.contentType, body: await registry.metrics() };
     });
     this.#scrapes = scrape.catch(() => {});
     return scrape;
@@ -98,14 +97,50 @@ export class LockdMetrics implements IndexMeasures {
   }
 }
 
-function declared(name: string, row: MetricRow, registry: Registry): SeriesTree | Gauge {
-  const { kind, labels, help, buckets = histogramBounds } = row;
-  const shared = { name: prometheusName(name, row), help, labelNames: labels };
-  if (kind === "gauge") return new Gauge({ ...shared, registers: [registry] });
-  const family = { ...shared, bounds: kind === "histogram" ? buckets : undefined };
-  const tree = new SeriesTree(family);
-  expose(registry, family, () => tree.all);
-  return tree;
+/** A registry has one format, and OpenMetrics names a counter's family without `_total`. */
+async function openMetricsCopy(registry: Registry): Promise<Registry<RegistryContentType>> {
+  const metrics = (await registry.getMetricsAsJSON()).map((metric) => ({
+    ...metric,
+    name: String(metric.type) === "counter" ? metric.name.replace(/_total$/, "") : metric.name,
+    aggregator: "first",
+  }));
+  const copy = AggregatorRegistry.aggregate<RegistryContentType>([metrics]);
+  copy.setContentType(Registry.OPENMETRICS_CONTENT_TYPE);
+  return copy;
+}
+
+function declared(name: string, row: MetricRow, registry: Registry): Counter | Histogram | Gauge {
+  const { kind, labels: labelNames, help, buckets = histogramBounds } = row;
+  const shared = { name: prometheusName(name, row), help, labelNames, registers: [registry] };
+  if (kind === "histogram") return new Histogram({ ...shared, buckets: [...buckets] });
+  return kind === "gauge" ? new Gauge(shared) : new Counter(shared);
+}
+
+/** Declares the engine's metrics. The label `txn.state` becomes `lockd_txn_state`. */
+function engineMeterIn(registry: Registry): Meter {
+  const tables = [
+    ["counter", engineCounters],
+    ["histogram", engineHistograms],
+  ] as const;
+  const series = new Map<string, (values: readonly string[]) => unknown>();
+  for (const [kind, table] of tables) {
+    for (const [name, row] of Object.entries<Pick<MetricRow, "labels" | "help">>(table)) {
+      const labels = row.labels.map((label) => `lockd_${label.replaceAll(".", "_")}`);
+      const unit = name.endsWith("_ms") ? ({ unit: "ms" } as const) : {};
+      const metric = declared(`lockd.${name}`, { ...row, ...unit, kind, labels }, registry);
+      const known = new LabelValues();
+      series.set(name, (values) =>
+        metric.labels(...(known.admits(values.join("/")) ? values : values.map(() => "_other"))),
+      );
+    }
+  }
+  return {
+    count(name, values, by = 1) {
+      if (by > 0) (series.get(name)?.(values) as Counter | undefined)?.inc(by);
+    },
+    observe: (name, values, value) =>
+      (series.get(name)?.(values) as Histogram | undefined)?.observe(value),
+  };
 }
 
 /** Maximum number of values of one label; a client that invents names must not fill the memory. */
@@ -121,11 +156,11 @@ export class LabelValues {
    */
   of(raw: string | undefined, fallback: string, beside = ""): string {
     const value = raw?.trim().toLowerCase() || fallback;
-    const pair = `${beside}/${value}`;
-    if (!this.#known.has(pair)) {
-      if (this.#known.size >= valuesMax) return "_other";
-      this.#known.add(pair);
-    }
-    return value;
+    return this.admits(`${beside}/${value}`) ? value : "_other";
+  }
+
+  admits(value: string): boolean {
+    if (this.#known.size < valuesMax) this.#known.add(value);
+    return this.#known.has(value);
   }
 }

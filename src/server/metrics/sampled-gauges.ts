@@ -2,7 +2,7 @@
 import type { ServedLockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview, OverviewTrouble } from "../../api/observation.ts";
 import type { QueueSummary, ServedQueues } from "../../api/queues.ts";
-import type { MachineSample, MeterReader, QueueConsumers } from "../../engine/ports/metrics.ts";
+import type { MachineSample, QueueConsumers } from "../../engine/ports/metrics.ts";
 import type { StoreEncryption } from "../../engine/ports/store.ts";
 import type { CallsInFlight } from "../protection/calls-in-flight.ts";
 import type { LoadShedder } from "../protection/load-shedder.ts";
@@ -17,7 +17,6 @@ export interface IndexBacklog {
 }
 
 export interface MeteredEngine extends ServedLockd {
-  readonly meter: MeterReader;
   readonly queues: ServedQueues & { consumers(): QueueConsumers };
 }
 

@@ -1,10 +1,12 @@
 /** What people are told about a transaction over islands, and about the islands. */
+
 import { describe, expect, test } from "vitest";
 import { islandTroubles } from "../../../src/api/island-health.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
 import { explainShared } from "../../../src/engine/txn/explain-shared.ts";
 import { hashOf, Islands, type IslandsOptions } from "../../support/islands.ts";
+import { meterTotal, recordedSeries } from "../../support/recording-meter.ts";
 import { decide, roles, stage } from "./story.ts";
 
 /** A change staged on each of the first two islands. */
@@ -293,10 +295,11 @@ describe("troubles", () => {
 test("votes and elections are measured, and decisions are logged with id and term", async () => {
   const { rig, txnId, leader, other } = await begun();
   await decide(rig, other, txnId, "commit");
-  const { meter } = rig.engine(leader);
-  const voters = meter.histogramSeries("tc.vote.duration_ms").flatMap(({ values }) => values);
+  const voters = recordedSeries(rig.engine(leader), "tc.vote.duration_ms").flatMap(
+    ({ values }) => values,
+  );
   expect(voters.sort()).toEqual(["island-a", "island-b"]);
-  expect(rig.engine(other).meter.counterSeries("tc.elections")[0]?.total).toBeGreaterThan(0);
+  expect(meterTotal(rig.engine(other), "tc.elections")).toBeGreaterThan(0);
   const term = rig.node(leader).liveLeader()?.term;
   const lines = rig.logs.filter(({ fields }) => fields.txn_id === txnId);
   expect(new Set(lines.map(({ server }) => server))).toEqual(new Set([leader, other]));

@@ -6,7 +6,7 @@ import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { dedupeKeyGraceMs } from "../../../src/engine/queue/groups-and-keys.ts";
 import { identityOf } from "../../conformance/queue-story.ts";
 import { settled } from "../../support/manual-clock.ts";
-import { meterTotal } from "../../support/meter-total.ts";
+import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
@@ -344,7 +344,7 @@ describe("sweeping", () => {
     const swept = engine.sweep(everything);
     await clock.advance(1_000);
     await swept;
-    expect(meterTotal(engine.meter, "txn.abandoned", "commit")).toBe(1);
+    expect(meterTotal(engine, "txn.abandoned", "commit")).toBe(1);
     store.objects.set(name, group);
     await engine.sweep(everything);
     const texts: string[] = [];

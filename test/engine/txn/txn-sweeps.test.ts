@@ -6,7 +6,7 @@ import type { Telemetry } from "../../../src/engine/ports/telemetry.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { encodeTxn } from "../../../src/engine/txn/txn-codec.ts";
 import { markerName, type TxnRecord, txnName } from "../../../src/engine/txn/txn-record.ts";
-import { meterTotal } from "../../support/meter-total.ts";
+import { meterTotal } from "../../support/recording-meter.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { type TestEngine, testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";
@@ -56,7 +56,7 @@ test("300 decided transactions are finished 128 at a time, once per interval", a
     await clock.advance(5_000);
   }
   expect(left).toEqual([172, 44, 0]);
-  expect(meterTotal(engine.meter, "txn.sweep.applied", "transparent")).toBe(300);
+  expect(meterTotal(engine, "txn.sweep.applied", "transparent")).toBe(300);
   await engine.close();
 });
 
@@ -98,10 +98,10 @@ test("the idle sweep stops within one transaction when a request arrives", async
   await engine.sweep({ opsMax: 1_000, signal });
   expect(asked).toBeGreaterThan(5);
   expect(recorded(store)).toBe(15);
-  expect(meterTotal(engine.meter, "sweeper.idle.run", "activity")).toBe(1);
+  expect(meterTotal(engine, "sweeper.idle.run", "activity")).toBe(1);
   await engine.sweep({ opsMax: 1_000, signal: undefined });
   expect(recorded(store)).toBe(0);
-  expect(meterTotal(engine.meter, "txn.sweep.applied", "idle")).toBe(20);
+  expect(meterTotal(engine, "txn.sweep.applied", "idle")).toBe(20);
   await engine.close();
 });
 
@@ -117,7 +117,7 @@ test("a decision older than its retention is forgotten: its id may be used again
   await clock.advance(101_000);
   await engine.sweep({ opsMax: 100, signal: undefined });
   expect(store.objects.has(markerName(txnId))).toBe(false);
-  expect(meterTotal(engine.meter, "txn.decision.marker.deleted", "idle")).toBe(1);
+  expect(meterTotal(engine, "txn.decision.marker.deleted", "idle")).toBe(1);
   await engine.close();
 });
 
@@ -139,7 +139,7 @@ test("later decisions delete expired markers without any idle sweep", async () =
   await until(() => markers().length === 3);
   await engine.close();
   expect(markers()).toEqual([301, 302, 303].map((number) => markerName(idOf(number))));
-  expect(meterTotal(engine.meter, "txn.decision.marker.deleted", "transparent")).toBe(300);
+  expect(meterTotal(engine, "txn.decision.marker.deleted", "transparent")).toBe(300);
 });
 
 test("a decision that never reaches a participant is finally abandoned and reported", async () => {
@@ -174,7 +174,7 @@ test("a decision that never reaches a participant is finally abandoned and repor
   await engine.sweep({ opsMax: 100, signal: undefined });
   await clock.advance(1);
   expect(store.objects.has(txnName(txnId))).toBe(false);
-  expect(meterTotal(engine.meter, "txn.abandoned", "commit")).toBe(1);
+  expect(meterTotal(engine, "txn.abandoned", "commit")).toBe(1);
   expect(lines).toEqual([
     {
       event: "txn.abandoned",
