@@ -9,6 +9,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { type BuildOptions, build } from "esbuild";
@@ -78,14 +79,27 @@ test("the licences of the bundled packages are shipped", () => {
   }
 });
 
-test("the library imports no name that would keep Node.js 20.0 from loading it", () => {
+/** The names of a built-in module that came after Node.js 20.0, as its types tell. */
+function newerNamesOf(module: string): readonly string[] {
+  const types = readFileSync(path.join(root, "node_modules/@types/node", `${module}.d.ts`), "utf8");
+  const declared =
+    /@since v(\d+\.\d+)(?:(?!\*\/).)*\*\/\s*(?:export )?(?:function|const|class) (\w+)/gs;
+  return [...types.matchAll(declared)].flatMap(([, since, name = ""]) =>
+    Number(since) > 20 ? [name] : [],
+  );
+}
+
+test("the library imports at once only what Node.js 20.0 has, so that it can refuse that", () => {
+  expect(newerNamesOf("zlib")).toContain("crc32");
   const text = readFileSync(path.join(place, "dist/index.js"), "utf8");
-  const imports = text.match(/^import .* from "[^"]+";$/gm) ?? [];
+  const imports = [...text.matchAll(/^import ([^"]*)"(?:node:)?([^"]+)";$/gm)];
   expect(imports.length).toBeGreaterThan(0);
-  const newer = /\b(crc32|hash|glob|globSync|styleText|parseEnv|addAbortListener|zstd\w+)\b/;
-  expect(imports.filter((line) => newer.test(line))).toEqual([]);
-  // SQLite and the SDKs are loaded when they are used.
-  expect(imports.filter((line) => /better-sqlite3|packages\//.test(line))).toEqual([]);
+  for (const [line, names = "", module = ""] of imports) {
+    // SQLite and the SDKs are loaded when they are used.
+    expect(isBuiltin(module), line).toBe(true);
+    const newer = newerNamesOf(module);
+    expect(names.split(/\W+/).filter((name) => newer.includes(name))).toEqual([]);
+  }
 });
 
 const program = `
