@@ -1,4 +1,4 @@
-import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
+import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { realBucket } from "../support/services.ts";
 import { blobsAt, ownDirectory, ownS3 } from "../support/test-blobs.ts";
 import { describeBlobs } from "./blob-suite.ts";

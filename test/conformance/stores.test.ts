@@ -3,13 +3,13 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { newRootKey } from "../../src/security/storage-keys.ts";
-import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
 import { observedStore } from "../../src/storage/decorators/observed-store.ts";
 import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
 import type { EncryptionOptions } from "../../src/storage/encryption/encryption-options.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { type Gear, openStore } from "../../src/storage/open.ts";
 import { TestCa } from "../support/certificates.ts";
+import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { describeStore, type OpenedStore } from "./store-suite.ts";
 
 async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<OpenedStore> {

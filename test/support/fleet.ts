@@ -9,7 +9,7 @@ import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { telemetryOf } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/host/clock.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
-import { MemoryBlobs } from "../../src/storage/blobs/memory-blobs.ts";
+import { MemoryBlobs } from "./memory-blobs.ts";
 
 export type Settings = Partial<Record<SettingName, string>>;
 

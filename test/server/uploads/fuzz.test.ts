@@ -7,8 +7,8 @@
  * @example FUZZ_STORES="MinIO|Azurite" npx vitest run test/server/uploads/fuzz
  */
 import { expect, type TestContext, test } from "vitest";
-import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
 import { Rng } from "../../sim/rng.ts";
+import { MemoryBlobs } from "../../support/memory-blobs.ts";
 import { sharedStores } from "../../support/shared-stores.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
 import { type FuzzedStore, FuzzRun } from "./fuzz-run.ts";

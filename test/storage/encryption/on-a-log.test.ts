@@ -3,12 +3,12 @@ import { expect, test } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { encryptedText } from "../../../src/cli/store/encrypt.ts";
 import { LocalLockd } from "../../../src/local/local-lockd.ts";
-import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
 import { encryptStore } from "../../../src/storage/encryption/encrypt-store.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { logTimes } from "../../../src/storage/log/log-ports.ts";
 import { storeEncryption } from "../../../src/storage/open.ts";
 import { bytesOf } from "../../engine/backup/restored-store.ts";
+import { MemoryBlobs } from "../../support/memory-blobs.ts";
 import { EncryptedPlace, expectFilled, fill, marker, newKey, setState } from "./encrypted-place.ts";
 
 /** A bucket in memory whose clock can be set forward. */

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { onTestFinished } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
 import type { LastingStore } from "../../../src/storage/lasting-store.ts";
 import { type OpenStoreOptions, openLastingStore } from "../../../src/storage/open.ts";
+import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 export const logUrl = "aws://unused";
 

@@ -1,11 +1,11 @@
 /** The probe at founding and at a server's start, on stores that misbehave in one way each. */
 import { expect, test } from "vitest";
 import type { BlobBody, Created, Got } from "../../../src/storage/blobs/blobs.ts";
-import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
 import { verifyAtStart } from "../../../src/storage/log/create-once.ts";
 import { openNode } from "../../../src/storage/log/open-log.ts";
 import { openStore } from "../../../src/storage/open.ts";
 import { type LogUrl, parseStoreUrl } from "../../../src/storage/store-url.ts";
+import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 const url = "aws://unused";
 

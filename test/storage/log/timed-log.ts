@@ -9,7 +9,6 @@ import {
 import type { Store } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
-import { MemoryBlobs } from "../../../src/storage/blobs/memory-blobs.ts";
 import { CommandWriter } from "../../../src/storage/log/command-writer.ts";
 import type { LogNode } from "../../../src/storage/log/log-line.ts";
 import { logTimes } from "../../../src/storage/log/log-ports.ts";
@@ -21,6 +20,7 @@ import { openLine } from "../../../src/storage/log/open-line.ts";
 import { Rng } from "../../sim/rng.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { simRandom } from "../../sim/sim-random.ts";
+import { MemoryBlobs } from "../../support/memory-blobs.ts";
 
 const epochMs = 1_700_000_000_000;
 const founding = async (): Promise<undefined> => undefined;

@@ -1,4 +1,11 @@
-import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs.ts";
+import type {
+  BlobBody,
+  BlobPage,
+  Blobs,
+  ByteRange,
+  Created,
+  Got,
+} from "../../src/storage/blobs/blobs.ts";
 
 /** Blobs in a map: the reference for the other adapters. Any number of logs may share it. */
 export class MemoryBlobs implements Blobs {
