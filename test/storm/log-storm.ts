@@ -59,6 +59,8 @@ class Cluster {
   hurries = true;
   readonly home = mkdtempSync(path.join(tmpdir(), "lockd-log-storm-"));
   readonly #working: Promise<void>[] = [];
+  /** Servers that are still checking the store, and would refuse it if its clock jumped. */
+  readonly #checking = new Set<string>();
   #lastWriter = "";
   #isOver = false;
   #orders = 0;
@@ -77,6 +79,8 @@ class Cluster {
       return undefined;
     };
     s3.after = (call) => {
+      // The check ends by deleting its probes.
+      if (call.verb === "delete") this.#checking.delete(call.accessKeyId ?? "");
       if (!isFrame(call)) return undefined;
       this.#lastWriter = call.accessKeyId ?? "";
       return this.rng.chance(0.03) ? this.rng.pick(noise) : undefined;
@@ -115,7 +119,9 @@ class Cluster {
         if (code) this.book.violations.push(`${name} ended with ${code}`);
       });
       this.servers.set(name, child);
+      this.#checking.add(name);
     }
+    await this.until(() => this.#checking.size === 0);
   }
 
   /** Has both servers running, and returns the one that writes the log. */
