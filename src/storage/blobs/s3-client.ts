@@ -92,6 +92,7 @@ function keysOf({ config }: sdk.S3Client, source: string) {
 /** For services that differ from AWS. */
 function adaptRequests(client: sdk.S3Client, place: S3Place, isAnonymous: boolean): void {
   // The SDK knows neither anonymous requests nor regions with an underscore, which MinIO allows.
+  // Its `signer` option cannot wrap the default signer, and S3's rules override `signingRegion`.
   const { signer } = client.config;
   client.config.signer = async (scheme) => ({
     async sign(request, options) {

@@ -25,7 +25,8 @@ export function handlerOf(place: S3Place) {
   const handlers = new Map<string | undefined, NodeHttpHandler>();
   const through = (proxy: URL) => {
     const httpsAgent = new HttpsProxyAgent(proxy, options);
-    // The constructor applies its options only to the connection to the proxy.
+    // The constructor's options reach only the proxy, and the SDK has none for a single request.
+    // Without `secureEndpoint`, the agent files a kept tunnel under a name that it never looks up.
     Object.assign(httpsAgent.options, options, { secureEndpoint: true });
     return { httpAgent: new HttpProxyAgent(proxy, options), httpsAgent };
   };
