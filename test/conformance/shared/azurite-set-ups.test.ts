@@ -1,4 +1,4 @@
 import { describeLocalStore } from "./shared-store-suite.ts";
 
-await describeLocalStore("Azurite with a key");
-await describeLocalStore("Azurite with a SAS", "first");
+await describeLocalStore("Azurite with a key", "over HTTP");
+await describeLocalStore("Azurite with a SAS", "over WebSocket");

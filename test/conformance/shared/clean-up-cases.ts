@@ -24,10 +24,10 @@ const minuteMs = 60_000;
 const downMs = 70 * minuteMs;
 /** Outlasts that time. */
 const ttlSeconds = 80 * 60;
-/** Shorter than the time for which a process may continue the log without reading it. */
-const stepMs = 25 * minuteMs;
+/** Shorter than the time for which an owner answers without renewing its claim of 30 minutes. */
+const stepMs = 23 * minuteMs;
 /** The sweeper keeps the payload of a message for a day, and the log for another hour. */
-const stepsOfServer = 61;
+const stepsOfServer = 66;
 /** Without a server, only the log's hour counts. */
 const stepsOfProgram = 4;
 /** Clean-up runs in the background, and may need further steps on a slow store or machine. */
@@ -112,8 +112,12 @@ class CleanUpStory extends Story {
     return text;
   }
 
-  /** The labels of the bodies that the store itself lists. */
-  async labels(): Promise<string[]> {
+  /** The labels of the bodies that the store itself lists. The adapter repeats no request. */
+  labels(): Promise<string[]> {
+    return until(() => this.#listLabels());
+  }
+
+  async #listLabels(): Promise<string[]> {
     const names = (await listed(this.blobs, "content/"))
       .map(({ name }) => name)
       .filter((one) => !foreign.includes(one));
@@ -221,7 +225,7 @@ export function describeCleanUp(root: SharedStore): void {
           writeTransactions,
         ];
         await Promise.all(writers.map((write) => write(story)));
-        await Promise.all(foreign.map((name) => story.blobs.create(name, json("notes"))));
+        await Promise.all(foreign.map((name) => until(() => story.blobs.create(name, json("notes")))));
         // What a process has yet to delete when it crashes is found only by a server's sweeper.
         if (!hasServer) await story.stop().then(() => story.start());
         const abandoned = await crashWhileWriting(story);
@@ -239,7 +243,7 @@ export function describeCleanUp(root: SharedStore): void {
           if (steps >= stepsMin && (await story.labels()).length <= kept.length) break;
         }
         expect(await story.labels()).toEqual(kept);
-        for (const name of foreign) expect((await story.blobs.get(name)).blob, name).toBeDefined();
+        for (const name of foreign) expect((await until(() => story.blobs.get(name))).blob, name).toBeDefined();
       });
 
       test("leaves a store that a process without a cache reads whole", async () => {

@@ -1,3 +1,3 @@
 import { describeLocalStore } from "./shared-store-suite.ts";
 
-await describeLocalStore("a shared directory");
+await describeLocalStore("a shared directory", "over HTTP", "inline");

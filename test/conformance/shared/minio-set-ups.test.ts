@@ -1,4 +1,4 @@
 import { describeLocalStore } from "./shared-store-suite.ts";
 
-await describeLocalStore("MinIO as s3://");
-await describeLocalStore("MinIO as aws://", "first");
+await describeLocalStore("MinIO as s3://", "over HTTP");
+await describeLocalStore("MinIO as aws://", "inline");

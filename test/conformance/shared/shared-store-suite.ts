@@ -8,30 +8,44 @@ import { describeForUpdate } from "./for-update-cases.ts";
 import { openServer } from "./open-store.ts";
 import { describeRecovery } from "./recovery-cases.ts";
 
-/** Each suite gets a store of its own below `root`. `wire` is how the suites reach their server. */
-export function describeSharedStore(name: string, root: SharedStore, wire: Wire = "never"): void {
+/** How the suites reach the store. A server is started for the index in any case. */
+type Access = "over HTTP" | "over WebSocket" | "inline";
+
+/** Without a server there is no index, and nobody to announce the changes of a queue. */
+const inlineSuites: readonly SuiteName[] = ["keys", "queues", "transactions"];
+
+/** Each suite gets a store of its own below `root`. */
+export function describeSharedStore(name: string, root: SharedStore, ways: readonly Access[]) {
+  const wire = ways.includes("over WebSocket") ? "first" : "never";
+  const isServed = ways.some((way) => way !== "inline");
+  // Commands announce their waits in a directory, but not in a bucket.
+  const countsWaiters = root.url.startsWith("disk:");
   describe(name, () => {
     describeRecovery(storeBelow(root, "recovery"));
     describeForUpdate(storeBelow(root, "for-update"));
     describe.concurrent("clean-up", () => describeCleanUp(storeBelow(root, "clean-up")));
     for (const suite of Object.keys(suites) as SuiteName[]) {
-      describeLockd(suite, () => openServer(storeBelow(root), { wire }), suites[suite]);
+      const isInline = ways.includes("inline") && inlineSuites.includes(suite);
+      if (isServed || !isInline) {
+        describeLockd(suite, () => openServer(storeBelow(root), { wire }), suites[suite]);
+      }
+      if (!isInline) continue;
+      const open = async () => openInline(storeBelow(root));
+      describeLockd(`${suite}, without a server`, open, suites[suite], { countsWaiters });
     }
   });
 }
 
-type Wire = "first" | "never";
-
 class NotInstalled extends Error {}
 
 /** Starts the store's service. If that is not installed, one skipped test says so. */
-export async function describeLocalStore(name: keyof typeof sharedStores, wire?: Wire) {
+export async function describeLocalStore(name: keyof typeof sharedStores, ...ways: Access[]) {
   const skip = (why: string): never => {
     throw new NotInstalled(why);
   };
   try {
     const root = await sharedStores[name]({ skip: skip as TestContext["skip"] });
-    describeSharedStore(name, root, wire);
+    describeSharedStore(name, root, ways);
   } catch (error) {
     if (!(error instanceof NotInstalled)) throw error;
     test(name, (context) => context.skip(error.message));
