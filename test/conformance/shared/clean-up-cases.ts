@@ -65,7 +65,7 @@ class CleanUpStory extends Story {
     const link = { endsAtUpload: false, isCut: false };
     this.#link = link;
     const blobs = faultyBlobs(this.blobs, (verb, name) => {
-      if (link.isCut) return "lose request";
+      if (link.isCut) return "refuse";
       link.isCut = link.endsAtUpload && verb === "create" && name.startsWith("content/");
       return undefined;
     });
@@ -225,7 +225,9 @@ export function describeCleanUp(root: SharedStore): void {
           writeTransactions,
         ];
         await Promise.all(writers.map((write) => write(story)));
-        await Promise.all(foreign.map((name) => until(() => story.blobs.create(name, json("notes")))));
+        await Promise.all(
+          foreign.map((name) => until(() => story.blobs.create(name, json("notes")))),
+        );
         // What a process has yet to delete when it crashes is found only by a server's sweeper.
         if (!hasServer) await story.stop().then(() => story.start());
         const abandoned = await crashWhileWriting(story);
@@ -243,7 +245,8 @@ export function describeCleanUp(root: SharedStore): void {
           if (steps >= stepsMin && (await story.labels()).length <= kept.length) break;
         }
         expect(await story.labels()).toEqual(kept);
-        for (const name of foreign) expect((await until(() => story.blobs.get(name))).blob, name).toBeDefined();
+        for (const name of foreign)
+          expect((await until(() => story.blobs.get(name))).blob, name).toBeDefined();
       });
 
       test("leaves a store that a process without a cache reads whole", async () => {

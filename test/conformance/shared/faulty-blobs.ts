@@ -2,8 +2,8 @@
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 
-/** After "lose request" nothing has happened in the store; after "lose answer" everything has. */
-export type BlobFault = "lose request" | "lose answer";
+/** Only with "lose answer" does the request arrive. After "refuse" it is not repeated. */
+export type BlobFault = "lose request" | "lose answer" | "refuse";
 
 const why = "the connection was reset";
 
@@ -14,6 +14,7 @@ export function faultyBlobs(
 ): Blobs {
   async function send<T>(fault: BlobFault | undefined, request: () => Promise<T>, lost: () => T) {
     if (fault === undefined) return await request();
+    if (fault === "refuse") throw new StoreFailure("failed", why);
     if (fault === "lose answer") await request();
     return lost();
   }

@@ -5,7 +5,7 @@ import { describeLockd } from "../lockd-suite.ts";
 import { type SuiteName, suites } from "../suites.ts";
 import { describeCleanUp } from "./clean-up-cases.ts";
 import { describeForUpdate } from "./for-update-cases.ts";
-import { openServer } from "./open-store.ts";
+import { openInline, openServer } from "./open-store.ts";
 import { describeRecovery } from "./recovery-cases.ts";
 
 /** How the suites reach the store. A server is started for the index in any case. */
