@@ -32,8 +32,7 @@ function cacheDirectory() {
   const { XDG_CACHE_HOME, HOME, NODE_DISABLE_COMPILE_CACHE } = process.env;
   // Without user ids, the owner of a cache file cannot be checked.
   if (process.getuid === undefined || NODE_DISABLE_COMPILE_CACHE) return undefined;
-  if (XDG_CACHE_HOME && path.isAbsolute(XDG_CACHE_HOME))
-    return path.join(XDG_CACHE_HOME, "lockd", "code");
+  if (path.isAbsolute(XDG_CACHE_HOME ?? "")) return path.join(XDG_CACHE_HOME, "lockd", "code");
   // A missing home is not made for a cache: the command has to see that it is missing.
   const hasHome = HOME && path.isAbsolute(HOME) && isDirectory(HOME);
   return hasHome ? path.join(HOME, ".cache", "lockd", "code") : undefined;
@@ -155,8 +154,7 @@ function usageOf(words) {
 function cacheFile(directory, source, words) {
   const build = buildLine.exec(source.slice(-64, -tail.length))?.[1];
   if (directory === undefined || build === undefined) return undefined;
-  const usage = usageOf(words);
-  return path.join(directory, `${build}-${process.version}-${process.arch}-${usage}`);
+  return path.join(directory, `${build}-${process.version}-${process.arch}-${usageOf(words)}`);
 }
 
 /** Returns the program's exports, and `keep`, which saves the cache after the command has run. */

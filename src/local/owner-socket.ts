@@ -44,6 +44,7 @@ export class OwnerSocket implements OwnerLink {
   readonly path: string;
   readonly #options: OwnerOptions;
   readonly #onDied: () => void;
+  /** Loads the HTTP client once `lockd` has seen a socket; until then that stays undefined. */
   search: Promise<void> | undefined;
   #client: typeof HttpLockd | undefined;
   #lockd: HttpLockd | undefined;
@@ -56,10 +57,7 @@ export class OwnerSocket implements OwnerLink {
     this.#onDied = onDied;
   }
 
-  /**
-   * The carrier through the socket; undefined when certainly nobody listens. One `stat` a call.
-   * The first socket seen starts `search`, which loads the HTTP client.
-   */
+  /** The carrier through the socket; undefined when certainly nobody listens. One `stat` a call. */
   get lockd(): HttpLockd | undefined {
     const identity = this.#identity();
     if (identity === undefined || identity === this.#dead) return undefined;

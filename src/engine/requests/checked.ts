@@ -175,13 +175,10 @@ export function checkUpdate(request: api.UpdateRequest, defaultNamespace: string
 }
 
 export type CheckedMutate = ReturnType<typeof checkMutate>;
+type Parse = (expressions: readonly string[]) => readonly Mutation[];
 
 /** Everything that is checked before the lease. */
-export function checkMutate(
-  request: api.MutateRequest,
-  defaultNamespace: string,
-  parse: (expressions: readonly string[]) => readonly Mutation[],
-) {
+export function checkMutate(request: api.MutateRequest, defaultNamespace: string, parse: Parse) {
   const text = requireKeyText(request);
   if (request.mutations.every((expression) => expression.trim() === "")) {
     throw failure("invalid_body", `${text}: no mutations given; send for example "/count++"`);

@@ -7,12 +7,8 @@ import { parseMutations } from "./parse-mutations.ts";
  * increment or decrement, or a condition would reject the second attempt. A mutate that also
  * commits is never resent, because the first attempt ends its lease.
  */
-export function isRepeatableMutate({
-  release,
-  ifVersion,
-  ifStateEtag,
-  mutations,
-}: MutateRequest): boolean {
+export function isRepeatableMutate(request: MutateRequest): boolean {
+  const { release, ifVersion, ifStateEtag, mutations } = request;
   if (release !== undefined) return false;
   if (`${ifVersion ?? ""}${ifStateEtag ?? ""}`.trim() !== "") return true;
   try {
