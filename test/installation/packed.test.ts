@@ -37,10 +37,10 @@ test("on Node.js 20 the command fetches the pinned Node.js, once", async () => {
 });
 
 test.each([
-  "npx lockd run k -- echo held",
+  "npx lockd run k -- /bin/echo held",
   "npm run --silent job",
-  "node_modules/.bin/lockd run k -- echo held",
-  "node node_modules/lockd/bin/lockd.js run k -- echo held",
+  "node_modules/.bin/lockd run k -- /bin/echo held",
+  "node node_modules/lockd/bin/lockd.js run k -- /bin/echo held",
   "PATH=/nowhere ../global/bin/lockd run k -- /bin/echo held",
 ])("on Node.js 20: %s", (line) => {
   expect(user.run(line).stdout).toBe("held\n");

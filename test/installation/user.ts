@@ -20,7 +20,7 @@ import { until } from "../support/until.ts";
 export const root = path.join(import.meta.dirname, "../..");
 
 /** Linked one by one, because their folder may have a Node.js too. */
-const tools = "sh bash cat cp echo ls ps sleep grep base64 tar gzip git sed uname".split(" ");
+const tools = "sh bash cat cp ls ps sleep grep base64 tar gzip git sed uname".split(" ");
 
 /** What would tell lockd or npm about this clone, or about another Node.js. */
 const notInherited =
@@ -62,7 +62,8 @@ export class User {
     }
     symlinkSync(npm, path.join(this.#bin, "npm"));
     symlinkSync(path.join(npm, "../npx-cli.js"), path.join(this.#bin, "npx"));
-    this.write("package.json", '{"type":"module","scripts":{"job":"lockd run k -- echo held"}}');
+    const scripts = { job: "lockd run k -- /bin/echo held" };
+    this.write("package.json", JSON.stringify({ type: "module", scripts }));
     this.useNode(major);
   }
 
