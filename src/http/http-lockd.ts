@@ -17,12 +17,13 @@ import type {
   StatusResult,
 } from "../api/lockd.ts";
 import type { HaStatus, Observation } from "../api/observation.ts";
-import { attachmentCalls, CarriedAttachments } from "../api/operations/attachments.ts";
+import { attachmentCalls } from "../api/operations/attachments.ts";
 import { backupCalls } from "../api/operations/backups.ts";
-import { CarriedCluster } from "../api/operations/cluster.ts";
-import { CarriedIslands } from "../api/operations/islands.ts";
+import { clusterCalls } from "../api/operations/cluster.ts";
+import { islandCalls } from "../api/operations/islands.ts";
 import { keyCalls } from "../api/operations/keys.ts";
-import { CarriedTransactions } from "../api/operations/transactions.ts";
+import { carried } from "../api/operations/operation.ts";
+import { carriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
 import type { Transactions } from "../api/transactions.ts";
 import { withIdempotencyKey } from "../host/repeats.ts";
@@ -32,7 +33,7 @@ import { HttpCarrier, haProbe, renewalProbe } from "./http-carrier.ts";
 import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
-import { HttpQueues } from "./http-queues.ts";
+import { type HttpQueues, httpQueues } from "./http-queues.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
 import { collectedStateBytesMax, jsonAnswerBytesMax } from "./outgoing-call.ts";
 import {
@@ -68,13 +69,13 @@ export class HttpLockd implements Lockd {
   constructor(options: HttpLockdOptions) {
     this.#carrier = new HttpCarrier(options);
     this.observation = httpObservation(this.#carrier);
-    this.queues = new HttpQueues(this.#carrier);
+    this.queues = httpQueues(this.#carrier);
     this.attachments = httpAttachments(this.#carrier);
     this.queries = httpQueries(this.#carrier);
     this.backups = httpBackups(this.#carrier);
-    this.transactions = new CarriedTransactions(this.#carrier.carry);
-    this.cluster = new CarriedCluster(this.#carrier.carry);
-    this.islands = new CarriedIslands(this.#carrier.carry);
+    this.transactions = carriedTransactions(this.#carrier.carry);
+    this.cluster = carried(clusterCalls, this.#carrier.carry);
+    this.islands = carried(islandCalls, this.#carrier.carry);
   }
 
   readonly acquire: Lockd["acquire"] = async (given, call: CarrierCall = {}) => {
@@ -285,7 +286,8 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
 /** Attachments over HTTP; bodies are streamed both ways and never kept. */
 function httpAttachments(carrier: HttpCarrier): Attachments {
   const { attach, retrieve } = attachmentCalls;
-  const streamed: Pick<Attachments, "attach" | "retrieve"> = {
+  return {
+    ...carried(attachmentCalls, carrier.carry),
     /** Fails over to another endpoint only if the body can still be sent from its start. */
     attach: async (request, content, call) => {
       const body = new OutgoingBody(content);
@@ -298,7 +300,6 @@ function httpAttachments(carrier: HttpCarrier): Attachments {
         read: (answer) => retrieved(answer, request),
       }),
   };
-  return Object.assign(new CarriedAttachments(carrier.carry), streamed);
 }
 
 function retrieved(

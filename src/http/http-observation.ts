@@ -6,7 +6,8 @@ import {
   changeKinds,
   type Observation,
 } from "../api/observation.ts";
-import { CarriedObservation, observationCalls } from "../api/operations/observation.ts";
+import { observationCalls } from "../api/operations/observation.ts";
+import { carried } from "../api/operations/operation.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
@@ -22,7 +23,8 @@ const changeSilenceMsMax = 60_000;
  */
 export function httpObservation(carrier: HttpCarrier): Observation {
   const readable = carrier.options.credentials?.readable;
-  const own: Pick<Observation, "overview" | "changes"> = {
+  return {
+    ...carried(observationCalls, carrier.carry),
     overview: (request, call) => {
       const asked = request.namespaces;
       const namespaces = asked?.length ? asked : (readable ?? asked);
@@ -45,7 +47,6 @@ export function httpObservation(carrier: HttpCarrier): Observation {
       });
     },
   };
-  return Object.assign(new CarriedObservation(carrier.carry), own);
 }
 
 type Json = Readonly<Record<string, unknown>>;

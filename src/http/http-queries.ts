@@ -1,7 +1,8 @@
 import { chunksOf } from "../api/bodies.ts";
 import { LockdProtocolError, LockdTransportError } from "../api/errors.ts";
 import type { BodyOut } from "../api/lockd.ts";
-import { CarriedQueries, queryCalls, queryEndHeader } from "../api/operations/queries.ts";
+import { carried } from "../api/operations/operation.ts";
+import { queryCalls, queryEndHeader } from "../api/operations/queries.ts";
 import type { DocumentRow, Queries, QueryDocuments, QueryEnd, QueryKeys } from "../api/queries.ts";
 import { AnswerStream } from "./answer-stream.ts";
 import type { HttpAnswer } from "./exchange.ts";
@@ -31,7 +32,7 @@ export function httpQueries(carrier: HttpCarrier): Queries {
       read: (answer) => new HttpDocuments(answer, request.namespace ?? "", sameKeys),
     });
   };
-  return Object.assign(new CarriedQueries(carrier.carry), { keys, documents });
+  return { ...carried(queryCalls, carrier.carry), keys, documents };
 }
 
 /** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */

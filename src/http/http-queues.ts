@@ -5,7 +5,8 @@ import { splitExact } from "../api/exact-seconds.ts";
 import { printJson } from "../api/json-text.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { writeMembers } from "../api/operations/fields.ts";
-import { CarriedQueues, queueCalls } from "../api/operations/queues.ts";
+import { carried } from "../api/operations/operation.ts";
+import { queueCalls } from "../api/operations/queues.ts";
 import type {
   Delivery,
   DeliveryStream,
@@ -31,19 +32,28 @@ import { deliveryIn, serversReason, WireDeliveries, withStateMember } from "./wi
 /** Milliseconds for giving back deliveries that were prefetched and not read. */
 const giveBackMsMax = 5_000;
 
-export class HttpQueues extends CarriedQueues implements Queues {
+export type HttpQueues = Queues & StreamedCalls;
+
+export function httpQueues(carrier: HttpCarrier): HttpQueues {
+  const plain = carried(queueCalls, (operation, request, call) => {
+    // Commands know nothing of a lease but its id, so the server must recognize a repetition.
+    const isKeyed = operation.changes && carrier.options.insistence !== undefined;
+    const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
+    return carrier.call(operation, request, call, details);
+  });
+  return Object.assign(new StreamedCalls(carrier, plain), plain);
+}
+
+/** The calls that send or receive payloads or events. */
+class StreamedCalls {
   readonly #carrier: HttpCarrier;
+  readonly #plain: Pick<Queues, "nack" | "list">;
   /** Whether the servers support dedupe keys; undefined until a response shows it. */
   #dedupes: boolean | undefined;
 
-  constructor(carrier: HttpCarrier) {
-    super((operation, request, call) => {
-      // Commands know nothing of a lease but its id, so the server must recognize a repetition.
-      const isKeyed = operation.changes && carrier.options.insistence !== undefined;
-      const details = isKeyed ? { headers: ["x-idempotency-key", mintRepeatKey()] } : {};
-      return carrier.call(operation, request, call, details);
-    });
+  constructor(carrier: HttpCarrier, plain: Pick<Queues, "nack" | "list">) {
     this.#carrier = carrier;
+    this.#plain = plain;
   }
 
   /** Retried after a lost response only with a dedupe key, and only if the server supports it. */
@@ -225,7 +235,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
     const deferring = unread.map(async (delivery) => {
       const { state, correlationId } = delivery;
       const stateLease = { stateLeaseId: state?.leaseId, stateFencingToken: state?.fencingToken };
-      await this.nack(
+      await this.#plain.nack(
         { ...delivery, ...stateLease, intent: "defer" },
         { timeoutMs: giveBackMsMax, correlationId: correlationId || undefined },
       );
@@ -237,7 +247,7 @@ export class HttpQueues extends CarriedQueues implements Queues {
   async #findDedupes(): Promise<boolean> {
     if (this.#dedupes !== undefined) return this.#dedupes;
     try {
-      await this.list({ limit: 1 });
+      await this.#plain.list({ limit: 1 });
       this.#dedupes = true;
     } catch (error) {
       if (!(error instanceof LockdApiError) || error.status !== 404) return false;

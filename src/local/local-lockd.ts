@@ -4,13 +4,14 @@ import type { Cluster } from "../api/cluster.ts";
 import type { Islands } from "../api/islands.ts";
 import type { Lockd } from "../api/lockd.ts";
 import type { Observation } from "../api/observation.ts";
-import { CarriedAttachments } from "../api/operations/attachments.ts";
-import { CarriedCluster } from "../api/operations/cluster.ts";
-import { CarriedIslands } from "../api/operations/islands.ts";
+import { attachmentCalls } from "../api/operations/attachments.ts";
+import { clusterCalls } from "../api/operations/cluster.ts";
+import { islandCalls } from "../api/operations/islands.ts";
 import { keyCalls } from "../api/operations/keys.ts";
-import { CarriedObservation } from "../api/operations/observation.ts";
-import { CarriedQueries } from "../api/operations/queries.ts";
-import { CarriedTransactions } from "../api/operations/transactions.ts";
+import { observationCalls } from "../api/operations/observation.ts";
+import { carried } from "../api/operations/operation.ts";
+import { queryCalls } from "../api/operations/queries.ts";
+import { carriedTransactions } from "../api/operations/transactions.ts";
 import type { DocumentRow, Queries, QueryDocuments } from "../api/queries.ts";
 import type { Queues } from "../api/queues.ts";
 import type { Transactions } from "../api/transactions.ts";
@@ -33,17 +34,24 @@ export class LocalLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
+  declare readonly keepAlive: Lockd["keepAlive"];
+  declare readonly release: Lockd["release"];
+  declare readonly remove: Lockd["remove"];
+  declare readonly updateMetadata: Lockd["updateMetadata"];
+  declare readonly describe: Lockd["describe"];
+  declare readonly status: Lockd["status"];
   readonly #carrier: LocalCarrier;
 
   /** Opens nothing yet; a wrong URL shows with the first call. */
   constructor(options: LocalLockdOptions) {
     const carrier = new LocalCarrier(options);
     this.#carrier = carrier;
+    Object.assign(this, carried(keyCalls, carrier.carry));
     this.queues = localQueues(carrier);
     this.attachments = localAttachments(carrier);
-    this.transactions = new CarriedTransactions(carrier.carry);
-    this.cluster = new CarriedCluster(carrier.carry);
-    this.islands = new CarriedIslands(carrier.carry);
+    this.transactions = carriedTransactions(carrier.carry);
+    this.cluster = carried(clusterCalls, carrier.carry);
+    this.islands = carried(islandCalls, carrier.carry);
     this.observation = localObservation(carrier);
     this.queries = localQueries(carrier);
     this.backups = localBackups(carrier);
@@ -68,12 +76,6 @@ export class LocalLockd implements Lockd {
     });
   };
 
-  readonly keepAlive: Lockd["keepAlive"] = (request, call) =>
-    this.#carrier.change("keepalive", call, (lockd, limited) => lockd.keepAlive(request, limited));
-
-  readonly release: Lockd["release"] = (request, call) =>
-    this.#carrier.change("release", call, (lockd, limited) => lockd.release(request, limited));
-
   readonly get: Lockd["get"] = (request, call) =>
     this.#carrier.read("get", call, (lockd, limited) => lockd.get(request, limited));
 
@@ -92,27 +94,14 @@ export class LocalLockd implements Lockd {
     });
   };
 
-  readonly remove: Lockd["remove"] = (request, call) =>
-    this.#carrier.change("remove", call, (lockd, limited) => lockd.remove(request, limited));
-
-  readonly updateMetadata: Lockd["updateMetadata"] = (request, call) =>
-    this.#carrier.change("metadata", call, (lockd, limited) =>
-      lockd.updateMetadata(request, limited),
-    );
-
-  readonly describe: Lockd["describe"] = (request, call) =>
-    this.#carrier.carry(keyCalls.describe, request, call);
-
-  readonly status: Lockd["status"] = (request, call) =>
-    this.#carrier.carry(keyCalls.status, request, call);
-
   close(): Promise<void> {
     return this.#carrier.close();
   }
 }
 
 function localAttachments(carrier: LocalCarrier): Attachments {
-  const streamed: Pick<Attachments, "attach" | "retrieve"> = {
+  return {
+    ...carried(attachmentCalls, carrier.carry),
     attach: (request, body, call) =>
       carrier.upload({ operation: "attach", body }, call, (lockd, sent, limited) =>
         lockd.attachments.attach(request, sent, limited),
@@ -122,7 +111,6 @@ function localAttachments(carrier: LocalCarrier): Attachments {
         attachments.retrieve(request, limited),
       ),
   };
-  return Object.assign(new CarriedAttachments(carrier.carry), streamed);
 }
 
 function localBackups(carrier: LocalCarrier): Backups {
@@ -137,7 +125,8 @@ function localBackups(carrier: LocalCarrier): Backups {
 }
 
 function localObservation(carrier: LocalCarrier): Observation {
-  const streamed: Pick<Observation, "changes"> = {
+  return {
+    ...carried(observationCalls, carrier.carry),
     /** Ends when a server takes the store over or leaves it; call again to continue. */
     async changes(request, call) {
       const stream = await carrier.read("changes", call, ({ observation }, limited) =>
@@ -147,11 +136,11 @@ function localObservation(carrier: LocalCarrier): Observation {
       return { close: () => stream.close(), [Symbol.asyncIterator]: () => events };
     },
   };
-  return Object.assign(new CarriedObservation(carrier.carry), streamed);
 }
 
 function localQueries(carrier: LocalCarrier): Queries {
-  const streamed: Pick<Queries, "keys" | "documents"> = {
+  return {
+    ...carried(queryCalls, carrier.carry),
     keys: (request, call) =>
       carrier.read("query", call, ({ queries }, limited) => queries.keys(request, limited)),
     async documents(request, call) {
@@ -169,7 +158,6 @@ function localQueries(carrier: LocalCarrier): Queries {
       };
     },
   };
-  return Object.assign(new CarriedQueries(carrier.carry), streamed);
 }
 
 /** Keeps the process alive while a row is being read. */

@@ -1,9 +1,8 @@
 /** The attachment calls. Uploads and downloads are raw bytes, the rest is JSON. */
 import type * as api from "../attachments.ts";
-import type { LeaseAddress } from "../lockd.ts";
 import * as is from "./fields.ts";
 import { fencingToken, lease, readAccess } from "./keys.ts";
-import { type AnyOperation, carried, type Operation, plain } from "./operation.ts";
+import { type AnyOperation, type Operation, plain } from "./operation.ts";
 
 export const attachmentInfo: is.Fields<api.AttachmentInfo> = {
   id: is.text,
@@ -30,8 +29,8 @@ const changing = {
   bare: true,
 } as const;
 
-const plainCalls = {
-  list: plain<api.ListAttachmentsRequest, api.AttachmentList>({
+const plainCalls = plain("attachments", {
+  list: {
     name: "attachments",
     verb: "list attachments",
     path: "/v1/attachments",
@@ -45,10 +44,9 @@ const plainCalls = {
     answerBytesMax: 16 * 1024 * 1024,
     request: listing,
     answer: { namespace: is.text, key: is.text, attachments: is.listOf(attachmentInfo) },
-    run: ({ attachments }, request, call) => attachments.list(request, call),
-  }),
+  },
 
-  delete: plain<api.DeleteAttachmentRequest, api.DeleteAttachmentResult>({
+  delete: {
     ...changing,
     name: "attachment",
     verb: "delete attachment",
@@ -57,10 +55,9 @@ const plainCalls = {
     methods: ["DELETE"],
     request: { ...lease, ...selector },
     answer: { fencingToken, deleted: is.flag, version },
-    run: ({ attachments }, request, call) => attachments.delete(request, call),
-  }),
+  },
 
-  deleteAll: plain<LeaseAddress, api.DeleteAllAttachmentsResult>({
+  deleteAll: {
     ...changing,
     name: "attachments",
     verb: "delete attachments",
@@ -69,12 +66,8 @@ const plainCalls = {
     methods: ["DELETE"],
     request: lease,
     answer: { fencingToken, deleted: is.integer, version },
-    run: ({ attachments }, request, call) => attachments.deleteAll(request, call),
-  }),
-};
-
-export const CarriedAttachments =
-  carried<Pick<api.Attachments, keyof typeof plainCalls>>(plainCalls);
+  },
+});
 
 const attach: Operation<api.AttachRequest, api.AttachResult> = {
   ...changing,

@@ -2,7 +2,7 @@
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
 import { config, sightings } from "./islands.ts";
-import { type AnyPlainOperation, carried, type Permission, plain } from "./operation.ts";
+import { type AnyPlainOperation, type Operation, type Permission, plain } from "./operation.ts";
 import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
 const asServer = (): readonly Permission[] => [{ role: "server" }, ...toOperate()];
@@ -35,8 +35,8 @@ const leader: is.Fields<api.LeaderInfo> = {
 const grant: is.Fields<api.LeaderGrant> = { granted: is.yes, renewed: is.optionalYes, ...leader };
 const holder = { leaderId: is.optionalText, term: is.decimal };
 
-function registering(verb: "register" | "unregister") {
-  return plain<api.RegisterRequest, api.Backend>({
+function registering(verb: "register" | "unregister"): Operation<api.RegisterRequest, api.Backend> {
+  return {
     ...writing,
     name: `tc.rm.${verb}`,
     path: `/v1/tc/rm/${verb}`,
@@ -47,12 +47,11 @@ function registering(verb: "register" | "unregister") {
       replicate: is.inHeader("X-Lockd-TC-Replicate"),
     },
     answer: backend,
-    run: ({ cluster }, request, call) => cluster[verb](request, call),
-  });
+  };
 }
 
-export const clusterCalls = {
-  announce: plain<api.AnnounceRequest, api.AnnounceResult>({
+export const clusterCalls = plain("cluster", {
+  announce: {
     ...writing,
     name: "tc.cluster.announce",
     path: "/v1/tc/cluster/announce",
@@ -63,36 +62,32 @@ export const clusterCalls = {
       storeId: is.optionalText,
     },
     answer: { ...members, expiresAtMs: { ...updatedAtMs, wire: "expires_at_unix" }, config },
-    run: ({ cluster }, request, call) => cluster.announce(request, call),
-  }),
+  },
 
-  leave: plain<api.LeaveRequest, api.Members>({
+  leave: {
     ...writing,
     name: "tc.cluster.leave",
     path: "/v1/tc/cluster/leave",
     access: asServer,
     request: { fanout: is.inHeader("X-Lockd-TC-Leave-Fanout") },
     answer: members,
-    run: ({ cluster }, request, call) => cluster.leave(request, call),
-  }),
+  },
 
-  members: plain<api.NoRequest, api.MemberList>({
+  members: {
     ...reading,
     name: "tc.cluster.list",
     path: "/v1/tc/cluster/list",
     answer: { ...members, ...sightings },
-    run: ({ cluster }, request, call) => cluster.members(request, call),
-  }),
+  },
 
-  leader: plain<api.NoRequest, api.LeaderInfo>({
+  leader: {
     ...reading,
     name: "tc.leader",
     path: "/v1/tc/leader",
     answer: leader,
-    run: ({ cluster }, request, call) => cluster.leader(request, call),
-  }),
+  },
 
-  acquireLead: plain<api.LeaderLeaseRequest, api.LeaderGrant>({
+  acquireLead: {
     ...writing,
     name: "tc.lease.acquire",
     path: "/v1/tc/lease/acquire",
@@ -104,40 +99,33 @@ export const clusterCalls = {
       ttlMs: is.optionalInteger,
     },
     answer: grant,
-    run: ({ cluster }, request, call) => cluster.acquireLead(request, call),
-  }),
+  },
 
-  renewLead: plain<api.LeaderRenewRequest, api.LeaderGrant>({
+  renewLead: {
     ...writing,
     name: "tc.lease.renew",
     path: "/v1/tc/lease/renew",
     access: toOperate,
     request: { ...holder, ttlMs: is.optionalInteger },
     answer: grant,
-    run: ({ cluster }, request, call) => cluster.renewLead(request, call),
-  }),
+  },
 
-  releaseLead: plain<api.LeaderReleaseRequest, { released: true }>({
+  releaseLead: {
     ...writing,
     name: "tc.lease.release",
     path: "/v1/tc/lease/release",
     access: toOperate,
     request: holder,
     answer: { released: is.yes },
-    run: ({ cluster }, request, call) => cluster.releaseLead(request, call),
-  }),
+  },
 
   register: registering("register"),
   unregister: registering("unregister"),
 
-  registry: plain<api.NoRequest, api.Registry>({
+  registry: {
     ...reading,
     name: "tc.rm.list",
     path: "/v1/tc/rm/list",
     answer: { backends: is.listOf(backend), updatedAtMs },
-    run: ({ cluster }, request, call) => cluster.registry(request, call),
-  }),
-} satisfies Record<keyof api.Cluster, AnyPlainOperation>;
-
-/** Membership, election and registry over any carrier. */
-export class CarriedCluster extends carried<api.Cluster>(clusterCalls) {}
+  },
+}) satisfies Record<keyof api.Cluster, AnyPlainOperation>;

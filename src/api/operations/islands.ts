@@ -1,8 +1,7 @@
 /** The calls by which islands vote, and operators choose the voters. */
-import type { NoRequest } from "../cluster.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
-import { type AnyPlainOperation, carried, plain, somewhere } from "./operation.ts";
+import { type AnyPlainOperation, plain, somewhere } from "./operation.ts";
 import { betweenServers, toOperate } from "./transactions.ts";
 
 const outcomes = ["commit", "rollback"] as const;
@@ -93,8 +92,8 @@ export const islandsStatus: is.Fields<api.IslandsStatus> = {
 const changing = { ...betweenServers, routine: false, access: toOperate };
 const changed = { config: is.objectOf(configFields) };
 
-export const islandCalls = {
-  status: plain<NoRequest, api.IslandsStatus>({
+export const islandCalls = plain("islands", {
+  status: {
     name: "islands.status",
     verb: "ask for the islands",
     path: "/v1/x/islands",
@@ -104,10 +103,9 @@ export const islandCalls = {
     changes: false,
     request: {},
     answer: islandsStatus,
-    run: ({ islands }, request, call) => islands.status(request, call),
-  }),
+  },
 
-  vote: plain<api.VoteRequest, api.VoteResult>({
+  vote: {
     ...betweenServers,
     name: "tc.vote",
     path: "/v1/tc/vote",
@@ -126,10 +124,9 @@ export const islandCalls = {
       next: nextVote,
       votesFrom: is.count,
     },
-    run: ({ islands }, request, call) => islands.vote(request, call),
-  }),
+  },
 
-  book: plain<api.BookRequest, api.BookPage>({
+  book: {
     ...betweenServers,
     name: "tc.book",
     path: "/v1/tc/book",
@@ -152,10 +149,9 @@ export const islandCalls = {
       pass: is.count,
       votedEpoch: is.count,
     },
-    run: ({ islands }, request, call) => islands.book(request, call),
-  }),
+  },
 
-  standing: plain<api.StandingRequest, api.StoreStanding>({
+  standing: {
     ...betweenServers,
     name: "tc.standing",
     path: "/v1/tc/standing",
@@ -163,10 +159,9 @@ export const islandCalls = {
     changes: false,
     request: { withHeld: is.optionalFlag },
     answer: standing,
-    run: ({ islands }, request, call) => islands.standing(request, call),
-  }),
+  },
 
-  admit: plain<api.AdmitRequest, api.StoreStanding>({
+  admit: {
     ...betweenServers,
     name: "tc.admit",
     path: "/v1/tc/admit",
@@ -179,20 +174,18 @@ export const islandCalls = {
       since: is.optionalInteger,
     },
     answer: standing,
-    run: ({ islands }, request, call) => islands.admit(request, call),
-  }),
+  },
 
-  close: plain<{ joinsFrom?: number | undefined }, { open: number }>({
+  close: {
     ...betweenServers,
     name: "txn.close",
     path: "/v1/txn/close",
     access: toOperate,
     request: { joinsFrom: is.optionalInteger },
     answer: { open: is.count },
-    run: ({ islands }, request, call) => islands.close(request, call),
-  }),
+  },
 
-  nameVoters: plain<api.VotersRequest, api.ConfigResult>({
+  nameVoters: {
     ...changing,
     name: "tc.cluster.vote",
     verb: "name the voters",
@@ -200,10 +193,9 @@ export const islandCalls = {
     unlimited: true,
     request: { voters: is.listOf<Omit<api.Voter, "storeId">>(voterName) },
     answer: changed,
-    run: ({ islands }, request, call) => islands.nameVoters(request, call),
-  }),
+  },
 
-  remove: plain<{ backendHash?: string | undefined }, api.ConfigResult>({
+  remove: {
     ...changing,
     name: "tc.cluster.remove",
     verb: "remove an island",
@@ -211,10 +203,9 @@ export const islandCalls = {
     unlimited: true,
     request: { backendHash: is.optionalText },
     answer: changed,
-    run: ({ islands }, request, call) => islands.remove(request, call),
-  }),
+  },
 
-  recover: plain<api.RecoverRequest, api.RecoverResult>({
+  recover: {
     ...changing,
     name: "tc.cluster.recover",
     verb: "recover the voters",
@@ -222,9 +213,5 @@ export const islandCalls = {
     unlimited: true,
     request: { outcomes: txnOutcomes },
     answer: { inDoubt: is.texts, config },
-    run: ({ islands }, request, call) => islands.recover(request, call),
-  }),
-} satisfies Record<keyof api.Islands, AnyPlainOperation>;
-
-/** The votes of islands over any carrier. */
-export class CarriedIslands extends carried<api.Islands>(islandCalls) {}
+  },
+}) satisfies Record<keyof api.Islands, AnyPlainOperation>;

@@ -1,10 +1,10 @@
 /**
- * The calls for leases, states and key information. Except for describe and status, endpoints and
- * client methods are written by hand: the lease is sent in headers, and states are raw bytes.
+ * The calls for leases, states and key information. Except for describe and status, HTTP endpoints
+ * are written by hand: the lease is sent in headers, and states are raw bytes.
  */
 import type * as api from "../lockd.ts";
 import * as is from "./fields.ts";
-import { type AnyOperation, type Operation, type Permission, plain } from "./operation.ts";
+import type { AnyOperation, Operation, Permission, PlainOperation } from "./operation.ts";
 
 /** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {
@@ -73,44 +73,42 @@ const description: is.Fields<api.DescribeResult> = {
   metadata,
 };
 
-const plainCalls = {
-  describe: plain<api.KeyAddress, api.DescribeResult>({
-    name: "describe",
-    path: "/v1/describe",
-    method: "GET",
-    access: "read",
-    changes: false,
-    bare: true,
-    request: key,
-    answer: description,
-    run: (lockd, request, call) => lockd.describe(request, call),
-  }),
+const describe: PlainOperation<api.KeyAddress, api.DescribeResult> = {
+  name: "describe",
+  path: "/v1/describe",
+  method: "GET",
+  access: "read",
+  changes: false,
+  bare: true,
+  request: key,
+  answer: description,
+  run: (lockd, request, call) => lockd.describe(request, call),
+};
 
-  status: plain<api.KeyAddress, api.StatusResult>({
-    name: "status",
-    path: "/v1/x/status",
-    method: "GET",
-    access: "read",
-    changes: false,
-    bare: true,
-    request: key,
-    answer: {
-      ...description,
-      held: is.flag,
-      txnId: is.optionalText,
-      fencingToken: is.count,
-      acquiredAtUnix: is.optionalInteger,
-      remainingMs: is.optionalMilliseconds,
-      staged: is.flag,
-      inDoubt: { ...is.optionalYes, optional: true },
-      waiters: is.optionalInteger,
-      waiting: is.optionalListOf<api.KeyWaiter>({
-        owner: is.textOr(""),
-        sinceUnixMs: is.milliseconds,
-      }),
-    },
-    run: (lockd, request, call) => lockd.status(request, call),
-  }),
+const status: PlainOperation<api.KeyAddress, api.StatusResult> = {
+  name: "status",
+  path: "/v1/x/status",
+  method: "GET",
+  access: "read",
+  changes: false,
+  bare: true,
+  request: key,
+  answer: {
+    ...description,
+    held: is.flag,
+    txnId: is.optionalText,
+    fencingToken: is.count,
+    acquiredAtUnix: is.optionalInteger,
+    remainingMs: is.optionalMilliseconds,
+    staged: is.flag,
+    inDoubt: { ...is.optionalYes, optional: true },
+    waiters: is.optionalInteger,
+    waiting: is.optionalListOf<api.KeyWaiter>({
+      owner: is.textOr(""),
+      sinceUnixMs: is.milliseconds,
+    }),
+  },
+  run: (lockd, request, call) => lockd.status(request, call),
 };
 
 /** Common to the calls that take, renew, end or write under a lease. */
@@ -149,7 +147,7 @@ const acquire: Operation<api.AcquireRequest, Omit<api.AcquireResult, "state">> =
   },
 };
 
-const keepAlive: Operation<api.KeepAliveRequest, api.KeepAliveResult> = {
+const keepAlive: PlainOperation<api.KeepAliveRequest, api.KeepAliveResult> = {
   ...leasing,
   name: "keepalive",
   path: "/v1/keepalive",
@@ -167,9 +165,10 @@ const keepAlive: Operation<api.KeepAliveRequest, api.KeepAliveResult> = {
     stateEtag: is.optionalText,
     fencingToken,
   },
+  run: (lockd, request, call) => lockd.keepAlive(request, call),
 };
 
-const release: Operation<api.ReleaseRequest, api.ReleaseResult> = {
+const release: PlainOperation<api.ReleaseRequest, api.ReleaseResult> = {
   ...leasing,
   name: "release",
   path: "/v1/release",
@@ -182,6 +181,7 @@ const release: Operation<api.ReleaseRequest, api.ReleaseResult> = {
     decide: is.optionalFlag,
   },
   answer: { released: is.flag, lost: { kind: "true", optional: true } },
+  run: (lockd, request, call) => lockd.release(request, call),
 };
 
 const get: Operation<api.GetRequest, Omit<api.StateResult, "exists" | "body" | "size">> = {
@@ -234,7 +234,7 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
   answer: updated,
 };
 
-const remove: Operation<api.RemoveRequest, api.RemoveResult> = {
+const remove: PlainOperation<api.RemoveRequest, api.RemoveResult> = {
   ...leasing,
   name: "remove",
   path: "/v1/remove",
@@ -246,9 +246,10 @@ const remove: Operation<api.RemoveRequest, api.RemoveResult> = {
     newVersion: { ...is.count, omitEmpty: true, orHeader: "X-Key-Version" },
     fencingToken,
   },
+  run: (lockd, request, call) => lockd.remove(request, call),
 };
 
-const updateMetadata: Operation<api.UpdateMetadataRequest, api.UpdateMetadataResult> = {
+const updateMetadata: PlainOperation<api.UpdateMetadataRequest, api.UpdateMetadataResult> = {
   ...leasing,
   name: "metadata",
   path: "/v1/metadata",
@@ -266,6 +267,7 @@ const updateMetadata: Operation<api.UpdateMetadataRequest, api.UpdateMetadataRes
     metadata,
     fencingToken,
   },
+  run: (lockd, request, call) => lockd.updateMetadata(request, call),
 };
 
 type Faces =
@@ -290,5 +292,6 @@ export const keyCalls = {
   mutate,
   remove,
   updateMetadata,
-  ...plainCalls,
+  describe,
+  status,
 } satisfies Record<Exclude<keyof api.Lockd, Faces>, AnyOperation>;

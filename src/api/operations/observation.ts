@@ -8,7 +8,6 @@ import { islandsStatus } from "./islands.ts";
 import { keyCalls } from "./keys.ts";
 import {
   type AnyOperation,
-  carried,
   everywhere,
   type Operation,
   type Permission,
@@ -77,8 +76,8 @@ export const haStatus: is.Fields<api.HaStatus> = {
 
 const { diedAtUnix: _, ...keptMessage } = deadLetter;
 
-const plainCalls = {
-  overview: plain<api.OverviewRequest, api.Overview>({
+const plainCalls = plain("observation", {
+  overview: {
     name: "x.overview",
     verb: "overview",
     path: "/v1/x/overview",
@@ -123,10 +122,9 @@ const plainCalls = {
         must: true,
       },
     },
-    run: ({ observation }, request, call) => observation.overview(request, call),
-  }),
+  },
 
-  names: plain<api.NamesRequest, api.NamesAnswer>({
+  names: {
     name: "x.names",
     verb: "names",
     path: "/v1/x/names",
@@ -144,10 +142,9 @@ const plainCalls = {
       limit: is.optionalInteger,
     },
     answer: { names: is.texts, more: is.flag },
-    run: ({ observation }, request, call) => observation.names(request, call),
-  }),
+  },
 
-  messages: plain<api.MessagesRequest, api.MessagesAnswer>({
+  messages: {
     name: "x.messages",
     verb: "messages",
     path: "/v1/x/messages",
@@ -173,12 +170,8 @@ const plainCalls = {
       }),
       more: is.flag,
     },
-    run: ({ observation }, request, call) => observation.messages(request, call),
-  }),
-};
-
-export const CarriedObservation =
-  carried<Pick<api.Observation, keyof typeof plainCalls>>(plainCalls);
+  },
+});
 
 const changes: Operation<api.ChangesRequest, Omit<api.ChangeEvent, "id">> = {
   name: "x.events",

@@ -1,7 +1,7 @@
 /** The calls for queries, the index and the search settings of namespaces. */
 import type * as api from "../queries.ts";
 import * as is from "./fields.ts";
-import { type AnyOperation, carried, type Operation, plain } from "./operation.ts";
+import { type AnyOperation, type Operation, plain } from "./operation.ts";
 
 const flushBodyBytesMax = 8 * 1024;
 const configBodyBytesMax = 32 * 1024;
@@ -15,8 +15,8 @@ const config: is.Fields<api.NamespaceConfig> = {
   etag: is.inHeader("ETag"),
 };
 
-const plainCalls = {
-  flushIndex: plain<api.IndexFlushRequest, api.IndexFlushResult>({
+const plainCalls = plain("queries", {
+  flushIndex: {
     name: "index.flush",
     verb: "index flush",
     path: "/v1/index/flush",
@@ -36,10 +36,9 @@ const plainCalls = {
       indexSeq: { ...is.optionalInteger, omitEmpty: true },
       flushId: is.optionalText,
     },
-    run: ({ queries }, request, call) => queries.flushIndex(request, call),
-  }),
+  },
 
-  namespaceConfig: plain<api.NamespaceConfigRequest, api.NamespaceConfig>({
+  namespaceConfig: {
     name: "namespace",
     verb: "namespace get",
     path: "/v1/namespace",
@@ -50,10 +49,9 @@ const plainCalls = {
     bare: true,
     request: { namespace: is.textInQuery },
     answer: config,
-    run: ({ queries }, request, call) => queries.namespaceConfig(request, call),
-  }),
+  },
 
-  setNamespaceConfig: plain<api.SetNamespaceConfigRequest, api.NamespaceConfig>({
+  setNamespaceConfig: {
     name: "namespace",
     verb: "namespace set",
     path: "/v1/namespace",
@@ -71,11 +69,8 @@ const plainCalls = {
       ifMatch: is.inHeader("If-Match"),
     },
     answer: config,
-    run: ({ queries }, request, call) => queries.setNamespaceConfig(request, call),
-  }),
-};
-
-export const CarriedQueries = carried<Pick<api.Queries, keyof typeof plainCalls>>(plainCalls);
+  },
+});
 
 /** With the value `line`, the trailers of a page of documents come as its last line instead. */
 export const queryEndHeader = "x-lockd-query-end";

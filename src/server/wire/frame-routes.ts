@@ -36,8 +36,6 @@ const byHand = new Map([
     const isLong = state !== undefined && !(state.body instanceof Uint8Array);
     return isLong ? { ...grant, state: undefined } : grant;
   }),
-  by(keyCalls.keepAlive, (lockd, request, call) => lockd.keepAlive(request, call)),
-  by(keyCalls.release, (lockd, request, call) => lockd.release(request, call)),
   by(keyCalls.get, async (lockd, request, call) => {
     const state = await lockd.get(request, call);
     return { ...state, body: await shortBody(state.body, state.size) };
@@ -46,8 +44,6 @@ const byHand = new Map([
   by(keyCalls.mutate, (lockd, request, call) =>
     lockd.mutate({ ...request, mutations: request.mutations ?? [] }, call),
   ),
-  by(keyCalls.remove, (lockd, request, call) => lockd.remove(request, call)),
-  by(keyCalls.updateMetadata, (lockd, request, call) => lockd.updateMetadata(request, call)),
   by(attachmentCalls.attach, ({ attachments }, request, call) =>
     attachments.attach(request, request.body, call),
   ),
