@@ -39,6 +39,8 @@ const filesByProject = Map.groupBy(testFiles(), projectOf);
 export default defineConfig({
   test: {
     globalSetup: "test/support/caches.ts",
+    // A test that forgets its credentials must fail, not ask a cloud's metadata service.
+    env: { AWS_EC2_METADATA_DISABLED: "true", AZURE_TOKEN_CREDENTIALS: "EnvironmentCredential" },
     reporters: ["default", new Untried()],
     sequence: { sequencer: ShortestLast },
     testTimeout: hangsMs,

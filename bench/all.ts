@@ -4,6 +4,7 @@ import path from "node:path";
 
 for (const name of [
   "peers",
+  "start-up",
   "security",
   "shared-log",
   "bucket-payloads",
