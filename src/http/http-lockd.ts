@@ -20,8 +20,9 @@ import type { HaStatus, Observation } from "../api/observation.ts";
 import { attachmentCalls } from "../api/operations/attachments.ts";
 import { backupCalls } from "../api/operations/backups.ts";
 import { clusterCalls } from "../api/operations/cluster.ts";
+import { rowsOf } from "../api/operations/fields.ts";
 import { islandCalls } from "../api/operations/islands.ts";
-import { keyCalls } from "../api/operations/keys.ts";
+import { keyCalls, mutateCounters } from "../api/operations/keys.ts";
 import { carried } from "../api/operations/operation.ts";
 import { carriedTransactions } from "../api/operations/transactions.ts";
 import type { Queries } from "../api/queries.ts";
@@ -164,7 +165,7 @@ export class HttpLockd implements Lockd {
       repeatable: isRepeatableMutate(request),
       read: (answer) => ({
         ...readAnswer(keyCalls.mutate.answer, answer, request),
-        counters: mutateCounters(answer.headers),
+        counters: countersIn(answer.headers),
       }),
     });
 
@@ -253,17 +254,11 @@ function stateResult({ status, headers, body }: HttpAnswer): StateResult {
   return { exists: true, version, etag, size, body, fencingToken };
 }
 
-function mutateCounters(headers: AnswerHeaders): MutateCounters {
-  const counter = (name: string) => headerDecimal(headers, `x-lockd-mutate-${name}`) ?? 0;
-  return {
-    candidatesSeen: counter("candidates-seen"),
-    candidatesWritten: counter("candidates-written"),
-    bytesRead: counter("bytes-read"),
-    bytesWritten: counter("bytes-written"),
-    bytesCaptured: counter("bytes-captured"),
-    spillCount: counter("spill-count"),
-    spillBytes: counter("spill-bytes"),
-  };
+function countersIn(headers: AnswerHeaders): MutateCounters {
+  const counters = rowsOf(mutateCounters).map(({ name, wire }) => {
+    return [name, headerDecimal(headers, `x-lockd-mutate-${wire.replaceAll("_", "-")}`) ?? 0];
+  });
+  return Object.fromEntries(counters);
 }
 
 /** The best status that describe can give, for servers without a status endpoint. */

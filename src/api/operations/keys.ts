@@ -234,6 +234,17 @@ const mutate: Operation<api.MutateRequest, api.UpdateResult> = {
   answer: updated,
 };
 
+/** Over HTTP, each is a header of the response to a mutate. */
+export const mutateCounters: is.Fields<api.MutateCounters> = {
+  candidatesSeen: is.count,
+  candidatesWritten: is.count,
+  bytesRead: is.count,
+  bytesWritten: is.count,
+  bytesCaptured: is.count,
+  spillCount: is.count,
+  spillBytes: is.count,
+};
+
 const remove: PlainOperation<api.RemoveRequest, api.RemoveResult> = {
   ...leasing,
   name: "remove",

@@ -6,7 +6,7 @@ import { headerValue } from "../header-value.ts";
 import type * as api from "../lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../operations/attachments.ts";
 import * as is from "../operations/fields.ts";
-import { keyCalls } from "../operations/keys.ts";
+import { keyCalls, mutateCounters } from "../operations/keys.ts";
 import { observationCalls } from "../operations/observation.ts";
 import type { AnyOperation } from "../operations/operation.ts";
 import { queryCalls } from "../operations/queries.ts";
@@ -41,16 +41,6 @@ const state: is.Fields<api.StateResult> = {
   fencingToken: is.optionalInteger,
 };
 
-const counters = is.objectOf<api.MutateCounters>({
-  candidatesSeen: is.count,
-  candidatesWritten: is.count,
-  bytesRead: is.count,
-  bytesWritten: is.count,
-  bytesCaptured: is.count,
-  spillCount: is.count,
-  spillBytes: is.count,
-});
-
 /** A message as `dequeue` and `subscribe` deliver it. */
 export const framedDelivery = {
   ...queueCalls.dequeue.answer,
@@ -66,7 +56,7 @@ const { changes } = observationCalls;
 const differences = new Map<AnyOperation, Difference>([
   [acquire, { answer: { ...acquire.answer, state: is.optionalObjectOf(state) } }],
   [get, { answer: state }],
-  [mutate, { answer: { ...mutate.answer, counters } }],
+  [mutate, { answer: { ...mutate.answer, counters: is.objectOf(mutateCounters) } }],
   [attachmentCalls.retrieve, { answer: { attachment: is.objectOf(attachmentInfo), body } }],
   [queueCalls.dequeue, { answer: page }],
   [queueCalls.dequeueWithState, { answer: page }],

@@ -1,26 +1,14 @@
 import { failure } from "../../api/errors.ts";
+import type { Overview } from "../../api/observation.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
 import { eventStream } from "../event-stream.ts";
 import type { Exchange } from "../exchange.ts";
-import {
-  jsonOf,
-  plainRoute,
-  readHead,
-  requestReader,
-  routesOf,
-  sendResult,
-} from "../operation-endpoint.ts";
+import { jsonOf, plainRoute, readHead, routesOf, sendResult } from "../operation-endpoint.ts";
 
 /** Interval of keepalive comments on a change stream; proxies cut idle ones after a minute. */
 const changeKeepAliveMs = 15_000;
 
-const readOverview = requestReader(observationCalls.overview);
-
-async function overview(exchange: Exchange): Promise<void> {
-  checkLimit(exchange);
-  const request = await readOverview(exchange);
-  const { observation } = exchange.lockdFor(observationCalls.overview, request);
-  const result = await observation.overview(request, exchange);
+function sendOverview(exchange: Exchange, result: Overview): void {
   const ha = exchange.haStatus();
   sendResult(exchange, observationCalls.overview, { ...result, mode: "server", ha });
 }
@@ -53,7 +41,7 @@ async function changes(exchange: Exchange): Promise<void> {
 }
 
 export const observationRoutes = routesOf(observationCalls, [
-  { operation: observationCalls.overview, run: overview },
+  plainRoute(observationCalls.overview, { first: checkLimit, send: sendOverview }),
   plainRoute(observationCalls.names, { first: checkLimit }),
   plainRoute(observationCalls.messages, { first: checkLimit }),
   { operation: observationCalls.changes, run: changes },

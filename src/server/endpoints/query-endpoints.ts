@@ -1,9 +1,9 @@
 import { normalizeNamespace } from "../../api/names.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { queryCalls, queryEndHeader } from "../../api/operations/queries.ts";
-import type { QueryDocuments, QueryEnd } from "../../api/queries.ts";
+import type { IndexFlushResult, QueryDocuments, QueryEnd } from "../../api/queries.ts";
 import type { Exchange } from "../exchange.ts";
-import { jsonOf, plainRoute, requestReader, routesOf } from "../operation-endpoint.ts";
+import { jsonOf, plainRoute, routesOf } from "../operation-endpoint.ts";
 import { rowWriter } from "../row-writer.ts";
 import { askedQuery } from "./query-request.ts";
 
@@ -69,12 +69,7 @@ function endFields({ cursor, indexSeq, metadata }: QueryEnd): [name: string, val
   return fields;
 }
 
-const readFlush = requestReader(queryCalls.flushIndex);
-
-async function flush(exchange: Exchange): Promise<void> {
-  const request = await readFlush(exchange);
-  const { queries } = exchange.lockdFor(queryCalls.flushIndex, request);
-  const result = await queries.flushIndex(request, exchange);
+function sendFlushed(exchange: Exchange, result: IndexFlushResult): void {
   const { namespace, mode, ...rest } = writeMembers(queryCalls.flushIndex.answer, result);
   const json = JSON.stringify({ namespace, mode, accepted: true, ...rest });
   exchange.json(mode === "async" ? 202 : 200, json, []);
@@ -82,7 +77,7 @@ async function flush(exchange: Exchange): Promise<void> {
 
 export const queryRoutes = routesOf(queryCalls, [
   { operation: queryCalls.keys, run: query },
-  { operation: queryCalls.flushIndex, run: flush },
+  plainRoute(queryCalls.flushIndex, { send: sendFlushed }),
   plainRoute(queryCalls.setNamespaceConfig, {
     // The namespace in the URL is validated first, even though one in the body overrides it.
     first: ({ query }) => void normalizeNamespace(query.get("namespace"), "default"),
