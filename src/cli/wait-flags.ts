@@ -1,5 +1,5 @@
 /** `--wait`, `--no-wait` and `--block`: the same three flags on every command that waits. */
-import { Flags } from "./flags.ts";
+import { Flags, type Given } from "./flags.ts";
 import { UsageError } from "./usage-error.ts";
 import { parseDuration, timeLimitMsMax } from "./values.ts";
 
@@ -10,11 +10,7 @@ export const waitFlags = (forWhat: string, byDefault: string) => ({
   block: Flags.string({ description: "like --wait, but 0 means forever" }),
 });
 
-export interface WaitFlags {
-  readonly wait?: string | undefined;
-  readonly "no-wait"?: boolean | undefined;
-  readonly block?: string | undefined;
-}
+export type WaitFlags = Given<ReturnType<typeof waitFlags>>;
 
 const foreverWords = new Set(["", "forever", "wait-forever", "waitforever", "infinite"]);
 const neverWords = new Set(["nowait", "no-wait"]);

@@ -1,6 +1,7 @@
 /** What the four `auth new` commands share. */
 import path from "node:path";
 import type { CaBundle } from "../../security/bundle.ts";
+import type { Given } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines, plainText } from "../output/plain-text.ts";
 import { bundleFacts } from "./bundle-facts.ts";
@@ -8,12 +9,9 @@ import { type BundleKind, fileFor, placeOf, targetOf } from "./bundle-places.ts"
 import type { Written } from "./new-bundles.ts";
 import { readCa } from "./read-bundle.ts";
 import { blocksAt, changeBundlesIn } from "./save-bundle.ts";
+import type { caInFlag, newFlags } from "./terms.ts";
 
-interface NewFlags extends FormFlags {
-  readonly "ca-in"?: string | undefined;
-  readonly out?: string | undefined;
-  readonly force?: boolean | undefined;
-}
+type NewFlags = Given<ReturnType<typeof newFlags> & typeof caInFlag> & FormFlags;
 
 const names: Readonly<Record<BundleKind, string>> = {
   ca: "ca bundle",

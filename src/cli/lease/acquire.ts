@@ -3,7 +3,7 @@ import { withoutRetries } from "../../api/carrier-call.ts";
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import type { Connection } from "../connection/connect.ts";
-import { note } from "../output/output.ts";
+import { type FormFlags, note } from "../output/output.ts";
 import {
   noteOwnKey,
   type OnIsland,
@@ -52,12 +52,10 @@ export async function acquireLease(
   return lease;
 }
 
-interface TxnFlags {
+interface TxnFlags extends FormFlags {
   readonly "txn-id"?: string | undefined;
   readonly "idempotency-key"?: string | undefined;
   readonly implicit?: boolean | undefined;
-  readonly json?: boolean | undefined;
-  readonly output?: string | undefined;
 }
 
 /**

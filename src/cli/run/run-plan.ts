@@ -1,12 +1,12 @@
 import type { AcquireRequest, KeyAddress } from "../../api/lockd.ts";
 import { closeTimeoutMsDefault } from "../../host/common-options.ts";
 import { slotsMax } from "../../sdk/call-options.ts";
-import { Flags, keyFlags } from "../flags.ts";
+import { Flags, type Given, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../values.ts";
-import { type WaitFlags, waitFlags, waitSecondsOf } from "../wait-flags.ts";
+import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
 import type { TxnIsland } from "./txn-islands.ts";
 
@@ -41,14 +41,10 @@ export const runFlags = {
   quiet: Flags.boolean({ char: "q", description: "suppress lockd's own messages on stderr" }),
 };
 
-interface RunFlags extends WaitFlags {
+interface RunFlags extends Given<typeof runFlags> {
   readonly ttl: string;
   readonly "commit-on": string;
-  readonly "term-grace"?: string | undefined;
   readonly "close-timeout"?: string | undefined;
-  readonly "conflict-exit-code"?: string | undefined;
-  readonly "at-most-once-per"?: string | undefined;
-  readonly limit?: string | undefined;
 }
 
 /** @throws UsageError */

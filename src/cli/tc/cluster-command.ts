@@ -11,7 +11,7 @@ import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { waitFlags } from "../wait-flags.ts";
-import { IslandNames, type KnownBackend } from "./island-names.ts";
+import { IslandNames } from "./island-names.ts";
 import { clusterInput, connectPeer, inputAt, type ReachFlags } from "./reach.ts";
 
 export const clusterFlags = {
@@ -46,8 +46,6 @@ export interface ClusterView {
   readonly connection: Connection;
   readonly status: IslandsStatus;
   readonly names: IslandNames;
-  /** The registry, if it was asked for. */
-  readonly backends: readonly KnownBackend[];
 }
 
 export abstract class ClusterCommand extends BaseCommand {
@@ -66,7 +64,7 @@ export abstract class ClusterCommand extends BaseCommand {
     const { backends = [] } = withRegistry ? await lockd.cluster.registry({}) : {};
     const asked = mode.kind === "server" ? mode.endpoints : undefined;
     const names = await IslandNames.of(input, { status, asked, others: backends });
-    return { input, connection, status, names, backends };
+    return { input, connection, status, names };
   }
 }
 
