@@ -1,7 +1,7 @@
 /** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
 import { setImmediate as turn } from "node:timers/promises";
 import type Database from "better-sqlite3";
-import type { IndexStand } from "../engine/query/candidates.ts";
+import type { CandidateQuery, IndexStand } from "../engine/query/candidates.ts";
 import { openForReading, placeOfStore, plannedOnce, UnusableIndex } from "./index-database.ts";
 import { indexFile, indexNumbers } from "./index-files.ts";
 import type { IndexPlan } from "./index-plan.ts";
@@ -20,12 +20,8 @@ export type FoundKeys = (
   readonly publication: Publication;
 };
 
-export interface KeyLookup {
-  readonly namespace: string;
+export interface KeyLookup extends Omit<CandidateQuery, "selector"> {
   readonly plan: IndexPlan;
-  readonly after: string | undefined;
-  readonly limit: number;
-  readonly signal?: AbortSignal | undefined;
 }
 
 /**

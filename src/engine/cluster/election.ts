@@ -151,7 +151,7 @@ export class Election {
   }
 
   async #stand(term: number, peers: readonly string[]): Promise<void> {
-    const { telemetry, random, hooks, leaseMs } = this.#parts;
+    const { telemetry, random, leaseMs } = this.#parts;
     const startMs = this.#nowMs;
     const request = this.#candidacy(term);
     const quorum = quorumOf(peers);
@@ -176,7 +176,6 @@ export class Election {
       return;
     }
     this.#electorate.changed();
-    await hooks?.afterElection?.(term);
   }
 
   /** The others still hold this server's lease from before its restart. */

@@ -11,7 +11,6 @@ import type { Kept } from "./kept.ts";
 /** For tests. Each is awaited; one that throws fails the step that it belongs to. */
 export interface ClusterHooks {
   readonly beforeRenewRound?: ((term: number) => Promise<void>) | undefined;
-  readonly afterElection?: ((term: number) => Promise<void>) | undefined;
 }
 
 export interface ClusterOptions {

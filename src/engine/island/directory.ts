@@ -2,7 +2,7 @@
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { Islands, StoreStanding, Voter, VoterConfig, VotingStore } from "../../api/islands.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
-import type { PlainOperation } from "../../api/operations/operation.ts";
+import { carried, type PlainOperation } from "../../api/operations/operation.ts";
 import type { IslandParts, Sighted } from "./island-parts.ts";
 import { isAmong, nameOf } from "./voters.ts";
 import { Witnesses } from "./witnesses.ts";
@@ -206,18 +206,9 @@ export class Directory {
 
   island(backendHash: string): RemoteIsland {
     if (backendHash === this.#parts.backendHash) return this.#own;
-    const by =
-      <Request, Answer>(operation: PlainOperation<Request, Answer>) =>
-      (request: Request) =>
-        this.callIsland(backendHash, operation, request);
-    const { vote, book, standing, admit, close } = islandCalls;
-    return {
-      vote: by(vote),
-      book: by(book),
-      standing: by(standing),
-      admit: by(admit),
-      close: by(close),
-    };
+    return carried(islandCalls, (operation, request) =>
+      this.callIsland(backendHash, operation, request),
+    );
   }
 
   /** Tries the backend's endpoints in turn, until one answers that is no standby. */

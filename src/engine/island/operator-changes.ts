@@ -198,7 +198,7 @@ export class OperatorChanges {
     if (leader === undefined) throw noLeader();
     const { isSelf, endpoint } = leader;
     if (!isSelf && !this.#with.directory.isStrangerAt(endpoint)) throw notLeader(endpoint);
-    return this.#steward.inTurn(async () => {
+    return this.#steward.turns.take(async () => {
       await this.#steward.look(true);
       const { config } = this.#parts.standing();
       if (config === undefined) throw notFounded();

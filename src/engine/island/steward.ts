@@ -4,6 +4,7 @@
  * other only the first acts; that saves work, but nothing depends on it.
  */
 import type * as api from "../../api/islands.ts";
+import { Turns } from "../cluster/loop.ts";
 import { type Monotonic, pause } from "../ports/clock.ts";
 import { invite } from "./admission.ts";
 import type { Directory, Poll } from "./directory.ts";
@@ -35,10 +36,11 @@ export interface StewardParts {
 const witnessPollMs = 60_000;
 
 export class Steward {
+  /** Runs an operator's change between two rounds. */
+  readonly turns = new Turns();
   readonly #parts: IslandParts;
   readonly #with: StewardParts;
   #sleep = new AbortController();
-  #turn: Promise<unknown> = Promise.resolve();
   #forgetAt: Monotonic;
   #witnessesAt = 0 as Monotonic;
   #isOutdated = false;
@@ -63,7 +65,8 @@ export class Steward {
     ended.addEventListener("abort", () => this.wake(), { once: true });
     while (!ended.aborted) {
       this.#sleep = new AbortController();
-      const isBusy = await this.inTurn(() => this.#round()).catch((error: unknown) => {
+      const round = this.turns.take(() => this.#round());
+      const isBusy = await round.catch((error: unknown) => {
         if (!ended.aborted) this.#trouble("tc.voters.waiting", { error: String(error) });
         return true;
       });
@@ -75,13 +78,6 @@ export class Steward {
 
   wake(): void {
     this.#sleep.abort();
-  }
-
-  /** Runs an operator's change between two rounds. */
-  inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => {});
-    return result;
   }
 
   /** Asks all islands, and witnesses if `thorough`, and takes over what is newer there. */

@@ -2,6 +2,7 @@
  * The key record: the only thing of a key that has to change atomically. Plain immutable data;
  * every transition makes a new one.
  */
+import type { AttachmentInfo } from "../../api/attachments.ts";
 import type { Key, Namespace } from "../../api/names.ts";
 import { byBytes } from "../../bytes/byte-order.ts";
 
@@ -136,16 +137,9 @@ export function stateObjectName(namespace: string, key: string, unique: string):
 
 export const stateObjectPrefix = "b/";
 
-export interface AttachmentEntry {
-  /** UUIDv7; stays the same when the content under this name is replaced. */
-  readonly id: string;
-  readonly name: string;
-  readonly size: number;
+export interface AttachmentEntry extends AttachmentInfo {
   /** Lower-case hex SHA-256 of the payload. */
   readonly sha256: string;
-  readonly contentType: string;
-  readonly createdAtUnix: number;
-  readonly updatedAtUnix: number;
   /** Name of the object that holds the payload; unique to this upload. */
   readonly object: string;
 }

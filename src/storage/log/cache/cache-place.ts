@@ -60,20 +60,12 @@ export function erasedFileOf(copy: string): string {
 
 /** Undefined if the file cannot be read. */
 export function textOf(file: string): string | undefined {
-  try {
-    return readFileSync(file, "utf8");
-  } catch {
-    return undefined;
-  }
+  return orUndefined(() => readFileSync(file, "utf8"));
 }
 
 /** Bytes of its database; 0 if there is none. */
 export function sizeOfCopy(copy: string | undefined): number {
-  try {
-    return copy === undefined ? 0 : statSync(databaseOf(copy)).size;
-  } catch {
-    return 0;
-  }
+  return copy === undefined ? 0 : (orUndefined(() => statSync(databaseOf(copy)).size) ?? 0);
 }
 
 /** The slots that may hold plaintext, or data under keys that the store has given up. */
