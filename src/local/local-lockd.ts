@@ -34,6 +34,7 @@ export class LocalLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
+  // The plain calls of `keyCalls`, which the constructor adds.
   declare readonly keepAlive: Lockd["keepAlive"];
   declare readonly release: Lockd["release"];
   declare readonly remove: Lockd["remove"];
