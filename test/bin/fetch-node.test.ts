@@ -124,6 +124,14 @@ test("npm gets the settings of the project around lockd, not of the current fold
   expect(readdirSync(at("project")).sort()).toEqual([".npmrc", "node_modules"]);
 });
 
+test("NODE_OPTIONS applies to lockd, not to the download", () => {
+  writeFileSync(at("loud.cjs"), 'console.log("loaded");');
+  const start = allowed({ NODE_OPTIONS: "-r ./loud.cjs" });
+  const stderr = expect.not.stringContaining("loaded");
+  const outcome = { status: 7, stdout: "loaded\n", stderr };
+  expect(places.run([script, "exit", "7"], start)).toMatchObject(outcome);
+});
+
 test("several first commands download it once", async () => {
   writeFileSync(at("slow"), "");
   const start = () => places.start([script, "exit", "7"], allowed());
