@@ -104,7 +104,7 @@ export class Chaser implements IslandTxns {
       await this.#round(island).catch((error: unknown) => {
         meter.log("warn", "txn.replay.failed", { error: String(error) });
       });
-      shared().tidy();
+      shared().leading.tidy();
       await pause(
         options.clock,
         Math.min(unheardMs, settings.replayIntervalMs),

@@ -89,6 +89,7 @@ export class Leading {
     return Math.max(expiresAtUnix, own, others);
   }
 
+  /** Drops what is remembered of transactions that are long overdue. */
   tidy(): void {
     const { shell, options } = this.#parts;
     const beforeUnix = shell.nowUnix() - options.maxTtlSeconds;

@@ -27,15 +27,15 @@ interface Question {
 }
 
 export class SharedTxns {
+  readonly leading: Leading;
   readonly #parts: TxnParts;
   readonly #coordinator: Coordinator;
-  readonly #leading: Leading;
   readonly #questions = new Map<string, Question>();
 
   constructor(parts: TxnParts, coordinator: Coordinator) {
     this.#parts = parts;
     this.#coordinator = coordinator;
-    this.#leading = new Leading(parts, coordinator);
+    this.leading = new Leading(parts, coordinator);
   }
 
   /**
@@ -76,7 +76,7 @@ export class SharedTxns {
     const { term, leader } = routeOf(island);
     if (leader !== undefined) throw notLeader(leader);
     try {
-      const settled = await this.#leading.settle(
+      const settled = await this.leading.settle(
         { ...request, tcTerm: term },
         { isForwarded: true },
       );
@@ -116,16 +116,6 @@ export class SharedTxns {
     return state;
   }
 
-  /** See `Leading.enlisted`. */
-  enlisted(txnId: string): readonly Participant[] {
-    return this.#leading.enlisted(txnId);
-  }
-
-  /** Drops what is remembered of transactions that are long overdue. */
-  tidy(): void {
-    this.#leading.tidy();
-  }
-
   async #settle(asked: DecisionRequest, options: SettleOptions): Promise<Settled> {
     const { txnId, state: wanted, participants = [] } = asked;
     const request = { ...asked, only: undefined, permit: undefined };
@@ -153,7 +143,7 @@ export class SharedTxns {
   ): Promise<Settled> {
     const { term, leader } = island === undefined ? { term: 0 } : routeOf(island);
     const here = { ...request, tcTerm: term };
-    if (island === undefined || leader === undefined) return this.#leading.settle(here, options);
+    if (island === undefined || leader === undefined) return this.leading.settle(here, options);
     const { participants: named = [], expiresAtUnix = 0 } = request;
     const record = await pendingPart(this.#parts, request.txnId);
     const { state, error } = await forward(island, leader, {
@@ -185,7 +175,7 @@ export class SharedTxns {
     const request = { ...record, state: "pending", tcTerm: term } as const;
     const { expiresAtUnix = 0 } =
       leader === undefined
-        ? { expiresAtUnix: await this.#leading.deadline(request) }
+        ? { expiresAtUnix: await this.leading.deadline(request) }
         : await forward(island, leader, request).catch((error: unknown) => {
             // It is decided, or too old; the question that follows finds out which.
             if ((error as { code?: string }).code !== "txn_conflict") throw error;
