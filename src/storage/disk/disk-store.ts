@@ -11,14 +11,18 @@ import type { LastingStore } from "../lasting-store.ts";
 import { RecordStore } from "../record-store.ts";
 import type { ContentFiles } from "./content-files.ts";
 
+type Rows = { refuseIfReplaced(): void };
+
 /** The base of the shared and the exclusive disk store: their large bodies. */
 export abstract class DiskStore extends RecordStore implements LastingStore {
   abstract readonly capabilities: StoreCapabilities;
   protected readonly content: ContentFiles;
+  readonly #rows: Rows;
 
-  constructor(parts: { readonly directory: string; readonly content: ContentFiles }) {
+  constructor(parts: { readonly directory: string; readonly content: ContentFiles; rows: Rows }) {
     super(`disk://${parts.directory}`);
     this.content = parts.content;
+    this.#rows = parts.rows;
   }
 
   abstract apply(plan: Plan): Promise<ApplyResult>;
@@ -41,6 +45,7 @@ export abstract class DiskStore extends RecordStore implements LastingStore {
   }
 
   async deleteStream(name: string): Promise<void> {
+    this.#rows.refuseIfReplaced();
     this.refuseWhenClosed();
     await this.content.delete(name);
   }

@@ -98,11 +98,6 @@ export class SharedStore extends DiskStore {
     yield* source;
   }
 
-  override async deleteStream(name: string): Promise<void> {
-    this.#parts.rows.refuseIfReplaced();
-    await super.deleteStream(name);
-  }
-
   get keyNote(): string | undefined {
     return this.#keyNote;
   }

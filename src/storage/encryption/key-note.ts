@@ -2,6 +2,7 @@
 import assert from "node:assert";
 import { createHmac, randomUUID } from "node:crypto";
 import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
 import { crc32 } from "../../bytes/checksums.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
@@ -84,9 +85,5 @@ function damagedNote(label: string): Error {
 }
 
 function parsed(text: string): Readonly<Record<string, unknown>> {
-  try {
-    return { ...JSON.parse(text) };
-  } catch {
-    return {};
-  }
+  return { ...orUndefined(() => JSON.parse(text)) };
 }

@@ -58,11 +58,6 @@ class ExclusiveStore extends DiskStore {
     return takeSnapshot({ file: rows.path, content, before: () => this.#writer.moved() });
   }
 
-  override async deleteStream(name: string): Promise<void> {
-    this.#parts.rows.refuseIfReplaced();
-    await super.deleteStream(name);
-  }
-
   get keyNote(): string | undefined {
     return this.#parts.rows.keyNote();
   }
