@@ -11,7 +11,7 @@ import { carried } from "../api/operations/operation.ts";
 import type { ClientClock } from "../host/client-ports.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpCarrier } from "./http-carrier.ts";
-import { jsonObject, readMembers } from "./read-answer.ts";
+import { type Json, jsonObject, readMembers } from "./read-answer.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
 
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
@@ -48,8 +48,6 @@ export function httpObservation(carrier: HttpCarrier): Observation {
     },
   };
 }
-
-type Json = Readonly<Record<string, unknown>>;
 
 /** Ends normally on abort or server drain. Kinds that only a newer server knows are skipped. */
 function changeStream(

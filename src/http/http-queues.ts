@@ -24,7 +24,7 @@ import type { HttpCarrier } from "./http-carrier.ts";
 import type { Wait } from "./long-polls.ts";
 import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
-import { jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
+import { type Json, jsonObject, readAnswer, readMembers, smallBody } from "./read-answer.ts";
 import type { CallProgress } from "./retry.ts";
 import type { FrameStream } from "./wire/frame-stream.ts";
 import { deliveryIn, serversReason, WireDeliveries, withStateMember } from "./wire-deliveries.ts";
@@ -264,8 +264,6 @@ const streamedAnswer = { collectBytesMax: collectedPayloadBytesMax, mayStream: t
 const pairsAnswer = { ...streamedAnswer, read: (answer: HttpAnswer) => new PairReader(answer) };
 
 type Taking = Omit<DequeueRequest, "withState">;
-
-type Json = Readonly<Record<string, unknown>>;
 
 /** Each connection begins with the current state; `seen` has the last one of those before it. */
 async function* watchEvents(

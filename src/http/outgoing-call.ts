@@ -2,7 +2,7 @@
 import { exactHeader, splitExact } from "../api/exact-seconds.ts";
 import { headerValue } from "../api/header-value.ts";
 import { printJson } from "../api/json-text.ts";
-import { type Row, rowsOf, writeMembers, written } from "../api/operations/fields.ts";
+import { type Json, type Row, rowsOf, writeMembers, written } from "../api/operations/fields.ts";
 import type { Operation } from "../api/operations/operation.ts";
 import { frameBytes } from "../api/wire/frame-bytes.ts";
 import { type FrameForm, frameFormOf, isWellTyped } from "../api/wire/frame-forms.ts";
@@ -46,8 +46,6 @@ export const collectedStateBytesMax = 64 * 1024;
 export const jsonAnswerBytesMax = 1024 * 1024;
 
 const jsonType = "application/json";
-
-type Json = Record<string, unknown>;
 
 /** An operation of the table with its types erased. */
 type Entry = Operation<Json, unknown>;

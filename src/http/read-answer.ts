@@ -31,7 +31,7 @@ export function headerDecimal(headers: AnswerHeaders, name: string): number | un
   );
 }
 
-type Json = Readonly<Record<string, unknown>>;
+export type Json = Readonly<Record<string, unknown>>;
 
 /** The body of a response that must not be a stream. @throws LockdProtocolError */
 export function smallBody({ body }: HttpAnswer): Uint8Array {

@@ -58,17 +58,9 @@ export async function acquireLease(
     if (txnId !== undefined) {
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     }
+    const { state, replayed: _replayed, ...grant } = result;
     const facts = {
-      namespace: result.namespace,
-      key: result.key,
-      owner: result.owner,
-      leaseId: result.leaseId,
-      txnId: result.txnId,
-      fencingToken: result.fencingToken,
-      expiresAtUnix: result.expiresAtUnix,
-      expiresAtMs: result.expiresAtMs,
-      version: result.version,
-      stateEtag: result.stateEtag,
+      ...grant,
       correlationId: result.correlationId || undefined,
       endpoint: noting.endpoint,
       ttlSeconds,
@@ -78,7 +70,7 @@ export async function acquireLease(
     lease.heldFor(sentAt, ttlSeconds * 1_000);
     const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
     warnOfShort(client.options, result.key, { granted, asked: ttlSeconds });
-    return { lease, state: result.state };
+    return { lease, state };
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }

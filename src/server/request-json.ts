@@ -2,11 +2,9 @@
 import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
 import { isJsonObject, JsonText, keptJson, memberTexts } from "../api/json-text.ts";
-import { type AnyFields, type Field, rowsOf } from "../api/operations/fields.ts";
+import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { isFrameBytes } from "../api/wire/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
-
-type Json = Record<string, unknown>;
 
 export interface Manner {
   /** The error code for a bad body; default `invalid_body`. */

@@ -5,7 +5,7 @@ import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
-import { type AnyFields, writeMembers } from "../../api/operations/fields.ts";
+import { type AnyFields, type Json, writeMembers } from "../../api/operations/fields.ts";
 import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
 import { type FrameContext, frameBodyBytesMax, windowDefault } from "../../api/wire/protocol.ts";
 import { errorAnswer } from "../error-answer.ts";
@@ -15,8 +15,6 @@ import { requestOfFrame } from "../operation-endpoint.ts";
 import type { OpenCall, Router } from "../router.ts";
 import type { FrameRoute } from "./frame-routes.ts";
 import type { WireSession } from "./wire-session.ts";
-
-type Json = Record<string, unknown>;
 
 interface CallParts {
   readonly id: number;
