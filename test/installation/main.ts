@@ -34,6 +34,8 @@ function installedNpm(major: string): string {
 
 async function tryWay(user: User, { npm, source, isGlobal, scripts }: Way): Promise<void> {
   const words = ["npm install", isGlobal ? "--global" : "", scripts];
+  // There npm 10 runs node-gyp for better-sqlite3, which needs Python and make.
+  if (source === "git" && npm === "10" && scripts === "") words.unshift("PATH=$PATH:/usr/bin");
   if (source === "git" && npm === "12") words.push("--allow-git=all");
   if (source === "git" && isGlobal && npm !== "12") {
     // npm 11 runs nothing of lockd with --ignore-scripts, so there lockd cannot advise.
