@@ -138,8 +138,11 @@ lockd_set_up() { # NODE SCRIPT [ARGUMENT]
   lockd_is_trusted "$lockd_existing" 2>/dev/null && lockd_trust=trusted
   # NODE_OPTIONS is meant for lockd's Node.js and directory, except for the choice of certificates.
   case $NODE_OPTIONS in *--use-openssl-ca*) lockd_flags=--use-openssl-ca ;; *) lockd_flags= ;; esac
-  NODE_OPTIONS=$lockd_flags "$1" -- "${lockd_file%/*}/$2" "$lockd_cache" "$lockd_trust" "$3" \
-    </dev/null >&2
+  # An old Node.js refuses this flag, but ignores the variable that means the same.
+  lockd_system_ca=$NODE_USE_SYSTEM_CA
+  case $NODE_OPTIONS in *--use-system-ca*) lockd_system_ca=1 ;; esac
+  NODE_OPTIONS=$lockd_flags NODE_USE_SYSTEM_CA=$lockd_system_ca \
+    "$1" -- "${lockd_file%/*}/$2" "$lockd_cache" "$lockd_trust" "$3" </dev/null >&2
   lockd_status=$?
   # A step that was interrupted (SIGHUP, SIGINT, SIGTERM) ends the command in the same way.
   case $lockd_status in 129 | 130 | 143) kill "-$((lockd_status - 128))" $$ ;; esac

@@ -49,6 +49,12 @@ test.each(["a script", "`node lockd.js`"])("started as %s, it builds and then ru
   expect(readFileSync(at("installed"), "utf8")).toBe('{"devDependencies":{"esbuild":"1"}}\n');
 });
 
+test("npm trusts the system's certificates if lockd is told to", () => {
+  places.program(folder, "npm", `echo "$NODE_USE_SYSTEM_CA" >${at("system-ca")}`);
+  places.run([unbuilt(), "exit", "0"], allowed({ NODE_OPTIONS: "--use-system-ca" }));
+  expect(readFileSync(at("system-ca"), "utf8")).toBe("1\n");
+});
+
 test("several first commands all run", async () => {
   const command = [unbuilt(), "exit", "7"];
   const ends = [1, 2, 3].map(() => once(places.start(command, allowed()).child, "close"));
