@@ -253,7 +253,9 @@ class Attempts {
     const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
     const { timeoutMs = forUpdateTimeoutMs } = this.#call;
     const limit = new CallLimit(clock, { ...this.#call, timeoutMs });
-    const acquiring = acquireLease(this.#client, this.#request, limit.left, true);
+    // The caller's idempotency key would bring back the lease of the attempt before.
+    const request = { ...this.#request, ...(this.#previous && { idempotencyKey: undefined }) };
+    const acquiring = acquireLease(this.#client, request, limit.left, true);
     if (this.#previous?.abandoned === true)
       rollBackDuring(acquiring, this.#previous).catch(() => {});
     const { lease, state } = await acquiring;

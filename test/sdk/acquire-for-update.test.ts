@@ -279,6 +279,20 @@ describe("acquireForUpdate", () => {
     },
   );
 
+  it("gets a new lease for each attempt, also with the caller's idempotency key", async () => {
+    const { client, lockd, clock } = sessionFixture();
+    const refused = new LockdTransportError("transport", "connection refused");
+    lockd.fail("update", refused).fail("release", refused, 3 + lostReleaseRetries);
+    const tokens: number[] = [];
+    const keyed = { ...request, idempotencyKey: "job-0123456789abcdef" };
+    const update = client.acquireForUpdate(keyed, async (context) => {
+      tokens.push(context.session.fencingToken);
+      await context.save(1);
+    });
+    await advancing(clock, update);
+    expect(tokens).toEqual([1, 2]);
+  });
+
   it("gives the lease back and runs again when the commit was certainly not made", async () => {
     const { client, lockd, clock } = sessionFixture({ failureRetries: 1 });
     lockd.fail("release", lostAnswer(), 2 * (1 + lostReleaseRetries));
