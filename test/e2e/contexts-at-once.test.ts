@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, readFileSync, utimesSync } from "node:fs";
+import { chmodSync, mkdirSync, readdirSync, readFileSync, utimesSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
@@ -76,6 +76,13 @@ test("a lock file that cannot be opened is named at once", async () => {
   mkdirSync(path.join(directory, lockFileName), { recursive: true });
   const { code, stderr } = await add("one");
   expect([code === 0, stderr]).toEqual([false, expect.stringMatching(/lock cannot be written/)]);
+});
+
+test("in a sticky directory each user has a lock file, which keeps no other user out", async () => {
+  mkdirSync(directory);
+  chmodSync(directory, 0o1777);
+  await withFileLock(directory, async () => {});
+  expect(readdirSync(directory)).toEqual([`${lockFileName}.${process.geteuid?.()}`]);
 });
 
 test("dry runs and lists do not wait for the lock", async () => {

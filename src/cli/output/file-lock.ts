@@ -1,4 +1,5 @@
 /** Lets commands take turns at changing the small files of a directory, so that none is lost. */
+import { statSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
 import { StoreFailure } from "../../engine/ports/store.ts";
@@ -18,10 +19,13 @@ export async function withFileLock<T>(directory: string, change: () => Promise<T
   // These load SQLite, which commands that only read such files do not need.
   const { OwnerLock } = await import("../../storage/disk/ownership.ts");
   const { whenFree } = await import("../../storage/disk/sqlite-failure.ts");
-  const file = path.join(directory, lockFileName);
+  // In a sticky directory, such as /tmp, users can replace only their own files.
+  const isSticky = (statSync(directory).mode & 0o1000) !== 0;
+  const name = isSticky ? `${lockFileName}.${process.geteuid?.()}` : lockFileName;
+  const file = path.join(directory, name);
   const held = new StoreFailure("unavailable", `${file} is locked`);
   const lock = await whenFree(
-    () => OwnerLock.tryTake(directory, lockFileName) ?? Promise.reject(held),
+    () => OwnerLock.tryTake(directory, name) ?? Promise.reject(held),
     (error, elapsedMs) => error === held && elapsedMs < lockWaitMsMax,
   ).catch((error: Error) => {
     if (error !== held) throw unwritable(file, error.cause ?? error);
