@@ -7,6 +7,9 @@ import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
 import type { StorePlace } from "./store-place.ts";
 
+/** All of these lead to the same bucket; a load balancer at AWS does not. */
+const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
+
 /** Of a store that exists. @throws invalid_store, errors of the file system */
 export async function votingPlace(place: StorePlace, settings: BlobSettings): Promise<string> {
   if (place.kind === "memory") return `mem|${randomUUID()}`;
@@ -22,9 +25,9 @@ export async function votingPlace(place: StorePlace, settings: BlobSettings): Pr
   if (url.kind !== "azure") {
     const { s3Place } = await import("./blobs/s3-place.ts");
     const chosen = url.host ? undefined : await s3Place({ ...url, region: "any" }, settings);
-    // At AWS, every endpoint leads to the same bucket.
-    const other = chosen?.url?.host.replace(/.*\.amazonaws\.com$/, "");
-    return `${url.kind}|endpoint=${url.host ?? other ?? ""}|bucket=${url.bucket}|${prefix}`;
+    const { host = "", pathname = "/" } = chosen?.url ?? {};
+    const other = s3OfAws.test(host) ? "" : host + pathname.replace(/\/$/, "");
+    return `${url.kind}|endpoint=${url.host ?? other}|bucket=${url.bucket}|${prefix}`;
   }
   const { endpoint } = azureAccess(url, settings).access;
   return `azure|endpoint=${endpoint}|container=${url.container}|${prefix}`;

@@ -31,6 +31,9 @@ test("a copy at a host that the environment chooses is another voter", async () 
     votingPlace(place, { ...settings, env: { AWS_ENDPOINT_URL, AWS_CONFIG_FILE: "/dev/null" } });
   expect(await at("")).toBe("aws|endpoint=|bucket=b|prefix=p");
   expect(await at("https://bucket.vpce-1.s3.eu-north-1.vpce.amazonaws.com")).toBe(await at(""));
+  expect(await at("https://s3.cn-north-1.amazonaws.com.cn")).toBe(await at(""));
+  expect(await at("https://s3-1.eu-west-1.elb.amazonaws.com")).not.toBe(await at(""));
+  expect(await at("https://gateway/a")).not.toBe(await at("https://gateway/b"));
   expect(await at("http://h:1")).toBe("aws|endpoint=h:1|bucket=b|prefix=p");
 });
 
