@@ -10,8 +10,10 @@ import { describe, expect, it, type TestContext, vi } from "vitest";
 import { certificateBlock, keyBlock } from "../../src/security/issue.ts";
 import { formatPem } from "../../src/security/pem.ts";
 import type { BlobSettings } from "../../src/storage/blobs/blob-settings.ts";
+import { proxyFor } from "../../src/storage/blobs/bucket-agents.ts";
+import { openBlobs } from "../../src/storage/blobs/open-blobs.ts";
 import type { S3Blobs } from "../../src/storage/blobs/s3-blobs.ts";
-import { proxyFor } from "../../src/storage/blobs/s3-connections.ts";
+import { type LogUrl, parseStoreUrl } from "../../src/storage/store-url.ts";
 import { TestCa } from "../support/certificates.ts";
 import type { S3Call, S3Server } from "../support/s3-server.ts";
 import { blobsAt, ownDirectory, ownS3 } from "../support/test-blobs.ts";
@@ -259,18 +261,22 @@ describe("proxies and CAs", () => {
     await open("s3://s3.test/bucket?insecure=1", { AWS_CA_BUNDLE: "/no/such" });
   });
 
-  it("closing ends a connection to a proxy that never answers", async (context) => {
-    const sockets: Socket[] = [];
-    const silent = createServer().on("connect", (_, socket: Socket) =>
-      sockets.push(socket.resume()),
-    );
-    const blobs = await open("s3://s3.test/bucket", { HTTPS_PROXY: await listen(context, silent) });
-    const created = blobs.create("log/1", frame);
-    await until(() => sockets.length === 1);
-    await blobs.close();
-    expect(await created).toMatchObject({ made: false });
-    await until(() => sockets[0]?.readableEnded);
-  });
+  it.for(["s3://s3.test/bucket", "azure://account/box?endpoint=https://azure.test"])(
+    "closing %s ends a connection to a proxy that never answers",
+    async (url, context) => {
+      const sockets: Socket[] = [];
+      const silent = createServer().on("connect", (_, socket: Socket) =>
+        sockets.push(socket.resume()),
+      );
+      const env = { HTTPS_PROXY: await listen(context, silent), AZURE_STORAGE_KEY: "hush" };
+      const blobs = await openBlobs(parseStoreUrl(url) as LogUrl, { env });
+      const created = blobs.create("log/1", frame);
+      await until(() => sockets.length === 1);
+      await blobs.close();
+      expect(await created).toMatchObject({ made: false });
+      await until(() => sockets[0]?.readableEnded);
+    },
+  );
 });
 
 describe("credentials", () => {

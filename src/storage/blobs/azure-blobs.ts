@@ -20,6 +20,7 @@ import {
   type Got,
   sizeOfBody,
 } from "./blobs.ts";
+import { BucketAgents, proxyFor } from "./bucket-agents.ts";
 import {
   NoAnswer,
   noAnswerOf,
@@ -39,9 +40,6 @@ const deletesAtOnce = 8;
 /** The SDK reads a listing whole, so that no progress shows. */
 const listStallMs = 10_000;
 
-/** Address translation forgets idle connections without telling either end. */
-const idleMsMax = 30_000;
-
 /** Refusals of a write that say that the name is taken; the last is for a token without `w`. */
 const takenCodes = ["BlobAlreadyExists", "ConditionNotMet", "UnauthorizedBlobOverwrite"];
 
@@ -56,12 +54,15 @@ export async function openAzureBlobs(url: AzureUrl, settings: BlobSettings): Pro
   let secret: AzureSecret = { value };
   if (access.file !== undefined) secret = await tokenFile(access.file, access);
   if (access.source === "entra_id") secret = await entraId(access);
-  return new AzureBlobs(await import("./azure-sdk.ts"), url, { access, secret });
+  const refuse = (why: string): Error => failure("invalid_store", `${access.label}: ${why}`);
+  const proxy = proxyFor(new URL(access.endpoint), { env: settings.env ?? process.env, refuse });
+  return new AzureBlobs(await import("./azure-sdk.ts"), url, { access, secret }, proxy);
 }
 
 class AzureBlobs implements Blobs {
   readonly label: string;
   readonly #container: ContainerClient;
+  readonly #agents = new BucketAgents();
   readonly #agent: Agent;
   readonly #hostname: string;
   readonly #prefix: string;
@@ -69,29 +70,31 @@ class AzureBlobs implements Blobs {
   #hasAnswered = false;
   #hasSeenContainer = false;
 
-  constructor(sdk: typeof import("./azure-sdk.ts"), url: AzureUrl, credentials: Credentials) {
+  constructor(
+    sdk: typeof import("./azure-sdk.ts"),
+    url: AzureUrl,
+    credentials: Credentials,
+    proxy: URL | undefined,
+  ) {
     const { label, account, endpoint, source } = credentials.access;
     this.label = label;
     this.#hostname = hostnameOf(endpoint).replace(/^\[|\]$/g, "");
     this.#prefix = url.prefix;
     this.#credentials = credentials;
-    const http = process.getBuiltinModule(endpoint.startsWith("http:") ? "http" : "https");
-    this.#agent = new http.Agent({ keepAlive: true, timeout: idleMsMax, noDelay: true });
+    this.#agent = this.#agents.agentFor(new URL(endpoint), proxy);
     const { value } = credentials.secret;
     const pipeline = sdk.newPipeline(
       source === "account_key" ? new sdk.StorageSharedKeyCredential(account, value) : undefined,
-      { retryOptions: { maxTries: 1 } },
+      // This proxy is never used. It keeps the SDK from parsing variables, and failing on them.
+      { retryOptions: { maxTries: 1 }, proxyOptions: { host: "http://localhost", port: 0 } },
     );
     pipeline.factories.push({
       create: (next) => ({ sendRequest: (request) => next.sendRequest(this.#prepared(request)) }),
     });
     try {
       this.#container = new sdk.ContainerClient(`${endpoint}/${url.container}`, pipeline);
-    } catch (error) {
-      const fix =
-        error instanceof TypeError
-          ? "HTTPS_PROXY, ALL_PROXY or HTTP_PROXY must be a URL such as http://proxy:3128"
-          : `an emulator's endpoint ends in the account: ${endpoint}/${account}`;
+    } catch {
+      const fix = `an emulator's endpoint ends in the account: ${endpoint}/${account}`;
       throw failure("invalid_store", `${label}: ${fix}`);
     }
   }
@@ -162,14 +165,14 @@ class AzureBlobs implements Blobs {
   }
 
   async close(): Promise<void> {
-    this.#agent.destroy();
+    this.#agents.close();
   }
 
-  /** Runs before the SDK signs a request, and after it has chosen an agent for a proxy. */
+  /** Runs before the SDK signs a request, and after it has chosen an agent. */
   #prepared(request: WebResource): WebResource {
     const { access, secret } = this.#credentials;
     request.headers.set("x-ms-version", apiVersion);
-    request.agent ??= this.#agent;
+    request.agent = this.#agent;
     // The SDK would look an IPv6 address up with its brackets.
     request.requestOverrides = { hostname: this.#hostname };
     if (access.source === "entra_id")
@@ -195,8 +198,7 @@ class AzureBlobs implements Blobs {
       const { response, code, message } = error as NodeJS.ErrnoException & { response?: unknown };
       this.#hasAnswered ||= response !== undefined;
       if (response !== undefined) throw error;
-      // The other kept connections are older, and would fail one after the other.
-      for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+      this.#agents.closeIdle();
       const noAnswer = noAnswerOf({ code, message }, this.#hostname, "NODE_EXTRA_CA_CERTS");
       noAnswer.isMisaddressed &&= !this.#hasAnswered;
       throw noAnswer;

@@ -13,7 +13,7 @@ import type { BlobBody, BlobPage, Blobs, ByteRange, Created, Got } from "./blobs
 import { sizeOfBody } from "./blobs.ts";
 import { NoAnswer, pieceBytes, uploadStallMs, type Watch, watched } from "./request-watch.ts";
 import { connectS3, type S3Connection } from "./s3-client.ts";
-import type { HttpResponse } from "./s3-connections.ts";
+import type { HttpResponse } from "./s3-handler.ts";
 import { s3Place } from "./s3-place.ts";
 import { refusalOf, rejectsKey, rightRegionOf, type S3Answer, type Verb } from "./s3-refusal.ts";
 import * as sdk from "./s3-sdk.ts";
@@ -250,7 +250,7 @@ export class S3Blobs implements Blobs {
       throw new StoreFailure(kind, `${this.label}: ${why}`, { retryAfterMs });
     } catch (error) {
       if (!(error instanceof NoAnswer)) throw error;
-      this.#s3.handler.forgetConnections();
+      this.#s3.handler.closeIdle();
       const isPlain = error.message.includes("speak TLS") && !this.chosenEndpoint;
       const fix = isPlain ? "; add ?insecure=1 to the URL for plain HTTP" : "";
       const kind = error.isMisaddressed && !this.#hasAnswered ? "failed" : "unavailable";

@@ -1,8 +1,9 @@
 /** The SDK's client for a bucket, and its credentials. */
 import { createHash, getFips } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { proxyFor } from "./bucket-agents.ts";
 import { NoAnswer } from "./request-watch.ts";
-import { type HttpRequest, handlerOf, proxyFor } from "./s3-connections.ts";
+import { type HttpRequest, handlerOf } from "./s3-handler.ts";
 import type { S3Place } from "./s3-place.ts";
 import * as sdk from "./s3-sdk.ts";
 

@@ -12,5 +12,3 @@ export {
 export { defaultProvider } from "@aws-sdk/credential-provider-node";
 export { loadSharedConfigFiles } from "@smithy/core/config";
 export { NodeHttpHandler } from "@smithy/node-http-handler";
-export { HttpProxyAgent } from "http-proxy-agent";
-export { HttpsProxyAgent } from "https-proxy-agent";
