@@ -233,7 +233,7 @@ export const errorRegistry = {
   ),
   store_read_only: unavailable(
     "the store cannot be written",
-    "check mount and permissions with `lockd verify store`",
+    "check the rights or the mount with `lockd verify store --store URL`",
     { retryable: false },
   ),
   store_failed: unavailable(
@@ -266,7 +266,7 @@ export const errorRegistry = {
   store_unusable: local(
     exitCodes.unavailable,
     "the store cannot be opened",
-    "find the cause with `lockd verify store`",
+    "if the cause is not clear, run `lockd verify store --store URL`",
   ),
   store_version_unknown: local(
     exitCodes.unavailable,
@@ -673,7 +673,7 @@ export const errorRegistry = {
   ),
   request_timeout: unavailable(
     "the request did not arrive completely in time",
-    "send it again, headers within 10 s and the body without long pauses",
+    "send it again without long pauses, or raise the server's --body-idle-timeout",
     { status: 408 },
   ),
   chunk_extensions_too_large: rejected(

@@ -160,6 +160,20 @@ describe("the host", () => {
     await expect(open("aws://b", { ...env, AWS_PROFILE: "broken" })).rejects.toThrow("gone]");
   });
 
+  it("errors and a note name a missing profile, or a file in UTF-16", async (context) => {
+    const text = Buffer.from("\ufeff[default]\nregion = r", "utf16le");
+    const AWS_CONFIG_FILE = fileWith(context, text);
+    for (const [env, why] of [
+      [{ AWS_PROFILE: "opz" }, "the AWS profile opz is neither in /dev/null nor in /dev/null"],
+      [{ AWS_CONFIG_FILE }, `${AWS_CONFIG_FILE} is ignored because it is in UTF-16, not UTF-8`],
+    ] as const) {
+      await expect(open("aws://b", env)).rejects.toThrow(why);
+      const onEndpoint = vi.fn();
+      await open("aws://b?region=r", env, { onEndpoint });
+      expect(onEndpoint.mock.calls).toEqual([[why]]);
+    }
+  });
+
   it("takes the region from the flag, the environment, the URL or the host", async () => {
     const env = { AWS_REGION: "env", AWS_DEFAULT_REGION: "default" };
     const regionOf = async (url: string, settings?: BlobSettings) =>

@@ -21,7 +21,7 @@ export interface BlobSettings {
   readonly azureSasTokenFile?: string | undefined;
   /** Memory for bodies whose length is not known yet. */
   readonly bufferBytesMax?: number | undefined;
-  /** @internal Is told when an AWS setting chooses the host; by default the process warns. */
+  /** @internal Gets notes on AWS settings that affect the host; by default the process warns. */
   readonly onEndpoint?: ((message: string) => void) | undefined;
   readonly retry?: Partial<RetryPolicy> | undefined;
 }

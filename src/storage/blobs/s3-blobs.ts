@@ -46,9 +46,10 @@ const warned = new Set<string>();
 /** @throws invalid_store */
 export async function openS3Blobs(url: S3Url, settings: BlobSettings): Promise<S3Blobs> {
   const place = await s3Place(url, settings);
-  const message = `${place.label} is at ${place.url}, as ${place.chosenBy} says`;
-  if (place.chosenBy && settings.onEndpoint) settings.onEndpoint(message);
-  else if (place.chosenBy && !warned.has(message)) process.emitWarning(message);
+  const chosen = place.chosenBy && `${place.label} is at ${place.url}, as ${place.chosenBy} says`;
+  const message = [place.ignored, chosen].filter(Boolean).join("; ");
+  if (message && settings.onEndpoint) settings.onEndpoint(message);
+  else if (message && !warned.has(message)) process.emitWarning(message);
   warned.add(message);
   return new S3Blobs(await connectS3(place));
 }

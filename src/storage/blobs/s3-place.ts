@@ -1,5 +1,8 @@
 /** Where an `s3://` or `aws://` URL leads, by its options, the settings and the AWS profile. */
+import { readFileSync } from "node:fs";
 import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { encodingName, encodingOf } from "../../bytes/text-encoding.ts";
 import { refuseGoogle, type S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import { loadSharedConfigFiles } from "./s3-sdk.ts";
@@ -14,8 +17,9 @@ export async function s3Place(url: S3Url, settings: BlobSettings) {
   const { env = process.env } = settings;
   const { kind, bucket, prefix } = url;
   const label = `${kind}://${kind === "s3" ? `${url.host}/` : ""}${bucket}/${prefix}`.slice(0, -1);
-  const refuse = (why: string): Error => failure("invalid_store", `${label}: ${why}`);
-  const { files, setting, isOn } = await awsSettings(url, env, refuse);
+  const invalid = (why: string): Error => failure("invalid_store", `${label}: ${why}`);
+  const { files, setting, isOn, ignored } = await awsSettings(url, env, invalid);
+  const refuse = (why: string): Error => invalid(ignored ? `${ignored}; ${why}` : why);
   const named = settings.awsRegion || env.LOCKD_AWS_REGION || env.AWS_REGION;
   const region =
     kind === "aws"
@@ -48,7 +52,7 @@ export async function s3Place(url: S3Url, settings: BlobSettings) {
   const kmsKeyId = (mode !== "AES256" && keyId) || undefined;
   if (/[^ -~]/.test(kmsKeyId ?? "")) throw refuse("the KMS key id holds a line break or the like");
   return {
-    ...{ kind, label, bucket, prefix, region, env, files, refuse },
+    ...{ kind, label, bucket, prefix, region, env, files, ignored, refuse },
     /** Undefined if the SDK chooses the host. */
     url: endpoint,
     chosenBy: chosen?.source,
@@ -86,5 +90,23 @@ async function awsSettings(
     const value = ofServices[`s3.${key}`] || profile[key];
     return value ? { value, source: `${key} of the AWS profile ${section}` } : undefined;
   };
-  return { files, setting, isOn: (key: string) => /^true$/i.test(setting(key)?.value ?? "") };
+  const isOn = (key: string): boolean => /^true$/i.test(setting(key)?.value ?? "");
+  const ignored = read && ignoredSetting(files, Object.keys(profile).length > 0, env.HOME);
+  return { files, setting, isOn, ignored };
+}
+
+/** The SDK silently takes a profile that is missing, or a file in UTF-16, for an empty one. */
+function ignoredSetting(
+  files: { profile?: string; configFilepath?: string; filepath?: string },
+  hasProfile: boolean,
+  home = "~",
+): string | undefined {
+  const { profile, configFilepath = "~/.aws/config", filepath = "~/.aws/credentials" } = files;
+  for (const file of [configFilepath, filepath]) {
+    const encoding = orUndefined(() => encodingOf(readFileSync(file.replace(/^~/, home))));
+    if (encoding === undefined || encoding.unitBytes === 1) continue;
+    return `${file} is ignored because it is in ${encodingName(encoding)}, not UTF-8`;
+  }
+  if (hasProfile || profile === undefined || profile === "default") return undefined;
+  return `the AWS profile ${profile} is neither in ${configFilepath} nor in ${filepath}`;
 }

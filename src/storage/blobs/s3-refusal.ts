@@ -74,6 +74,9 @@ export function refusalOf(
   if (status >= 500 || [307, 408, 409, 412, 499].includes(status)) return mayPass;
   if (passing.test(code)) return mayPass;
   if (code === "NoSuchBucket") return failed(`there is no bucket ${place.bucket}; create it first`);
+  if (code === "NoSuchKey" && place.url?.pathname.endsWith(`/${place.bucket}`)) {
+    return failed(`leave the bucket's name out of ${place.chosenBy}`);
+  }
   if (code === "RequestTimeTooSkewed") {
     const aheadMs = Date.now() - Date.parse(answer.headers.date ?? "");
     if (!(Math.abs(aheadMs) >= skewMsHarmless)) return mayPass;
