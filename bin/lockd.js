@@ -5,7 +5,7 @@ true /*
 # Execs a suitable Node.js, so that the started process is lockd itself, with its process id,
 # signals and exit code. It prefers the npm package `node`, here or in a parent folder, and then the
 # first Node.js that is new enough: on the PATH, where lockd is installed, in lockd's cache, or in
-# the usual places. If there is none, it fetches one. See docs/decisions/0040-the-start-script.md.
+# the usual places. If there is none, it fetches one. See docs/decisions/0032-the-start-script.md.
 
 # The first releases of Node.js 23 are older than 22.19 and cannot run the database.
 lockd_is_new_enough() { # MAJOR MINOR
