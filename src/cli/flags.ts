@@ -5,7 +5,14 @@ import * as Flags from "@oclif/core/flags";
 import { parseLogLevel, parseTimeout } from "./values.ts";
 
 /** The only parts of oclif that commands need; all of it loads slower than most commands run. */
-export { Args, Flags };
+export { Flags };
+
+/** A positional argument. oclif would otherwise read a missing one from standard input. */
+export const optionalArg = (description: string, allowed?: { options: string[] }) =>
+  Args.string({ description, ...allowed, ignoreStdin: true });
+
+export const requiredArg = (description: string, allowed?: { options: string[] }) =>
+  Args.string({ description, ...allowed, required: true, ignoreStdin: true });
 
 /** The parsed values of these flag definitions. */
 export type Given<Defined> = Partial<Omit<Interfaces.InferredFlags<Defined>, "json">>;
@@ -124,7 +131,7 @@ export const allIslandsFlag = Flags.boolean({
 });
 
 /** Most commands take the key as their first argument. */
-export const keyArgs = { key: Args.string({ description: "the key", ignoreStdin: true }) };
+export const keyArgs = { key: optionalArg("the key") };
 
 export const keyFlags = {
   key: Flags.string({

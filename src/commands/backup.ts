@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, Flags } from "../cli/flags.ts";
+import { Flags, requiredArg } from "../cli/flags.ts";
 import { jsonText, note, noteLines, writeOut } from "../cli/output/output.ts";
 import { asLines, withoutSecrets } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
@@ -25,13 +25,7 @@ export default class Backup extends BaseCommand {
     "lockd backup orders.backup -n orders -s http://lockd:9341",
     "lockd backup - | ssh backups 'cat > lockd.backup'",
   ];
-  static override args = {
-    target: Args.string({
-      description: "file to write, - for stdout",
-      required: true,
-      ignoreStdin: true,
-    }),
-  };
+  static override args = { target: requiredArg("file to write, - for stdout") };
   static override flags = {
     ...progressFlag,
     // No environment variable: it could silently restrict the backup to one namespace.

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { completionScripts } from "../cli/completion/scripts.ts";
-import { Args } from "../cli/flags.ts";
+import { requiredArg } from "../cli/flags.ts";
 import { writeOut } from "../cli/output/output.ts";
 
 export default class Completion extends BaseCommand {
@@ -15,12 +15,7 @@ export default class Completion extends BaseCommand {
     "lockd completion fish >~/.config/fish/completions/lockd.fish",
   ];
   static override args = {
-    shell: Args.string({
-      description: "bash, zsh or fish",
-      required: true,
-      ignoreStdin: true,
-      options: Object.keys(completionScripts),
-    }),
+    shell: requiredArg("bash, zsh or fish", { options: Object.keys(completionScripts) }),
   };
 
   protected override async run(): Promise<void> {

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/kept-place.ts";
-import { Args, Flags, outputIn } from "../cli/flags.ts";
+import { Flags, optionalArg, outputIn } from "../cli/flags.ts";
 import { noteLongVisibility } from "../cli/lease/short-lease.ts";
 import { writeResult } from "../cli/output/output.ts";
 import {
@@ -34,8 +34,8 @@ export default class Enqueue extends BaseCommand {
     "lockd enqueue jobs --jsonl jobs.jsonl --parallel 16",
   ];
   static override args = {
-    queue: Args.string({ description: "the queue", ignoreStdin: true }),
-    payload: Args.string({ description: "the payload itself, - for stdin", ignoreStdin: true }),
+    queue: optionalArg("the queue"),
+    payload: optionalArg("the payload itself, - for stdin"),
   };
   static override flags = {
     queue: namedQueueFlag,

@@ -1,5 +1,5 @@
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args } from "../cli/flags.ts";
+import { requiredArg } from "../cli/flags.ts";
 import { note, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
@@ -19,13 +19,7 @@ export default class Restore extends BaseCommand {
     "lockd restore lockd.backup -s http://lockd:9341",
     "ssh backups cat lockd.backup | lockd restore -",
   ];
-  static override args = {
-    source: Args.string({
-      description: "backup file, - for stdin",
-      required: true,
-      ignoreStdin: true,
-    }),
-  };
+  static override args = { source: requiredArg("backup file, - for stdin") };
   static override flags = { ...progressFlag };
 
   protected override async run(): Promise<void> {

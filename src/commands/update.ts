@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { BaseCommand } from "../cli/base-command.ts";
-import { Args, casFlags, dataFlags, Flags, leaseOnlyFlags, outputIn } from "../cli/flags.ts";
+import { casFlags, dataFlags, Flags, leaseOnlyFlags, optionalArg, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { formOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
@@ -17,9 +17,7 @@ export default class Update extends BaseCommand {
     'lockd update state.yaml --if-version "$LOCKD_CLIENT_VERSION"',
     "lockd update --metadata-only --query-hidden",
   ];
-  static override args = {
-    input: Args.string({ description: "file, or - for stdin", ignoreStdin: true }),
-  };
+  static override args = { input: optionalArg("file, or - for stdin") };
   static override flags = {
     ...leaseOnlyFlags,
     ...dataFlags("the state"),

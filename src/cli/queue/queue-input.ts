@@ -2,12 +2,12 @@
 
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
 import { defaultOwner } from "../../sdk/call-options.ts";
-import { Args, Flags, type Given } from "../flags.ts";
+import { Flags, type Given, optionalArg } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseWhole } from "../values.ts";
 
-export const queueArgs = { queue: Args.string({ description: "the queue", ignoreStdin: true }) };
+export const queueArgs = { queue: optionalArg("the queue") };
 
 export const queueFlags = {
   queue: Flags.string({

@@ -18,16 +18,14 @@ import {
   openLocalFile,
   withAbsoluteFiles,
 } from "../../sdk/mutate-local.ts";
-import { Args } from "../flags.ts";
+import { optionalArg } from "../flags.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText } from "../input/input-text.ts";
 import { prettyJson } from "../output/output.ts";
 import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 import { compactInput, writeTo } from "./state-format.ts";
 
-export const mutationArgs = {
-  mutation: Args.string({ description: "LQL expression, several allowed", ignoreStdin: true }),
-};
+export const mutationArgs = { mutation: optionalArg("LQL expression, several allowed") };
 
 /** Detects a key given in place of a mutation, which always has an operator. */
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;

@@ -3,13 +3,11 @@ import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import type { ConnectInput } from "../connection/connect.ts";
 import { atTxnPlace } from "../connection/kept-place.ts";
-import { Args, Flags, type Given, outputIn } from "../flags.ts";
+import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
 
-export const txnArgs = {
-  txn: Args.string({ description: "the transaction id", ignoreStdin: true }),
-} as const;
+export const txnArgs = { txn: optionalArg("the transaction id") } as const;
 
 export const txnFlags = {
   "txn-id": Flags.string({

@@ -1,7 +1,7 @@
 import { inspectBundles } from "../../cli/auth/examine-bundles.ts";
 import { type Family, families } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Args, Flags, outputIn } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
 
 export default class AuthInspect extends BaseCommand {
   static override summary = "Show the names, serials, rights and expiry of bundles";
@@ -13,9 +13,7 @@ export default class AuthInspect extends BaseCommand {
     "lockd auth inspect server",
     "lockd auth inspect client --in worker-1.pem --json | jq -r '.[0].serial'",
   ];
-  static override args = {
-    kind: Args.string({ description: "default: all", options: [...families], ignoreStdin: true }),
-  };
+  static override args = { kind: optionalArg("default: all", { options: [...families] }) };
   static override flags = {
     in: Flags.string({
       description: "file to show; may be repeated",

@@ -2,7 +2,7 @@ import path from "node:path";
 import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
 import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Args, Flags, outputIn } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines, plainText } from "../../cli/output/plain-text.ts";
 
@@ -20,10 +20,9 @@ export default class AuthRevoke extends BaseCommand {
   ];
   static override strict = false;
   static override args = {
-    serial: Args.string({
-      description: "whole, in hex, as lockd auth inspect shows; or an owner that ends with it",
-      ignoreStdin: true,
-    }),
+    serial: optionalArg(
+      "whole, in hex, as lockd auth inspect shows; or an owner that ends with it",
+    ),
   };
   static override flags = {
     "server-in": Flags.string({

@@ -1,7 +1,7 @@
 import { verifyBundles } from "../../cli/auth/examine-bundles.ts";
 import { type Family, families } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Args, Flags, outputIn } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
 
 export default class AuthVerify extends BaseCommand {
   static override summary = "Check that bundles work, and that the server would accept a client";
@@ -14,9 +14,7 @@ export default class AuthVerify extends BaseCommand {
     "lockd auth verify server",
     "lockd auth verify client --in worker-1.pem --server-in /etc/lockd/server.pem",
   ];
-  static override args = {
-    kind: Args.string({ description: "default: all", options: [...families], ignoreStdin: true }),
-  };
+  static override args = { kind: optionalArg("default: all", { options: [...families] }) };
   static override flags = {
     in: Flags.string({
       description: "file to check; may be repeated",

@@ -2,7 +2,7 @@ import { failure } from "../../api/errors.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { contextInput, noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { type ContextFile, changeContexts, contextName } from "../../cli/connection/contexts.ts";
-import { Args, destructiveFlags, Flags } from "../../cli/flags.ts";
+import { destructiveFlags, Flags, requiredArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 
@@ -20,9 +20,7 @@ export default class ContextAdd extends BaseCommand {
     "lockd context add eu --island eu --timeout 5s",
     "lockd context add local --store disk:///srv/lockd --force --dry-run",
   ];
-  static override args = {
-    name: Args.string({ description: "name of the context", required: true, ignoreStdin: true }),
-  };
+  static override args = { name: requiredArg("name of the context") };
   static override flags = {
     namespace: Flags.string({ char: "n", description: "namespace of keys that name none" }),
     force: Flags.boolean({ description: "replace the context of that name" }),

@@ -1,6 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { type ContextFile, changeContexts, knownContext } from "../../cli/connection/contexts.ts";
-import { Args, destructiveFlags } from "../../cli/flags.ts";
+import { destructiveFlags, requiredArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 
@@ -13,9 +13,7 @@ export default class ContextRemove extends BaseCommand {
     "lockd context remove production",
     "lockd context remove production --dry-run",
   ];
-  static override args = {
-    name: Args.string({ description: "name of the context", required: true, ignoreStdin: true }),
-  };
+  static override args = { name: requiredArg("name of the context") };
   static override flags = destructiveFlags;
 
   protected override async run(): Promise<void> {

@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { contextJson, contextText } from "../../cli/connection/context-settings.ts";
 import { activeContext, knownContext, readContexts } from "../../cli/connection/contexts.ts";
-import { Args } from "../../cli/flags.ts";
+import { optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
 
@@ -10,9 +10,7 @@ export default class ContextShow extends BaseCommand {
   static override description =
     "Without a name the one in effect. Passwords in addresses are not shown.";
   static override examples = ["lockd context show", "lockd context show production --json"];
-  static override args = {
-    name: Args.string({ description: "name of the context", ignoreStdin: true }),
-  };
+  static override args = { name: optionalArg("name of the context") };
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(ContextShow);

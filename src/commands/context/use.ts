@@ -1,7 +1,7 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
-import { Args, Flags } from "../../cli/flags.ts";
+import { Flags, optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
 import { UsageError } from "../../cli/usage-error.ts";
@@ -13,9 +13,7 @@ export default class ContextUse extends BaseCommand {
     "comes after it. --none: no context any more.";
   static override usage = "context use NAME | context use --none";
   static override examples = ["lockd context use production", "lockd context use --none"];
-  static override args = {
-    name: Args.string({ description: "name of the context", ignoreStdin: true }),
-  };
+  static override args = { name: optionalArg("name of the context") };
   static override flags = { none: Flags.boolean({ description: "use no context any more" }) };
 
   protected override async run(): Promise<void> {

@@ -1,4 +1,4 @@
-import { Args } from "../../cli/flags.ts";
+import { requiredArg } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
 import {
@@ -23,11 +23,7 @@ export default class TcRemove extends ClusterCommand {
     "lockd tc remove 3f9c0a1b --yes --endpoint https://eu.example:9341",
   ];
   static override args = {
-    member: Args.string({
-      description: "the island: name, context, endpoint, or backend hash or its beginning",
-      required: true,
-      ignoreStdin: true,
-    }),
+    member: requiredArg("the island: name, context, endpoint, or backend hash or its beginning"),
   };
   static override flags = { yes: yesFlag, ...leaderFlags };
 

@@ -1,5 +1,5 @@
 import { expandStoreUrl } from "../../cli/connection/config-file.ts";
-import { Args } from "../../cli/flags.ts";
+import { requiredArg } from "../../cli/flags.ts";
 import {
   atLeader,
   ClusterCommand,
@@ -24,13 +24,7 @@ export default class TcVote extends ClusterCommand {
     "lockd tc vote 3f9c0a1b 77d2e4f0 https://ap.example:9341 --endpoint https://eu.example:9341",
   ];
   static override strict = false;
-  static override args = {
-    member: Args.string({
-      description: "islands and witnesses",
-      required: true,
-      ignoreStdin: true,
-    }),
-  };
+  static override args = { member: requiredArg("islands and witnesses") };
   static override flags = leaderFlags;
 
   protected override async run(): Promise<void> {

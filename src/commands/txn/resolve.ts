@@ -1,5 +1,5 @@
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Args, Flags } from "../../cli/flags.ts";
+import { Flags, requiredArg } from "../../cli/flags.ts";
 import { ask, canAsk, notConfirmed } from "../../cli/input/prompt.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
@@ -20,12 +20,9 @@ export default class TxnResolve extends BaseCommand {
     "lockd txn resolve d3kq0ls2v1g0005fn5g0 rollback --force d3kq0ls2v1g0005fn5g0",
   ];
   static override args = {
-    txn: Args.string({ description: "the transaction id", required: true, ignoreStdin: true }),
-    outcome: Args.string({
-      description: "commit or rollback, for the case that nobody can tell",
+    txn: requiredArg("the transaction id"),
+    outcome: requiredArg("commit or rollback, for the case that nobody can tell", {
       options: ["commit", "rollback"],
-      required: true,
-      ignoreStdin: true,
     }),
   };
   static override flags = {
