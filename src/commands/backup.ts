@@ -50,7 +50,7 @@ export default class Backup extends BaseCommand {
       namespaces: flags.namespace ?? [],
       force: flags.force,
       failIfEmpty: flags["fail-if-empty"],
-      progress: progressMode(flags.progress, { isTerminal, json: flags.json }),
+      progress: progressMode(flags, isTerminal),
       call,
     });
     const { target } = args;

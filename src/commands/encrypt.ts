@@ -38,10 +38,7 @@ export default class Encrypt extends BaseCommand {
     const store = mode.storeUrl;
     const { bundle, "disable-storage-encryption": disabled } = flags;
     const encryption = commandEncryption({ bundle, disabled, env, config });
-    const progress = progressMode(flags.progress, {
-      isTerminal: process.stderr.isTTY,
-      json: flags.json,
-    });
+    const progress = progressMode(flags);
     const signal = this.interruptible();
     const log = await logOptionsOf(store, config, env);
     const result = await encryptPlace({ store, encryption, log }, { progress, signal });

@@ -24,13 +24,12 @@ export default class Restore extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(Restore);
-    const isTerminal = process.stderr.isTTY;
     const call = this.interruptibleCall();
     const { lockd, mode } = await this.connect(await withOwnerAccess(this.input, "write"));
     const made = await newStore(this.input, mode);
     const result = await restoreFile(lockd.backups, {
       source: args.source,
-      progress: progressMode(flags.progress, { isTerminal, json: flags.json }),
+      progress: progressMode(flags),
       call,
       admit: made?.requireKey,
     });

@@ -94,13 +94,18 @@ export function sizeText(bytes: number): string {
   return `${value.toFixed(digits)} ${units[unit]}`;
 }
 
+export interface ProgressFlags {
+  readonly progress: string;
+  readonly json: boolean;
+}
+
 /** Resolves `--progress`; with `--json` there is no bar, as errors on stderr are JSON then. */
 export function progressMode(
-  flag: string,
-  context: { readonly isTerminal: boolean; readonly json: boolean },
+  { progress, json }: ProgressFlags,
+  isTerminal = process.stderr.isTTY,
 ): ProgressMode {
-  if (flag === "json") return "json";
-  return flag === "auto" && context.isTerminal && !context.json ? "bar" : "off";
+  if (progress === "json") return "json";
+  return progress === "auto" && isTerminal && !json ? "bar" : "off";
 }
 
 export interface ProgressOutput {

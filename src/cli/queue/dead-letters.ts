@@ -72,8 +72,7 @@ export abstract class LettersCommand extends BaseCommand {
       if (unreadable !== undefined) note(unreadable.detail);
       return;
     }
-    const where = { isTerminal: process.stderr.isTTY, json: flags.json };
-    const progress = progressMode(flags.progress, where);
+    const progress = progressMode(flags);
     const work = { kind, address, chosen, progress, stop: call.signal };
     const changed = await changeLetters(queues, { ...work, correlationId: call.correlationId });
     await writeResult(flags, { [member]: changed }, asLines(`${member}=${changed}`));

@@ -20,7 +20,7 @@ import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { jsonText, writeOut } from "../output/output.ts";
-import { Progress, progressMode } from "../output/progress.ts";
+import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
 import { writeTo } from "./state-format.ts";
 
@@ -87,13 +87,10 @@ export async function writeDeleted({
   await writeOut(jsonText({ deleted, version: knownVersion(version) }));
 }
 
-export interface SaveOptions {
+export interface SaveOptions extends ProgressFlags {
   /** Undefined: standard output. */
   readonly file: string | undefined;
   readonly signal: AbortSignal;
-  /** The value of `--progress`. */
-  readonly progress: string;
-  readonly json: boolean;
 }
 
 /**
@@ -104,11 +101,11 @@ export async function saveAttachment(
   { attachment, body }: RetrievedAttachment,
   options: SaveOptions,
 ): Promise<void> {
-  const { file, signal, json } = options;
+  const { file, signal } = options;
   const checked = verifiedBody(body, attachment);
   // No bar when the content goes to the same terminal.
   const isTerminal = process.stderr.isTTY && (file !== undefined || !process.stdout.isTTY);
-  const mode = progressMode(options.progress, { isTerminal, json });
+  const mode = progressMode(options, isTerminal);
   const total = attachment.size < 0 ? undefined : attachment.size;
   const progress = new Progress({ label: attachment.name, total }, mode);
   try {
@@ -121,18 +118,12 @@ export async function saveAttachment(
 /** Streams a file or standard input into an attachment. @throws UsageError for the file */
 export async function sendAttachment(
   lockd: Lockd,
-  parts: {
-    readonly request: AttachRequest;
-    readonly call: LockdCall;
-    readonly file: string;
-    /** The value of `--progress`. */
-    readonly progress: string;
-    readonly json: boolean;
-  },
+  parts: { readonly request: AttachRequest; readonly call: LockdCall; readonly file: string },
+  flags: ProgressFlags,
 ): Promise<AttachResult> {
-  const { request, call, file, json } = parts;
+  const { request, call, file } = parts;
   const opened = await openFileBody(file);
-  const mode = progressMode(parts.progress, { isTerminal: process.stderr.isTTY, json });
+  const mode = progressMode(flags);
   const progress = new Progress({ label: request.name ?? "", total: opened.size }, mode);
   try {
     return await lockd.attachments.attach(request, watched(opened.body, progress), call);

@@ -32,7 +32,7 @@ export default class AttachmentsPut extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(AttachmentsPut);
-    const { data, file = "-", progress, json } = flags;
+    const { data, file = "-" } = flags;
     if ((data === undefined) === (flags.file === undefined)) {
       throw new UsageError("give one of --file and --data; --file - reads stdin");
     }
@@ -48,7 +48,7 @@ export default class AttachmentsPut extends BaseCommand {
     const { lockd } = await this.connect();
     const result =
       data === undefined
-        ? await sendAttachment(lockd, { request, call, file, progress, json })
+        ? await sendAttachment(lockd, { request, call, file }, flags)
         : await lockd.attachments.attach(request, Buffer.from(data), call);
     const { attachment, noop, version } = result;
     await writeOut(

@@ -45,13 +45,12 @@ export default class IndexRebuild extends BaseCommand {
       throw new UsageError("name one namespace with -n, or all of them with --all");
     }
     parseTimeLimit(flags["cleanup-delay"], "--cleanup-delay");
-    const where = { isTerminal: process.stderr.isTTY, json: flags.json };
     await printRebuilds({
       ...(await serverPlace(flags, process.env)),
       namespace: flags.namespace,
       dryRun: flags["dry-run"] === true,
       asJson: flags.json === true,
-      progress: progressMode(flags.progress, where),
+      progress: progressMode(flags),
       signal: this.interruptible(),
     });
   }

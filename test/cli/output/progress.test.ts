@@ -63,12 +63,11 @@ test("sizes read well at every scale", () => {
 });
 
 test("a bar needs a terminal; JSON lines must be requested", () => {
-  const terminal = { isTerminal: true, json: false };
-  expect(progressMode("auto", terminal)).toBe("bar");
-  expect(progressMode("auto", { ...terminal, json: true })).toBe("off");
-  expect(progressMode("auto", { ...terminal, isTerminal: false })).toBe("off");
-  expect(progressMode("json", { isTerminal: false, json: true })).toBe("json");
-  expect(progressMode("off", terminal)).toBe("off");
+  expect(progressMode({ progress: "auto", json: false }, true)).toBe("bar");
+  expect(progressMode({ progress: "auto", json: true }, true)).toBe("off");
+  expect(progressMode({ progress: "auto", json: false }, false)).toBe("off");
+  expect(progressMode({ progress: "json", json: true }, false)).toBe("json");
+  expect(progressMode({ progress: "off", json: false }, true)).toBe("off");
   expect(JSON.parse(progressJson(transfer))).toEqual({
     progress: "model.bin",
     bytes: transfer.done,
