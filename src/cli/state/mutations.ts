@@ -30,14 +30,15 @@ export const mutationArgs = { mutation: optionalArg("LQL expression, several all
 /** Detects a key given in place of a mutation, which always has an operator. */
 const keyLike = /^[\w.-]+(\/[\w.-]+)*$/;
 
-/** The arguments, and what `--data` and `--file` hold. @throws UsageError */
+/** The arguments, and what `--data` and `--file` hold. @throws LqlSyntaxError, UsageError */
 export async function givenMutations(
   words: readonly string[],
   { data = "", file }: { readonly data?: string | undefined; readonly file?: string | undefined },
-): Promise<readonly string[]> {
-  if (file === undefined) return [...words, data];
+  files: "refuse" | "allow",
+): Promise<MutationInput> {
+  if (file === undefined) return mutationWords([...words, data], files);
   const input = commandInput(file);
-  return [...words, data, fileText(await input.bytes(), input.name)];
+  return mutationWords([...words, data, fileText(await input.bytes(), input.name)], files);
 }
 
 /** Each word may hold several expressions. @throws LqlSyntaxError, UsageError */
