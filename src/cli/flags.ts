@@ -130,6 +130,10 @@ export const allIslandsFlag = Flags.boolean({
   description: "ask each island of the config file in turn",
 });
 
+export const serverBundleFlag = Flags.string({
+  description: "default: the server's bundle setting, else <config-dir>/server.pem",
+});
+
 /** Most commands take the key as their first argument. */
 export const keyArgs = { key: optionalArg("the key") };
 

@@ -23,10 +23,6 @@ export const clusterFlags = {
   ...trustFlags,
 };
 
-export const serverBundleFlag = Flags.string({
-  description: "default: the server's bundle setting, else <config-dir>/server.pem",
-});
-
 export const leaderWait = "90s";
 
 /** Flags of the commands that the leader carries out. */

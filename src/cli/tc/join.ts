@@ -5,17 +5,11 @@ import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
 import { type ConnectInput, connect } from "../connection/connect.ts";
-import { Flags, type Given } from "../flags.ts";
+import { Flags, type Given, serverBundleFlag } from "../flags.ts";
 import { describeFailure } from "../output/failure-report.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { UsageError } from "../usage-error.ts";
-import {
-  checkIsIsland,
-  clusterFlags,
-  pollMs,
-  serverBundleFlag,
-  statusOf,
-} from "./cluster-command.ts";
+import { checkIsIsland, clusterFlags, pollMs, statusOf } from "./cluster-command.ts";
 import { IslandNames } from "./island-names.ts";
 import { endpointInput, inputAt, serverInput } from "./reach.ts";
 

@@ -2,7 +2,7 @@ import path from "node:path";
 import { placeOf, serverPlaces } from "../../cli/auth/bundle-places.ts";
 import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines, plainText } from "../../cli/output/plain-text.ts";
 
@@ -25,9 +25,7 @@ export default class AuthRevoke extends BaseCommand {
     ),
   };
   static override flags = {
-    "server-in": Flags.string({
-      description: "default: the server's bundle setting, else <config-dir>/server.pem",
-    }),
+    "server-in": serverBundleFlag,
     out: Flags.string({ description: "file to write; default: that of --server-in" }),
     force: Flags.boolean({ description: "replace the file of --out if it exists" }),
     propagate: Flags.boolean({

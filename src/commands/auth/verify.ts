@@ -1,7 +1,7 @@
 import { verifyBundles } from "../../cli/auth/examine-bundles.ts";
 import { type Family, families } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
+import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 
 export default class AuthVerify extends BaseCommand {
   static override summary = "Check that bundles work, and that the server would accept a client";
@@ -21,9 +21,7 @@ export default class AuthVerify extends BaseCommand {
       multiple: true,
       multipleNonGreedy: true,
     }),
-    "server-in": Flags.string({
-      description: "default: the server's bundle setting, else <config-dir>/server.pem",
-    }),
+    "server-in": serverBundleFlag,
     output: outputIn("text", "json"),
   };
 

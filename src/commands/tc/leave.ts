@@ -1,12 +1,8 @@
 import { BaseCommand } from "../../cli/base-command.ts";
+import { serverBundleFlag } from "../../cli/flags.ts";
 import { formOf, note } from "../../cli/output/output.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
-import {
-  clusterFlags,
-  explainUnavailable,
-  serverBundleFlag,
-  statusOf,
-} from "../../cli/tc/cluster-command.ts";
+import { clusterFlags, explainUnavailable, statusOf } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { serverInput } from "../../cli/tc/reach.ts";
 
