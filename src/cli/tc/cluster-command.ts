@@ -5,12 +5,12 @@ import type { Lockd } from "../../api/lockd.ts";
 import { trustFlags } from "../auth/trust.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { ConnectInput, Connection } from "../connection/connect.ts";
-import { Flags } from "../flags.ts";
+import { Flags, type Given } from "../flags.ts";
 import { describeFailure } from "../output/failure-report.ts";
 import { note } from "../output/output.ts";
 import { plainText } from "../output/plain-text.ts";
 import { pauseOrAbort } from "../pause.ts";
-import { waitFlags } from "../wait-flags.ts";
+import { waitFlags, waitMsOf } from "../wait-flags.ts";
 import { IslandNames } from "./island-names.ts";
 import { clusterInput, connectPeer, inputAt, type ReachFlags } from "./reach.ts";
 
@@ -23,7 +23,7 @@ export const clusterFlags = {
   ...trustFlags,
 };
 
-export const leaderWait = "90s";
+const leaderWait = "90s";
 
 /** Flags of the commands that the leader carries out. */
 export const leaderFlags = {
@@ -61,6 +61,21 @@ export abstract class ClusterCommand extends BaseCommand {
     const asked = mode.kind === "server" ? mode.endpoints : undefined;
     const names = await IslandNames.of(input, { status, asked, others: backends });
     return { input, connection, status, names };
+  }
+}
+
+/** A command whose change the leader carries out. */
+export abstract class LeaderCommand extends ClusterCommand {
+  /** How long to wait for a leader. @throws UsageError */
+  protected waitMs(flags: Given<typeof leaderFlags>): number {
+    return waitMsOf(flags, leaderWait);
+  }
+
+  /** @throws tc_not_configured */
+  protected override async view(flags: ReachFlags, options = {}): Promise<ClusterView> {
+    const view = await super.view(flags, options);
+    checkIsIsland(view.status);
+    return view;
   }
 }
 

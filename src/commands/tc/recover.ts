@@ -4,21 +4,13 @@ import { Flags } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import {
-  atLeader,
-  ClusterCommand,
-  checkIsIsland,
-  leaderFlags,
-  leaderWait,
-  yesFlag,
-} from "../../cli/tc/cluster-command.ts";
+import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { choicesInput, chooseOutcomes, doubtLine, recoverQuestion } from "../../cli/tc/recover.ts";
-import { waitMsOf } from "../../cli/wait-flags.ts";
 
 const ids = (description: string) => Flags.string({ description, multiple: true, helpValue: "ID" });
 
-export default class TcRecover extends ClusterCommand {
+export default class TcRecover extends LeaderCommand {
   static override summary = "Found the voters anew, when a majority of them is lost for good";
   static override description =
     "The last resort: islands that do not answer are given up, so never use it while they are " +
@@ -39,10 +31,9 @@ export default class TcRecover extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TcRecover);
-    const waitMs = waitMsOf(flags, leaderWait);
+    const waitMs = this.waitMs(flags);
     const choices = choicesInput(flags);
     const view = await this.view(flags);
-    checkIsIsland(view.status);
     await confirm(recoverQuestion(view), flags.yes);
     const call = this.interruptibleCall();
     const outcomes: TxnOutcome[] = [];

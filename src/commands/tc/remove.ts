@@ -1,18 +1,10 @@
 import { requiredArg } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
-import {
-  atLeader,
-  ClusterCommand,
-  checkIsIsland,
-  leaderFlags,
-  leaderWait,
-  yesFlag,
-} from "../../cli/tc/cluster-command.ts";
+import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
-import { waitMsOf } from "../../cli/wait-flags.ts";
 
-export default class TcRemove extends ClusterCommand {
+export default class TcRemove extends LeaderCommand {
   static override summary = "Give up an island that will not come back";
   static override description =
     "The others stop keeping outcomes for it, so what it holds undecided may stay so. Stop its " +
@@ -29,9 +21,8 @@ export default class TcRemove extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TcRemove);
-    const waitMs = waitMsOf(flags, leaderWait);
+    const waitMs = this.waitMs(flags);
     const view = await this.view(flags, { withRegistry: true });
-    checkIsIsland(view.status);
     const backendHash = await view.names.hashOf(args.member, this.input);
     const label = plainText(view.names.label(backendHash));
     await confirm(`Give up ${label} for good? It will be told no more outcomes.`, flags.yes);

@@ -1,17 +1,10 @@
 import { expandStoreUrl } from "../../cli/connection/config-file.ts";
 import { requiredArg } from "../../cli/flags.ts";
-import {
-  atLeader,
-  ClusterCommand,
-  checkIsIsland,
-  leaderFlags,
-  leaderWait,
-} from "../../cli/tc/cluster-command.ts";
+import { atLeader, LeaderCommand, leaderFlags } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
 import { UsageError } from "../../cli/usage-error.ts";
-import { waitMsOf } from "../../cli/wait-flags.ts";
 
-export default class TcVote extends ClusterCommand {
+export default class TcVote extends LeaderCommand {
   static override summary = "Name the voters: an odd number of islands and witnesses";
   static override usage = "tc vote MEMBER... [FLAGS]";
   static override description =
@@ -29,13 +22,12 @@ export default class TcVote extends ClusterCommand {
 
   protected override async run(): Promise<void> {
     const { flags, argv } = await this.parse(TcVote);
-    const waitMs = waitMsOf(flags, leaderWait);
+    const waitMs = this.waitMs(flags);
     if (argv.length % 2 === 0) {
       const way = "add a witness, such as aws://BUCKET/PREFIX, or leave one out";
       throw new UsageError(`${argv.length} voters are named, and it takes an odd number; ${way}`);
     }
     const view = await this.view(flags);
-    checkIsIsland(view.status);
     const voters: { backendHash?: string; store?: string }[] = [];
     for (const text of argv) {
       const isWitness = /^(?!https?:)[a-z0-9]+:\/\//i.test(text);
