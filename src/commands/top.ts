@@ -42,22 +42,15 @@ export default class Top extends BaseCommand {
     if (refreshMs < refreshMsMin) {
       throw new UsageError(`--refresh ${flags.refresh} is below ${refreshMsMin}ms`);
     }
-    const { filter, order } = flags;
+    const request = { namespaces: flags.namespace, filter: flags.filter, order: flags.order };
     const given = flags.limit === undefined ? undefined : parseWhole(flags.limit, "--limit", 0);
     const isDrawn = process.stdout.isTTY && !flags.once && !flags.json;
     const fitting = () => (isDrawn ? Math.min(process.stdout.rows, overviewLeasesMax) : 0);
-    const request = () => {
-      return {
-        namespaces: flags.namespace,
-        filter,
-        order,
-        limit: given ?? Math.max(20, fitting()),
-      };
-    };
+    const limit = () => given ?? Math.max(20, fitting());
     const call = this.interruptibleCall();
     const { lockd } = await this.connect();
     await topLoop({
-      poll: () => lockd.observation.overview(request(), call),
+      poll: () => lockd.observation.overview({ ...request, limit: limit() }, call),
       refreshMs: flags.once ? undefined : refreshMs,
       asJson: flags.json,
       signal: call.signal,

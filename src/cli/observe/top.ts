@@ -119,7 +119,7 @@ interface Column<Row> {
   readonly right?: true;
   /** A narrow window shortens it no further. */
   readonly widthMin?: number;
-  readonly cell: (row: Row) => string;
+  readonly cell: (row: Row) => string | number;
   /** Longer cells are shortened in the middle. */
   readonly widthMax: number;
   /** Left out where the window is too narrow, the highest number first. */
@@ -142,37 +142,19 @@ function awaitedColumns(nowMs: number): readonly Column<StatusResult>[] {
 const leaseColumns: readonly Column<OverviewLease>[] = [
   { title: "KEY", widthMax: 44, cell: ({ namespace, key }) => `${namespace}/${key}` },
   { title: "OWNER", widthMax: 28, cell: ({ owner }) => owner },
-  {
-    title: "TOKEN",
-    right: true,
-    widthMax: 12,
-    cell: ({ fencingToken }) => String(fencingToken),
-    spare: 2,
-  },
+  { title: "TOKEN", right: true, widthMax: 12, cell: (lease) => lease.fencingToken, spare: 2 },
   { title: "LEFT", right: true, widthMax: 8, cell: ({ remainingMs }) => spanText(remainingMs) },
-  {
-    title: "WAIT",
-    right: true,
-    widthMax: 6,
-    cell: ({ waiters }) => String(waiters ?? "?"),
-    spare: 1,
-  },
-  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => String(version), spare: 3 },
+  { title: "WAIT", right: true, widthMax: 6, cell: ({ waiters }) => waiters ?? "?", spare: 1 },
+  { title: "VER", right: true, widthMax: 9, cell: ({ version }) => version, spare: 3 },
   { title: "", widthMax: 6, cell: ({ staged }) => (staged ? "staged" : ""), spare: 4 },
 ];
 
 const queueColumns: readonly Column<Overview["queues"][number]>[] = [
   { title: "QUEUE", widthMax: 44, cell: ({ namespace, queue }) => `${namespace}/${queue}` },
-  { title: "READY", right: true, widthMax: 9, cell: ({ ready }) => String(ready) },
-  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => String(delayed), spare: 3 },
-  {
-    title: "IN FLIGHT",
-    right: true,
-    widthMax: 9,
-    cell: ({ inFlight }) => String(inFlight),
-    spare: 2,
-  },
-  { title: "DEAD", right: true, widthMax: 9, cell: ({ dead }) => String(dead) },
+  { title: "READY", right: true, widthMax: 9, cell: ({ ready }) => ready },
+  { title: "DELAYED", right: true, widthMax: 9, cell: ({ delayed }) => delayed, spare: 3 },
+  { title: "IN FLIGHT", right: true, widthMax: 9, cell: ({ inFlight }) => inFlight, spare: 2 },
+  { title: "DEAD", right: true, widthMax: 9, cell: ({ dead }) => dead },
   {
     title: "OLDEST",
     right: true,
@@ -278,7 +260,7 @@ function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], room:
   if (rows.length === 0) return [];
   const texts = [
     columns.map(({ title }) => title),
-    ...rows.map((row) => columns.map(({ cell }) => clean(plainText(cell(row))))),
+    ...rows.map((row) => columns.map(({ cell }) => clean(plainText(String(cell(row)))))),
   ];
   const widths = columns.map(({ widthMax }, at) =>
     Math.min(widthMax, Math.max(...texts.map((row) => cellWidth(row[at] ?? "")))),
