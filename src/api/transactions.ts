@@ -88,6 +88,11 @@ export interface TxnSummary {
   readonly inDoubtSinceUnix?: number | undefined;
 }
 
+/** How many participants have applied the decision, such as `2/3`. */
+export function appliedText({ participants }: TxnSummary): string {
+  return `${participants.filter(({ applied }) => applied).length}/${participants.length}`;
+}
+
 export interface TxnListRequest {
   readonly state?: string | undefined;
   readonly inDoubt?: boolean | undefined;

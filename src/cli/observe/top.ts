@@ -1,4 +1,5 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
+
 import { LockdError } from "../../api/errors.ts";
 import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
@@ -6,6 +7,7 @@ import type { StatusResult } from "../../api/lockd.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
+import { appliedText } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
 import { jsonText, note, writeOut } from "../output/output.ts";
 import { asLines, plainText, spanText } from "../output/plain-text.ts";
@@ -166,14 +168,7 @@ const queueColumns: readonly Column<Overview["queues"][number]>[] = [
 const txnColumns: readonly Column<Overview["transactions"][number]>[] = [
   { title: "TRANSACTION", widthMax: 20, widthMin: 20, cell: ({ txnId }) => txnId },
   { title: "STATE", widthMax: 9, cell: ({ state }) => state, spare: 1 },
-  {
-    title: "APPLIED",
-    spare: 2,
-    right: true,
-    widthMax: 9,
-    cell: ({ participants }) =>
-      `${participants.filter(({ applied }) => applied).length}/${participants.length}`,
-  },
+  { title: "APPLIED", right: true, widthMax: 9, cell: appliedText, spare: 2 },
   { title: "", widthMax: 9, cell: ({ inDoubt }) => (inDoubt ? "IN DOUBT" : "") },
 ];
 

@@ -28,8 +28,8 @@ import {
   unicodeGlyphs,
 } from "./line.ts";
 import { serverTable } from "./lists.ts";
-import { ageText, chosenSpanText, compact } from "./numbers.ts";
-import { type Column, column, right, table } from "./table.ts";
+import { ageText, chosenSpanText } from "./numbers.ts";
+import { type Column, column, countCell, right, table } from "./table.ts";
 
 const labelWidth = 12;
 
@@ -166,8 +166,6 @@ function fact(state: DashboardState, label: string, text: string, tone?: Tone): 
 type Holder = VoterSighting & Partial<IslandSighting> & { readonly store?: string };
 
 function holderLines({ state, glyphs }: Drawing, status: IslandsStatus, nowMs: number) {
-  const count = (value: number | undefined, tone: Tone): Span =>
-    span(value === undefined ? "-" : compact(value), value ? tone : "faint");
   const answers = ({ reachable, seenAtMs }: Holder): Span => {
     if (reachable) return span("yes", "good");
     return span(seenAtMs === undefined ? "no" : `no, ${ageText(nowMs - seenAtMs)}`, "bad");
@@ -176,29 +174,19 @@ function holderLines({ state, glyphs }: Drawing, status: IslandsStatus, nowMs: n
     store === undefined
       ? span(shortHash(backendHash ?? ""), backendHash === status.backendHash ? "accent" : "plain")
       : span("witness");
-  const number = { align: "right" } as const;
+  const sign = ({ reachable }: Holder): Span =>
+    reachable ? span(glyphs.live, "good") : span(glyphs.lost, "bad");
+  const address = ({ store, endpoint, backendHash = "" }: Holder): Span =>
+    span(store ?? endpoint ?? shortHash(backendHash), "strong");
   const columns: readonly Column<Holder>[] = [
-    {
-      ...{ title: "", width: 1 },
-      cell: ({ reachable }) => (reachable ? span(glyphs.live, "good") : span(glyphs.lost, "bad")),
-    },
-    {
-      ...{ title: "ISLAND OR WITNESS", width: 17, grow: 1, widthMax: 48, cut: "middle" },
-      cell: ({ store, endpoint, backendHash = "" }) =>
-        span(store ?? endpoint ?? shortHash(backendHash), "strong"),
-    },
-    { title: "HASH", width: 12, from: 100, cell: name },
-    { title: "ROLE", width: 11, cell: roleOf },
-    { title: "ANSWERS", width: 11, from: 52, cell: answers },
-    { title: "EPOCH", width: 5, from: 76, ...number, cell: ({ epoch }) => String(epoch || "-") },
-    { title: "LAG", width: 4, from: 66, ...number, cell: ({ lag }) => count(lag, "caution") },
-    {
-      title: "DOUBT",
-      width: 5,
-      from: 59,
-      ...number,
-      cell: (one) => count(one.reachable ? one.inDoubt : undefined, "bad"),
-    },
+    column("", 1, sign),
+    column("ISLAND OR WITNESS", 17, address, { grow: 1, widthMax: 48, cut: "middle" }),
+    column("HASH", 12, name, { from: 100 }),
+    column("ROLE", 11, roleOf),
+    column("ANSWERS", 11, answers, { from: 52 }),
+    right("EPOCH", 5, ({ epoch }) => String(epoch || "-"), 76),
+    right("LAG", 4, ({ lag }) => countCell(lag, "caution"), 66),
+    right("DOUBT", 5, (one) => countCell(one.reachable ? one.inDoubt : undefined, "bad"), 59),
   ];
   const { head, row } = table(columns, state.size.columns);
   return [head, ...[...status.islands, ...status.witnesses].map(row)];

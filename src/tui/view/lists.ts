@@ -1,7 +1,7 @@
 /** The tables of servers, leases, queues, transactions and events. */
 import type { OverviewLease } from "../../api/observation.ts";
 import type { QueueSummary } from "../../api/queues.ts";
-import type { TxnSummary } from "../../api/transactions.ts";
+import { appliedText, type TxnSummary } from "../../api/transactions.ts";
 import { cellWidth, clean, sized, wrapped } from "../../cli/output/cells.ts";
 import type { Happening } from "../source/dashboard-source.ts";
 import { queueId } from "../view-model/looks.ts";
@@ -37,7 +37,7 @@ import {
   isAtLeast,
   rateText,
 } from "./numbers.ts";
-import { type Column, column, right, type Table, table } from "./table.ts";
+import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
 export type ListScreen = Exclude<ScreenName, "overview" | "cluster">;
 
@@ -130,32 +130,19 @@ export function leaseTable(
   const name = nameCell(state, focused(state).look?.leases.map(keyId) ?? []);
   const heldFor = ({ acquiredAtUnix: since }: OverviewLease) =>
     since === 0 ? unknown : ageText(serverNow - since * 1000);
+  const tokenOf = ({ fencingToken }: OverviewLease) =>
+    fencingToken === 0 ? unknown : compact(fencingToken);
+  const versionOf = ({ version, staged }: OverviewLease) =>
+    `${version === 0 ? "-" : compact(version)}${staged ? "*" : " "}`;
   const columns: readonly Column<OverviewLease>[] = [
-    column("KEY", 12, (lease) => name(keyId(lease)), {
-      grow: 3,
-      cut: "middle",
-    }),
+    column("KEY", 12, (lease) => name(keyId(lease)), { grow: 3, cut: "middle" }),
     column("HOLDER", 8, ({ owner }) => ownerCell(owner), { grow: 2, widthMax: 28, cut: "middle" }),
-    right(
-      "TOKEN",
-      6,
-      ({ fencingToken }) => (fencingToken === 0 ? unknown : compact(fencingToken)),
-      54,
-    ),
+    right("TOKEN", 6, tokenOf, 54),
     column(barWidth === 0 ? " LEFT" : "TIME LEFT", barWidth + 1 + timeWidth, (lease) =>
       timeLeft(drawing, lease, barWidth),
     ),
-    right("WAIT", 4, ({ waiters }) =>
-      waiters === undefined ? unknown : span(compact(waiters), waiters > 0 ? "caution" : "faint"),
-    ),
-    right(
-      "VER",
-      6,
-      ({ version, staged }) => {
-        return `${version === 0 ? "-" : compact(version)}${staged ? "*" : " "}`;
-      },
-      70,
-    ),
+    right("WAIT", 4, ({ waiters }) => countCell(waiters, "caution")),
+    right("VER", 6, versionOf, 70),
     right("HELD", 7, heldFor, 100),
     column("LEASE", 20, ({ leaseId }) => span(leaseId, "faint"), { from: 124 }),
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "faint"), { from: 146 }),
@@ -197,10 +184,8 @@ export function queueTable(
   const messages = (name: "ready" | "delayed" | "inFlight" | "dead", tone: Tone) => {
     return (queue: QueueSummary): Span => {
       const isOpen = isAtLeast(queue, name === "dead" ? "dead" : "messages");
-      return span(
-        `${compact(queue[name])}${isOpen ? "+" : ""}`,
-        queue[name] === 0 ? "faint" : tone,
-      );
+      const count = countCell(queue[name], tone);
+      return isOpen ? span(`${count.text}+`, count.tone) : count;
     };
   };
   const columns: readonly Column<QueueSummary>[] = [
@@ -229,6 +214,10 @@ export function queueTable(
 function transactionTable({ state }: Drawing, shown: readonly TxnSummary[]): Table<TxnSummary> {
   const nowSeconds = serverNowMs(state) / 1000;
   const isNarrow = state.size.columns < 52;
+  const expiresIn = ({ expiresAtUnix }: TxnSummary) => {
+    const left = (expiresAtUnix - nowSeconds) * 1000;
+    return left <= 0 ? span("over", "caution") : ageText(left);
+  };
   const columns: readonly Column<TxnSummary>[] = [
     column("TRANSACTION", 20, ({ txnId }) => span(txnId, "strong")),
     column("STATE", 9, ({ state, inDoubt }) =>
@@ -237,24 +226,9 @@ function transactionTable({ state }: Drawing, shown: readonly TxnSummary[]): Tab
     column("DOUBT", 8, ({ inDoubt }) => (inDoubt ? span("in doubt", "bad") : unknown), {
       from: 52,
     }),
-    right(
-      "APPLIED",
-      7,
-      ({ participants }) => {
-        return `${participants.filter(({ applied }) => applied).length}/${participants.length}`;
-      },
-      70,
-    ),
+    right("APPLIED", 7, appliedText, 70),
     right("AGE", 7, ({ createdAtUnix }) => ageText((nowSeconds - createdAtUnix) * 1000), 61),
-    right(
-      "EXPIRES",
-      7,
-      ({ expiresAtUnix }) => {
-        const left = (expiresAtUnix - nowSeconds) * 1000;
-        return left <= 0 ? span("over", "caution") : ageText(left);
-      },
-      42,
-    ),
+    right("EXPIRES", 7, expiresIn, 42),
     right("ISLANDS", 7, islandsOf, 100),
     right("TERM", 4, ({ tcTerm }) => String(tcTerm), 110),
     column("PARTICIPANTS", 12, participantsOf, { grow: 1, from: 86 }),

@@ -21,7 +21,7 @@ import {
 import { leaseTable, phaseColumn, queueTable, signOf } from "./lists.ts";
 import { compact, counted, grouped, isAtLeast } from "./numbers.ts";
 import { awaitedBlock, type Block, deadBlock, doubtBlock, verdictOf } from "./stuck.ts";
-import { type Column, column, right, type Table, table } from "./table.ts";
+import { type Column, column, countCell, right, type Table, table } from "./table.ts";
 
 export function overviewBody(drawing: Drawing): readonly Line[] {
   const { lines, top, topMax } = scrolled(drawing);
@@ -188,37 +188,18 @@ function totalsOf({ counts, complete, leases, queues, transactions, ...look }: L
 
 function serversTable(drawing: Drawing): Table<ServerState> {
   const { servers, focus, size } = drawing.state;
-  const count = (of: (look: Look) => number | undefined, tone: Tone) => (server: ServerState) => {
-    const value = server.look && of(server.look);
-    return span(value === undefined ? "-" : compact(value), value ? tone : "faint");
-  };
+  const count = (title: string, of: (look: Look) => number | undefined, tone: Tone, from = 0) =>
+    right(title, 5, ({ look }: ServerState) => countCell(look && of(look), tone), from);
   const name = (one: ServerState) => span(one.label, one === servers[focus] ? "accent" : "strong");
   const widthMax = Math.max(6, ...servers.map(({ label }) => cellWidth(label)));
   const columns: readonly Column<ServerState>[] = [
     column("", 1, (server) => signOf(drawing, server)),
     column("SERVER", 6, name, { grow: 3, widthMax, cut: "middle" }),
     { ...phaseColumn(drawing), from: 60 },
-    right(
-      "HELD",
-      5,
-      count((look) => look.counts?.keysHeld, "plain"),
-      70,
-    ),
-    right(
-      "WAIT",
-      5,
-      count((look) => look.counts?.waiters, "caution"),
-    ),
-    right(
-      "DEAD",
-      5,
-      count((look) => stuckOf(look).dead, "bad"),
-    ),
-    right(
-      "DOUBT",
-      5,
-      count((look) => stuckOf(look).doubtful.length, "bad"),
-    ),
+    count("HELD", (look) => look.counts?.keysHeld, "plain", 70),
+    count("WAIT", (look) => look.counts?.waiters, "caution"),
+    count("DEAD", (look) => stuckOf(look).dead, "bad"),
+    count("DOUBT", (look) => stuckOf(look).doubtful.length, "bad"),
   ];
   return table(columns, size.columns, servers);
 }

@@ -1,6 +1,8 @@
 /** Tables whose columns share the window's width; narrow windows drop the least important ones. */
+
 import { cellWidth, clean, sized } from "../../cli/output/cells.ts";
-import { type Line, line, type Span, span } from "./line.ts";
+import { type Line, line, type Span, span, type Tone } from "./line.ts";
+import { compact } from "./numbers.ts";
 
 export interface Column<Row> {
   readonly title: string;
@@ -35,6 +37,11 @@ export function column<Item>(
 /** A column of numbers and times. */
 export function right<Item>(title: string, width: number, cell: Column<Item>["cell"], from = 0) {
   return column(title, width, cell, { align: "right", from });
+}
+
+/** A count, in `tone` unless it is zero or unknown. */
+export function countCell(value: number | undefined, tone: Tone): Span {
+  return span(value === undefined ? "-" : compact(value), value ? tone : "faint");
 }
 
 const gap = "  ";
