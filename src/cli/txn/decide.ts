@@ -21,15 +21,7 @@ import { mayRetry } from "../queue/reconnect.ts";
 import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";
 import type { Asked } from "./decide-across.ts";
 import { joinTxn } from "./join-txn.ts";
-import {
-  participantFlags,
-  participantsInput,
-  txnArgs,
-  txnConnectInput,
-  txnFlags,
-  txnIdInput,
-} from "./txn-input.ts";
-import { txnLocalOf } from "./txn-locality.ts";
+import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "./txn-input.ts";
 import { namesFor, namesText, writeOutcome } from "./txn-output.ts";
 
 type Call = { readonly signal: AbortSignal; readonly correlationId: string | undefined };
@@ -45,14 +37,12 @@ export abstract class DecideCommand extends BaseCommand {
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(DecideCommand);
     const { state } = this;
-    const txnId = txnIdInput(flags, args.txn, process.env);
-    const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
+    const { txnId, txnLocal, input } = txnInput(flags, args.txn, this.input);
     const typed = { txnId, state, participants: participantsInput(flags), txnLocal };
     const isDry = flags["dry-run"] === true;
     if (!isDry) refuseToDecide(txnId, process.env);
     if (!isDry && state === "rollback") await noteRollback(txnId, process.env);
     const call = this.interruptibleCall();
-    const input = txnConnectInput(this.input, txnId, txnLocal);
     const asked = { input, connection: await this.connect(input) };
     const request = await withIslands(asked, typed);
     if (!isDry) return await decide(asked, request, call, flags);

@@ -1,4 +1,5 @@
 /** Parses transaction ids and participants from the command line. */
+
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import type { ConnectInput } from "../connection/connect.ts";
@@ -6,6 +7,7 @@ import { atTxnPlace } from "../connection/kept-place.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
+import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;
 
@@ -31,9 +33,11 @@ export const participantFlags = {
   }),
 } as const;
 
+type TxnIdFlag = Pick<Given<typeof txnFlags>, "txn-id">;
+
 /** @throws UsageError when the id is missing or malformed */
 export function txnIdInput(
-  flags: { readonly "txn-id"?: string | undefined },
+  flags: TxnIdFlag,
   argument: string | undefined,
   env: NodeJS.ProcessEnv,
 ): string {
@@ -45,14 +49,15 @@ export function txnIdInput(
   throw new UsageError(`"${given}" is not a transaction id: 20 characters of 0-9 a-v, then 0 or g`);
 }
 
-/** `input` for a command about that id: one over islands takes a coordinator's certificate. */
-export function txnConnectInput(
-  input: ConnectInput,
-  txnId: string,
-  txnLocal: boolean | undefined,
-): ConnectInput {
+/**
+ * The transaction that a command is about, and how to connect for it: one over islands takes a
+ * coordinator's certificate. @throws UsageError
+ */
+export function txnInput(flags: TxnIdFlag, argument: string | undefined, given: ConnectInput) {
+  const txnId = txnIdInput(flags, argument, given.env);
+  const txnLocal = txnLocalOf(argument ?? flags["txn-id"], given.env);
   const needsTcBundle = txnLocal === undefined ? undefined : !txnLocal;
-  return { ...atTxnPlace(input, txnId), needsTcBundle };
+  return { txnId, txnLocal, input: { ...atTxnPlace(given, txnId), needsTcBundle } };
 }
 
 /** Parses every `-p`; each may be a comma-separated list. @throws UsageError */

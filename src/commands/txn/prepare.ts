@@ -6,11 +6,9 @@ import {
   participantFlags,
   participantsInput,
   txnArgs,
-  txnConnectInput,
   txnFlags,
-  txnIdInput,
+  txnInput,
 } from "../../cli/txn/txn-input.ts";
-import { txnLocalOf } from "../../cli/txn/txn-locality.ts";
 import { parseWhole } from "../../cli/values.ts";
 
 export default class TxnPrepare extends BaseCommand {
@@ -33,15 +31,15 @@ export default class TxnPrepare extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnPrepare);
+    const { txnId, txnLocal, input } = txnInput(flags, args.txn, this.input);
     const request = {
-      txnId: txnIdInput(flags, args.txn, process.env),
+      txnId,
       state: "pending" as const,
       participants: participantsInput(flags),
-      txnLocal: txnLocalOf(args.txn ?? flags["txn-id"], process.env),
+      txnLocal,
       expiresAtUnix: deadlineOf(flags["expires-unix"]),
     };
     const call = this.interruptibleCall();
-    const input = txnConnectInput(this.input, request.txnId, request.txnLocal);
     const asked = { input, connection: await this.connect(input) };
     await decide(asked, await withIslands(asked, request), call, flags);
   }

@@ -1,7 +1,6 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { withRetries } from "../../cli/txn/decide.ts";
-import { txnArgs, txnConnectInput, txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
-import { txnLocalOf } from "../../cli/txn/txn-locality.ts";
+import { txnArgs, txnFlags, txnInput } from "../../cli/txn/txn-input.ts";
 import { writeOutcome } from "../../cli/txn/txn-output.ts";
 
 export default class TxnReplay extends BaseCommand {
@@ -15,10 +14,9 @@ export default class TxnReplay extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags, args } = await this.parse(TxnReplay);
-    const txnId = txnIdInput(flags, args.txn, process.env);
+    const { txnId, input } = txnInput(flags, args.txn, this.input);
     const call = this.interruptibleCall();
-    const txnLocal = txnLocalOf(args.txn ?? flags["txn-id"], process.env);
-    const { lockd } = await this.connect(txnConnectInput(this.input, txnId, txnLocal));
+    const { lockd } = await this.connect(input);
     const result = await withRetries(
       () => lockd.transactions.replay({ txnId }, call),
       call.signal,
