@@ -12,7 +12,7 @@ import {
   payloadInput,
   typedWords,
 } from "../cli/queue/enqueue-input.ts";
-import { namedQueue, namedQueueFlag, queueFlags } from "../cli/queue/queue-input.ts";
+import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
 import { UsageError } from "../cli/usage-error.ts";
@@ -38,8 +38,7 @@ export default class Enqueue extends BaseCommand {
     payload: optionalArg("the payload itself, - for stdin"),
   };
   static override flags = {
-    queue: namedQueueFlag,
-    namespace: queueFlags.namespace,
+    ...namedQueueFlags,
     data: Flags.string({ char: "d", description: "the payload itself, whatever it begins with" }),
     file: Flags.string({ char: "f", description: "file with the payload, - for stdin" }),
     ...bulkFlags,

@@ -21,7 +21,7 @@ import { note, writeResult } from "../output/output.ts";
 import { asLines, isoTime, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
 import { UsageError } from "../usage-error.ts";
-import { namedQueueFlag, queueAndRest, queueArgs, queueFlags } from "./queue-input.ts";
+import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 import { closePayload } from "./take-message.ts";
 
 /**
@@ -41,8 +41,7 @@ export abstract class LettersCommand extends BaseCommand {
   static override strict = false;
   static override args = queueArgs;
   static override flags = {
-    queue: namedQueueFlag,
-    namespace: queueFlags.namespace,
+    ...namedQueueFlags,
     all: Flags.boolean({ description: "all dead letters of the queue" }),
     ...destructiveFlags,
     ...progressFlag,

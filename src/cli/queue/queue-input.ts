@@ -23,10 +23,10 @@ export const queueFlags = {
 } as const;
 
 /** For commands that take no queue from the environment. */
-export const namedQueueFlag = Flags.string({
-  char: "q",
-  description: "the queue, also as the first argument",
-});
+export const namedQueueFlags = {
+  ...queueFlags,
+  queue: Flags.string({ char: "q", description: "the queue, also as the first argument" }),
+} as const;
 
 /** Identity of one delivery; dequeue prints these. */
 export const deliveryFlags = {
