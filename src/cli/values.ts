@@ -125,3 +125,8 @@ export function parseLogLevel(text: string): string {
   if (logLevels.includes(level)) return level;
   throw new UsageError(`--log-level "${text}" must be trace, debug, info, warn, error or none`);
 }
+
+/** The items of texts that may hold several with commas: trimmed, and without blank ones. */
+export function listItems(texts: readonly string[] = []): string[] {
+  return texts.flatMap((text) => text.split(",").map((item) => item.trim())).filter(Boolean);
+}

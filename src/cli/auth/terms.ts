@@ -1,4 +1,5 @@
 /** The flags of `auth new`, and the terms of a certificate that they give. */
+
 import { isIP } from "node:net";
 import { domainToASCII } from "node:url";
 import {
@@ -13,6 +14,7 @@ import type { Terms } from "../../security/issue.ts";
 import { Flags, outputIn } from "../flags.ts";
 import { msUntil } from "../moments.ts";
 import { UsageError } from "../usage-error.ts";
+import { listItems } from "../values.ts";
 import type { BundleKind } from "./bundle-places.ts";
 
 /** The limit of X.509. */
@@ -54,8 +56,7 @@ export function termsOf(flags: { cn: string; "valid-for": string }, nowMs: numbe
 
 /** The items of a flag that may be repeated and may hold commas. */
 function itemsOf(given: readonly string[], flag: string): string[] {
-  const items = given.flatMap((text) => text.split(",")).map((item) => item.trim());
-  const filled = items.filter((item) => item !== "");
+  const filled = listItems(given);
   // Most likely an unset shell variable; the default would not be what was meant.
   if (given.length > 0 && filled.length === 0) throw new UsageError(`${flag} is empty`);
   return filled;

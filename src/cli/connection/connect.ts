@@ -11,7 +11,7 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseSwitch, parseTimeout, parseTtlSeconds } from "../values.ts";
+import { listItems, parseSwitch, parseTimeout, parseTtlSeconds } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import {
   clientSetting,
@@ -394,7 +394,6 @@ function islands(config: LoadedConfig): readonly Target[] {
 function endpoints(input: ConnectInput, config: LoadedConfig, each: boolean): readonly Target[] {
   const mode = selectMode(input, config);
   if (mode.kind === "inline") return [["store", mode.storeUrl]];
-  const all = mode.endpoints.split(",").map((endpoint) => endpoint.trim());
-  const parts = each ? all.filter((endpoint) => endpoint !== "") : [mode.endpoints];
+  const parts = each ? listItems([mode.endpoints]) : [mode.endpoints];
   return parts.map((endpoint) => ["server", endpoint]);
 }

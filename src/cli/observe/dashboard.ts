@@ -1,7 +1,7 @@
 /** Flags and settings of the dashboard. */
 import { Flags, type Given } from "../flags.ts";
 import { UsageError } from "../usage-error.ts";
-import { parseTimeLimit } from "../values.ts";
+import { listItems, parseTimeLimit } from "../values.ts";
 
 export const dashboardFlags = {
   namespace: Flags.string({
@@ -39,11 +39,10 @@ export function dashboardSettings(
   if (refreshMs < refreshMsMin) {
     throw new UsageError(`--refresh ${flags.refresh} is too often; at least ${refreshMsMin}ms`);
   }
-  const names = (list: readonly string[] = []): readonly string[] =>
-    list.flatMap((text) => text.split(",")).map((name) => name.trim().toLowerCase());
+  const names = (list?: readonly string[]) => listItems(list).map((name) => name.toLowerCase());
   return {
-    namespaces: names(flags.namespace).filter((name) => name !== ""),
-    queues: names(flags.queue).filter((name) => name !== ""),
+    namespaces: names(flags.namespace),
+    queues: names(flags.queue),
     refreshMs,
     writable: flags.write === true,
   };

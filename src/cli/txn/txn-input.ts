@@ -7,6 +7,7 @@ import { atTxnPlace } from "../connection/kept-place.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";
+import { listItems } from "../values.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;
@@ -64,12 +65,8 @@ export function txnInput(flags: TxnIdFlag, argument: string | undefined, given: 
 export function participantsInput(
   flags: Given<typeof participantFlags>,
 ): readonly TxnParticipant[] {
-  const texts = (flags.participant ?? []).flatMap((text) => text.split(","));
   const namespace = firstGiven(flags.namespace) ?? "default";
-  return texts
-    .map((text) => text.trim())
-    .filter((text) => text !== "")
-    .map((text) => participant(text, namespace));
+  return listItems(flags.participant).map((text) => participant(text, namespace));
 }
 
 /** The last `@` splits off the island, the first `:` the namespace. */
