@@ -11,7 +11,8 @@ export function isLeaving(failure: unknown): boolean {
 
 /**
  * A key by which a server knows a repeated request, for callers that name none. It is used where a
- * successor may get the request after the first server has carried it out.
+ * successor may get the request after the first server has carried it out. Unguessable, so it
+ * proves that a repeated request comes from the same caller.
  */
 export function mintRepeatKey(): string {
   return process.getBuiltinModule("node:crypto").randomUUID();

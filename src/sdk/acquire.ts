@@ -1,7 +1,9 @@
 /** The library's `acquire`: builds the request and turns the grant into a `HeldLease`. */
+
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
+import { mintRepeatKey } from "../host/repeats.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
@@ -33,7 +35,7 @@ export async function acquireLease(
   checkOwner(given.owner, "acquire");
   const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = given;
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
-  const { idempotencyKey = mintIdempotencyKey() } = given;
+  const { idempotencyKey = mintRepeatKey() } = given;
   const wait = blockSeconds(given.waitMs);
   const terms = slotTerms(client, given);
   const startedMs = clock.monotonicMs();
@@ -110,11 +112,6 @@ export async function checkJoined(
   await lockd.release(lease, call).catch(() => {});
   const detail = `transaction ${named} is over: ${lease.key} cannot join it`;
   throw failure("txn_conflict", detail, { operation: "acquire" });
-}
-
-/** Unguessable, so it proves that a repeated request comes from the same caller. */
-function mintIdempotencyKey(): string {
-  return process.getBuiltinModule("node:crypto").randomUUID();
 }
 
 /** Reports a bounded wait that ran out as `acquire_timeout`. */

@@ -1,8 +1,9 @@
 import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
-import { failure, LockdConfigError } from "../api/errors.ts";
+import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
 import { NotText, toUtf8 } from "../bytes/text-encoding.ts";
 import { type KeptBody, keepBody } from "../host/body-spool.ts";
+import { mistake } from "./guard/argument-checks.ts";
 import type { BodyInput, BodySource } from "./types.ts";
 
 /** A body that can be resent: a function is called once per attempt, a stream is spooled. */
@@ -33,7 +34,7 @@ export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
 export function jsonBody(value: unknown): Uint8Array {
   const text: unknown = JSON.stringify(value);
   if (typeof text === "string") return Buffer.from(text);
-  throw invalid("a value without JSON form cannot be saved");
+  throw mistake("a value without JSON form cannot be saved");
 }
 
 /** JSON as a file may have it, with a mark or in UTF-16, as plain UTF-8. @throws invalid_body */
@@ -60,11 +61,7 @@ async function* chunksOf(source: BodySource): AsyncGenerator<Uint8Array> {
     for await (const chunk of source) {
       if (chunk instanceof Uint8Array) yield chunk;
       else if (typeof chunk === "string") yield Buffer.from(chunk);
-      else throw invalid("the body stream yields something other than bytes");
+      else throw mistake("the body stream yields something other than bytes");
     }
-  } else throw invalid("a body must be text, bytes, a Blob or a stream");
-}
-
-function invalid(message: string): LockdConfigError {
-  return new LockdConfigError("invalid_option", message);
+  } else throw mistake("a body must be text, bytes, a Blob or a stream");
 }

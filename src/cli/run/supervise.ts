@@ -152,10 +152,6 @@ function note(state: SupervisorState, event: SupervisorEvent, now: number): Note
       const effects = isKilled ? [say("the command did not stop in time; killed")] : [];
       return { state: { ...state, ended: true }, effects };
     }
-    default: {
-      const never: never = event;
-      return never;
-    }
   }
 }
 

@@ -4,7 +4,7 @@ import type { SheddingPlan } from "../../server/protection/load-shedder.ts";
 import type { Limits } from "../../server/protection/shedding-rules.ts";
 import { UsageError } from "../usage-error.ts";
 import { parseDuration, parseSize } from "../values.ts";
-import { readers, type SettingName, type SettingValues, serverSettings } from "./settings.ts";
+import { defaultOf, readers, type SettingName, type SettingValues } from "./settings.ts";
 
 /** The default soft limit of consumers, as a share of the hard one. */
 const consumerSoftShare = 0.75;
@@ -100,10 +100,6 @@ function limitsOf(
 /** A hard limit of calls is also the soft one, unless that is lower. */
 function ordered({ soft, hard }: Limits["lock"]): Limits["lock"] {
   return { soft: hard > 0 && (soft === 0 || soft > hard) ? hard : soft, hard };
-}
-
-function defaultOf(name: SettingName): string {
-  return String(serverSettings.find(([one]) => one === name)?.[1][0]);
 }
 
 /** Generated config files list every default, so a default in a file is nobody's choice. */
