@@ -3,17 +3,11 @@ import { destructiveFlags, Flags, keyArgs, leaseFlags, outputIn } from "../cli/f
 import { leaseToForce } from "../cli/lease/forced-release.ts";
 import { leaseInput } from "../cli/lease/lease-input.ts";
 import { releaseLines } from "../cli/lease/lease-output.ts";
-import {
-  changesLost,
-  releaseLease,
-  wouldRelease,
-  wouldReleaseJson,
-  wouldReleaseText,
-} from "../cli/lease/release.ts";
+import { changesLost, releaseLease, wouldRelease, wouldReleaseText } from "../cli/lease/release.ts";
 import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
 import { asLines } from "../cli/output/plain-text.ts";
 import { noteReleased, noteRollback, refuseToDecide } from "../cli/run/own-transaction.ts";
-import { dryRunText } from "../cli/state/change-output.ts";
+import { writeDryRun } from "../cli/state/change-output.ts";
 
 export default class Release extends BaseCommand {
   static override summary = "End a lease and commit what it staged";
@@ -46,17 +40,17 @@ export default class Release extends BaseCommand {
       ? { ...own, rollback: flags.rollback }
       : await leaseToForce(lockd, flags, args.key, this.call);
     if (!request) return await writeResult(flags, { released: false }, "released: false\n");
-    const output = formOf(flags);
     if (flags["dry-run"]) {
       const would = await wouldRelease(lockd, request, this.call);
-      await writeOut(dryRunText(output, wouldReleaseJson(would), wouldReleaseText(would)));
-      return;
+      const { held, state, participants } = would;
+      const json = { released: true, held, state, participants };
+      return await writeDryRun(flags, json, wouldReleaseText(would));
     }
     refuseToDecide(request.txnId, env);
     if (request.rollback) await noteRollback(request.txnId, env);
     await noteReleased(request, env);
     const result = await releaseLease(lockd, request, this.call);
-    if (output === "env") await writeOut(releaseLines());
+    if (formOf(flags) === "env") await writeOut(releaseLines());
     else await writeResult(flags, result, asLines(`released: ${result.released}`));
     if (result.lost === true) throw changesLost(request);
   }

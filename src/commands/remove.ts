@@ -1,13 +1,8 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, destructiveFlags, keyArgs, leaseFlags, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
-import { formOf, writeOut, writeResult } from "../cli/output/output.ts";
-import {
-  changeLines,
-  dryRunText,
-  wouldRemove,
-  wouldRemoveText,
-} from "../cli/state/change-output.ts";
+import { formOf, writeResult } from "../cli/output/output.ts";
+import { changeLines, writeWouldRemove } from "../cli/state/change-output.ts";
 
 export default class Remove extends BaseCommand {
   static override summary = "Stage the removal of a state";
@@ -32,13 +27,8 @@ export default class Remove extends BaseCommand {
     const lease = leaseInput(flags, args.key, { env: process.env, txn: "required" });
     const request = { ...lease, ...casInput(flags) };
     const { lockd } = await this.connect();
-    const output = formOf(flags);
-    if (flags["dry-run"]) {
-      const would = await wouldRemove(lockd, request, this.call);
-      await writeOut(dryRunText(output, { dry_run: true, ...would }, wouldRemoveText(would)));
-      return;
-    }
+    if (flags["dry-run"]) return await writeWouldRemove(lockd, request, this.call, flags);
     const { removed, newVersion: version } = await lockd.remove(request, this.call);
-    await writeResult(flags, { removed, version }, changeLines(output, { version }));
+    await writeResult(flags, { removed, version }, changeLines(formOf(flags), { version }));
   }
 }

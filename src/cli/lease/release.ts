@@ -80,10 +80,6 @@ export async function wouldRelease(
   return { key, held, state, participants: [own] };
 }
 
-export function wouldReleaseJson({ held, state, participants }: WouldRelease) {
-  return { dry_run: true, released: true, held, state, participants };
-}
-
 export function wouldReleaseText({ key, held, state, participants }: WouldRelease): string {
   if (!held) return asLines(`${key} is not held under this lease any more: nothing would change`);
   const done = state === "commit" ? "committed" : "rolled back";

@@ -9,7 +9,7 @@ import type {
   UpdateResult,
 } from "../../api/lockd.ts";
 import { exportLine } from "../output/eval-output.ts";
-import { type FormFlags, formOf, jsonText, memberLines, writeResult } from "../output/output.ts";
+import { type FormFlags, formOf, memberLines, writeResult } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 
 export interface Change {
@@ -33,19 +33,13 @@ export async function writeChange(flags: FormFlags, result: UpdateResult): Promi
   await writeResult(flags, change, changeLines(formOf(flags), change));
 }
 
-export interface WouldRemove {
-  readonly removed: boolean;
-  /** Version of the state that would be removed. */
-  readonly version: number;
-  readonly bytes: number;
-}
-
-/** @throws lease errors, version_conflict, etag_mismatch */
-export async function wouldRemove(
+/** Dry run: prints what would be removed. @throws lease errors, version_conflict, etag_mismatch */
+export async function writeWouldRemove(
   lockd: Lockd,
   { ifVersion, ifStateEtag, ...lease }: LeaseAddress & CasConditions,
   call: LockdCall,
-): Promise<WouldRemove> {
+  flags: FormFlags,
+): Promise<void> {
   const { exists, version, etag, size, body } = await lockd.get(lease, call);
   if (!(body instanceof Uint8Array)) await body.close();
   if (ifVersion !== undefined && Number(ifVersion) !== version) {
@@ -54,18 +48,14 @@ export async function wouldRemove(
   if (ifStateEtag !== undefined && ifStateEtag !== etag) {
     throw failure("etag_mismatch", `the state has another etag: ${etag}`);
   }
-  return { removed: exists, version, bytes: size };
-}
-
-export function wouldRemoveText({ removed, version, bytes }: WouldRemove): string {
-  return removed
-    ? asLines(`would be removed: the state of version ${version}, ${bytes} bytes`)
+  const text = exists
+    ? asLines(`would be removed: the state of version ${version}, ${size} bytes`)
     : "there is no state: nothing would be removed\n";
+  await writeDryRun(flags, { removed: exists, version, bytes: size }, text);
 }
 
 /** Output of a dry run; for `eval` it is a shell comment, so that no variable changes. */
-export function dryRunText(output: string, json: object, text: string): string {
-  if (output === "json") return jsonText(json);
-  if (output === "text") return text;
-  return text.replace(/^(?=.)/gm, "# ");
+export async function writeDryRun(flags: FormFlags, json: object, text: string): Promise<void> {
+  const shown = formOf(flags) === "text" ? text : text.replace(/^(?=.)/gm, "# ");
+  await writeResult(flags, { dry_run: true, ...json }, shown);
 }
