@@ -1,5 +1,4 @@
 /** The library's `acquire`: builds the request and turns the grant into a `HeldLease`. */
-
 import type { CarrierCall } from "../api/carrier-call.ts";
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";

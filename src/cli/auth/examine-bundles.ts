@@ -5,12 +5,18 @@ import { orUndefined } from "../../api/or-undefined.ts";
 import { certificatesIn } from "../../security/bundle.ts";
 import { serialOf } from "../../security/certificate.ts";
 import { configDirectory } from "../connection/config-file.ts";
+import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
 import { asLines, paragraphs, plainText } from "../output/plain-text.ts";
 import { bundleFacts, factsText, mainCertificate } from "./bundle-facts.ts";
 import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
 import { admissionOf, bundleProblems, issuerAmong } from "./bundle-problems.ts";
 import { bundlesIn, type Family, families, familyOf, readBlocks } from "./read-bundle.ts";
+
+export const kindArgs = { kind: optionalArg("default: all", { options: [...families] }) };
+
+export const inFlag = (description: string) =>
+  Flags.string({ description, multiple: true, multipleNonGreedy: true });
 
 interface ExamineFlags extends FormFlags {
   readonly config?: string | undefined;

@@ -1,5 +1,4 @@
 /** The flags of `auth new`, and the terms of a certificate that they give. */
-
 import { isIP } from "node:net";
 import { domainToASCII } from "node:url";
 import {

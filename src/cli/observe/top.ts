@@ -1,5 +1,4 @@
 /** `lockd top`: an overview as a plain table, drawn in place on a terminal. */
-
 import { LockdError } from "../../api/errors.ts";
 import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";

@@ -1,5 +1,4 @@
 /** Parses transaction ids and participants from the command line. */
-
 import { isXidText } from "../../api/names.ts";
 import type { TxnParticipant } from "../../api/transactions.ts";
 import type { ConnectInput } from "../connection/connect.ts";

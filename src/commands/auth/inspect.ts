@@ -1,7 +1,7 @@
-import { inspectBundles } from "../../cli/auth/examine-bundles.ts";
-import { type Family, families } from "../../cli/auth/read-bundle.ts";
+import { inFlag, inspectBundles, kindArgs } from "../../cli/auth/examine-bundles.ts";
+import type { Family } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, optionalArg, outputIn } from "../../cli/flags.ts";
+import { outputIn } from "../../cli/flags.ts";
 
 export default class AuthInspect extends BaseCommand {
   static override summary = "Show the names, serials, rights and expiry of bundles";
@@ -13,13 +13,9 @@ export default class AuthInspect extends BaseCommand {
     "lockd auth inspect server",
     "lockd auth inspect client --in worker-1.pem --json | jq -r '.[0].serial'",
   ];
-  static override args = { kind: optionalArg("default: all", { options: [...families] }) };
+  static override args = kindArgs;
   static override flags = {
-    in: Flags.string({
-      description: "file to show; may be repeated",
-      multiple: true,
-      multipleNonGreedy: true,
-    }),
+    in: inFlag("file to show; may be repeated"),
     output: outputIn("text", "json"),
   };
 

@@ -1,7 +1,7 @@
-import { verifyBundles } from "../../cli/auth/examine-bundles.ts";
-import { type Family, families } from "../../cli/auth/read-bundle.ts";
+import { inFlag, kindArgs, verifyBundles } from "../../cli/auth/examine-bundles.ts";
+import type { Family } from "../../cli/auth/read-bundle.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
-import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
+import { outputIn, serverBundleFlag } from "../../cli/flags.ts";
 
 export default class AuthVerify extends BaseCommand {
   static override summary = "Check that bundles work, and that the server would accept a client";
@@ -14,13 +14,9 @@ export default class AuthVerify extends BaseCommand {
     "lockd auth verify server",
     "lockd auth verify client --in worker-1.pem --server-in /etc/lockd/server.pem",
   ];
-  static override args = { kind: optionalArg("default: all", { options: [...families] }) };
+  static override args = kindArgs;
   static override flags = {
-    in: Flags.string({
-      description: "file to check; may be repeated",
-      multiple: true,
-      multipleNonGreedy: true,
-    }),
+    in: inFlag("file to check; may be repeated"),
     "server-in": serverBundleFlag,
     output: outputIn("text", "json"),
   };

@@ -1,5 +1,4 @@
 /** Tables whose columns share the window's width; narrow windows drop the least important ones. */
-
 import { cellWidth, clean, sized } from "../../cli/output/cells.ts";
 import { type Line, line, type Span, span, type Tone } from "./line.ts";
 import { compact } from "./numbers.ts";
