@@ -26,7 +26,7 @@ it("an increment after the owner was killed applies once, inline", async () => {
   const { lockd } = localLockd(directory);
   const lease = await lockd.acquire(request);
   const script = join(import.meta.dirname, "../support/own-directory.ts");
-  const child = fork(script, [directory], { execArgv: ["--import", "tsx"] });
+  const child = fork(script, [directory], { execArgv: [] });
   await once(child, "message");
   await lockd.mutate({ ...lease, mutations: ["/n++"] });
   child.kill("SIGKILL");

@@ -51,7 +51,7 @@ it("a waiting acquire follows the store to a server and back", async () => {
 it("sees what an owner acknowledged before it was killed", async () => {
   const lease = await lockd.acquire(request);
   const script = join(import.meta.dirname, "../support/own-directory.ts");
-  const child = fork(script, [directory], { execArgv: ["--import", "tsx"] });
+  const child = fork(script, [directory], { execArgv: [] });
   await once(child, "message");
   await lockd.update({ ...lease, release: "commit" }, Buffer.from('"acknowledged"'));
   child.kill("SIGKILL");
