@@ -28,8 +28,8 @@ const deadMs = 2_000;
 /** A wait of this length shows a crowded store. */
 const crowdedMs = 3_000;
 
-/** After this long a command goes ahead, whoever is before it. */
-const waitMsMax = 10_000;
+/** After this long a command goes ahead, whoever is before it. Fifty take 25 s on two cores. */
+const waitMsMax = 30_000;
 
 /** A turn ends when its command leaves the log alone for a while, or has had it for too long. */
 const idleMs = 300;

@@ -84,14 +84,14 @@ test("commands that died are passed over, and other files are left alone", async
   expect(files()).toEqual(["notes"]);
 });
 
-test("nobody waits beyond 10 s, after an abort, or for a queue that fails", async (context) => {
+test("nobody waits beyond 30 s, after an abort, or for a queue that fails", async (context) => {
   const { root, clock, come, crowd } = machine(context);
   writeFileSync(path.join(root, "file"), "");
   expect(await come({ root: path.join(root, "file") })).toMatchObject({ isIn: true });
   await crowd(4 * atOnce);
   const [last, aborted] = [await come(), await come()];
   aborted.stop.abort();
-  await clock.advance(9_500);
+  await clock.advance(29_500);
   expect([last.isIn, aborted.isIn]).toEqual([false, true]);
   await clock.advance(1_100);
   expect(last).toMatchObject({ isIn: true, isCrowded: true });
