@@ -88,7 +88,7 @@ test("nobody waits beyond 30 s, after an abort, or for a queue that fails", asyn
   const { root, clock, come, crowd } = machine(context);
   writeFileSync(path.join(root, "file"), "");
   expect(await come({ root: path.join(root, "file") })).toMatchObject({ isIn: true });
-  await crowd(4 * atOnce);
+  await crowd(12 * atOnce);
   const [last, aborted] = [await come(), await come()];
   aborted.stop.abort();
   await clock.advance(29_500);
