@@ -53,14 +53,15 @@ test("the simulator runs in both tiers; storms, soak and other versions in the f
   }
 });
 
-test.each([1, 9, 10, 18, 1000])("the tiers divide %i seeds between them", (count) => {
+test.each([1, 9, 10, 18, 1000])("the tiers divide a third of %i seeds between them", (count) => {
   const seeds = (tier?: "fast" | "full"): number[] => {
     const range = seedRange(tier, { first: 500, count });
     return Array.from({ length: range.count }, (_, at) => range.first + at);
   };
   expect(seeds()).toHaveLength(count);
   expect(seeds("fast")[0]).toBe(500);
-  expect([...seeds("fast"), ...seeds("full")]).toEqual(seeds());
+  expect([...seeds("fast"), ...seeds("full")]).toEqual(seeds().slice(0, Math.ceil(count / 3)));
+  expect(commandsOf("test:long")).toContain("node test/sim/main.ts");
 });
 
 test("every conformance set-up runs in exactly one tier, and every suite in the fast one", () => {

@@ -151,12 +151,16 @@ export function canShareProcess(file: string): boolean {
   return !usesWholeProcess.some((pattern) => pattern.test(text));
 }
 
-/** A tier's part of a simulated world's seeds: the first tenth is fast. No tier: all of them. */
+/**
+ * A tier's part of a simulated world's seeds: the first tenth is fast, and the full tier goes on to
+ * a third. No tier: all of them, as `npm run test:long` runs them.
+ */
 export function seedRange(
   tier: Tier | undefined,
   { first, count }: { readonly first: number; readonly count: number },
 ): { first: number; count: number } {
   const tenth = Math.ceil(count / 10);
   if (tier === "fast") return { first, count: tenth };
-  return tier === "full" ? { first: first + tenth, count: count - tenth } : { first, count };
+  const third = Math.ceil(count / 3);
+  return tier === "full" ? { first: first + tenth, count: third - tenth } : { first, count };
 }
