@@ -12,9 +12,11 @@ const projects = [
   // Most of these cases wait for a lease or a delay, all in one process, so many can run at once.
   { name: "fast-conformance", maxConcurrency: 16 },
   { name: "full-conformance", maxConcurrency: 16 },
+  { name: "long-conformance", maxConcurrency: 16 },
   { name: "fast-shared", isolate: false, setupFiles: "test/support/shared-process.ts" },
   { name: "fast" },
   { name: "full" },
+  { name: "long" },
 ];
 
 function projectOf(file: string): string {

@@ -6,7 +6,15 @@ import config from "../vitest.config.ts";
 import { setUps, setUpsOf } from "./conformance/set-ups.ts";
 import { suites } from "./conformance/suites.ts";
 import { versionFaults } from "./node-versions/version-faults.ts";
-import { endToEndCore, helpersOf, matches, onEveryNode, seedRange, slowFiles } from "./tiers.ts";
+import {
+  endToEndCore,
+  helpersOf,
+  longFiles,
+  matches,
+  onEveryNode,
+  seedRange,
+  slowFiles,
+} from "./tiers.ts";
 
 const root = path.join(import.meta.dirname, "..");
 const read = (file: string): string => readFileSync(path.join(root, file), "utf8");
@@ -32,11 +40,12 @@ function filesOf(script: string): string[] {
 }
 
 test("every test file runs in exactly one tier", () => {
-  expect([...filesOf("test"), ...filesOf("test:full")].sort()).toEqual(allFiles);
+  expect(["test", "test:full", "test:long"].flatMap(filesOf).sort()).toEqual(allFiles);
 });
 
 test("every entry in the lists of the tiers matches a test file", () => {
-  expect([...endToEndCore, ...slowFiles].filter((file) => !allFiles.includes(file))).toEqual([]);
+  const listed = [...endToEndCore, ...slowFiles, ...longFiles];
+  expect(listed.filter((file) => !allFiles.includes(file))).toEqual([]);
   expect(onEveryNode.filter((one) => !allFiles.some((file) => matches(file, [one])))).toEqual([]);
 });
 
@@ -46,11 +55,12 @@ test("the fast tier needs no service and no extra program", () => {
   expect(helpersOf("test/e2e/s3.test.ts").some(needsMore)).toBe(true);
 });
 
-test("the simulator runs in both tiers; storms, soak and other versions in the full one", () => {
+test("the full tier adds seeds, storms and other versions, and the long one the soak", () => {
   expect(commandsOf("test").join("\n")).toContain("test/sim/main.ts --tier fast");
-  for (const part of ["sim/main.ts --tier full", "storm/", "soak/", "node-versions/"]) {
+  for (const part of ["sim/main.ts --tier full", "storm/", "node-versions/"]) {
     expect(commandsOf("test:full").join("\n")).toContain(`test/${part}`);
   }
+  expect(commandsOf("test:long").join("\n")).toContain("test/soak/");
 });
 
 test.each([1, 9, 10, 18, 1000])("the tiers divide a third of %i seeds between them", (count) => {

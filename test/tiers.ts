@@ -1,6 +1,6 @@
 /**
- * Which tests `npm test` runs (the fast tier), and which `npm run test:full` runs. Every test is in
- * exactly one of the two. The conformance set-ups name their tier in `conformance/set-ups.ts`.
+ * Which tests `npm test` runs (the fast tier), which `npm run test:full`, and which `test:long`.
+ * Every file is in exactly one. The conformance set-ups name theirs in `conformance/set-ups.ts`.
  */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
@@ -82,6 +82,17 @@ export const slowFiles = [
   "test/tui/view/text.test.ts",
 ];
 
+/** What the 25 minutes of `.ci/run` have no room for. The simulator's files test its checkers. */
+export const longFiles = [
+  "test/cloud/main.test.ts",
+  "test/conformance/shared/azurite-sas-set-ups.test.ts",
+  "test/docs/backup.test.ts",
+  "test/sim/bank/bank-sim.test.ts",
+  "test/sim/log/log-sim.test.ts",
+  "test/sim/queue/queue-sim.test.ts",
+  "test/sim/sim.test.ts",
+];
+
 /** The supported lines of Node.js. The full tier tests the current release of each. */
 export const nodeMajors = ["22", "24", "26"];
 
@@ -135,7 +146,8 @@ export function testFiles(): string[] {
   return globSync("test/**/*.test.{ts,tsx}", { cwd: root }).sort();
 }
 
-export function tierOf(file: string): Tier {
+export function tierOf(file: string): Tier | "long" {
+  if (longFiles.includes(file)) return "long";
   if (endToEndCore.includes(file)) return "fast";
   if (/^test\/(e2e|sim)\//.test(file) || slowFiles.includes(file)) return "full";
   const isStarting = [file, ...helpersOf(file)].some((one) => startsPrograms.test(source(one)));
@@ -144,7 +156,7 @@ export function tierOf(file: string): Tier {
 
 /** A shared process imports the sources once, which costs more than most files' tests do. */
 export function canShareProcess(file: string): boolean {
-  if (tierOf(file) === "full" || endToEndCore.includes(file)) return false;
+  if (tierOf(file) !== "fast" || endToEndCore.includes(file)) return false;
   const helpers = helpersOf(file).map(source);
   if (helpers.some((text) => hookOnImport.test(text))) return false;
   const text = [source(file), ...helpers].join("\n");

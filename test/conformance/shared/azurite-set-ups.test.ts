@@ -1,4 +1,3 @@
 import { describeLocalStore } from "./shared-store-suite.ts";
 
 await describeLocalStore("Azurite with a key", "over HTTP");
-await describeLocalStore("Azurite with a SAS", "over WebSocket");
