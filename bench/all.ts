@@ -1,4 +1,4 @@
-/** Every figure of docs/performance.md: `npm run build && npm run bench`. */
+/** Every figure of docs/reference/performance.md: `npm run build && npm run bench`. */
 import { spawnSync } from "node:child_process";
 import path from "node:path";
 

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { Readable } from "node:stream";
 import { request } from "undici";
-import { HttpLockd } from "../src/http/http-lockd.ts";
+import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { type Measured, memoryGrowth, startLockd, startProgram } from "./support/children.ts";
 import { median, timed } from "./support/median.ts";
 

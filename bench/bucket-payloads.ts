@@ -7,7 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { HttpLockd } from "../src/http/http-lockd.ts";
+import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { openBlobs } from "../src/storage/blobs/open-blobs.ts";
 import { type LogUrl, parseStoreUrl } from "../src/storage/store-url.ts";
 import { memoryGrowth, scratchDirectory, startLockd } from "./support/children.ts";

@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Lockd } from "../src/api/lockd.ts";
-import { systemRandom } from "../src/host/random.ts";
+import { systemRandom } from "../src/platform/random.ts";
 import { IslandSites } from "../test/support/served-islands.ts";
 import { type Measured, startLockd } from "./support/children.ts";
 import { loadApart } from "./support/load-apart.ts";

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { request } from "undici";
-import { HttpLockd } from "../src/http/http-lockd.ts";
+import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { type Measured, startLockd, startProgram } from "./support/children.ts";
 import { median, timed } from "./support/median.ts";
 

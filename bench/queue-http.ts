@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import type { Delivery } from "../src/api/queues.ts";
-import { HttpLockd } from "../src/http/http-lockd.ts";
+import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { type Measured, scratchDirectory, startLockd } from "./support/children.ts";
 import { HttpConnection } from "./support/http-connection.ts";
 import { enqueue } from "./support/queue-cycles.ts";

@@ -7,7 +7,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { HttpLockd } from "../src/http/http-lockd.ts";
+import { HttpLockd } from "../src/client/transports/http/http-lockd.ts";
 import { lockdProgram, type Measured, memoryGrowth, startLockd } from "./support/children.ts";
 import type { LoadResult } from "./support/load.ts";
 import { loadApart } from "./support/load-apart.ts";

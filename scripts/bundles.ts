@@ -81,7 +81,7 @@ const sdks = globSync("src/**/*-sdk.ts", { cwd: root });
  */
 const separate = [
   ...sdks,
-  "src/host/otlp/otlp-tracing.ts",
+  "src/platform/otlp/otlp-tracing.ts",
   "@peculiar/x509",
   "prom-client",
   "reflect-metadata",
@@ -169,8 +169,8 @@ const optionalPeers: Plugin = {
 const programs = {
   "lock-contender": "src/storage/disk/lock-contender.ts",
   "mover-worker": "src/storage/disk/journal/mover-worker.ts",
-  "index-worker": "src/indexing/index-worker.ts",
-  "extending-main": "src/local/extending-main.ts",
+  "index-worker": "src/storage/index/index-worker.ts",
+  "extending-main": "src/client/transports/in-process/extending-main.ts",
 };
 
 /** The library and the threads. A user's bundler needs the SDKs as ES modules too. */

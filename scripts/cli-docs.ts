@@ -1,6 +1,6 @@
 /**
- * Writes docs/cli/ from oclif's manifest: a page per command or topic, and an index. After changing
- * commands, run `npm run build` and then `npm run docs`.
+ * Writes docs/reference/cli/ from oclif's manifest: a page per command or topic, and an index.
+ * After changing commands, run `npm run build` and then `npm run docs`.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -15,12 +15,12 @@ import {
 import { guides, sortedByPurpose } from "./cli-docs/purposes.ts";
 import { savedJsonForms } from "./recording/json-forms.ts";
 
-export const cliDocsFolder = path.join(import.meta.dirname, "..", "docs", "cli");
+export const cliDocsFolder = path.join(import.meta.dirname, "../docs/reference/cli");
 
 const madeFrom = "<!-- Made by `npm run docs` from oclif.manifest.json; do not edit. -->";
 
 function seeAlso(page: string): string {
-  const more = (guides[page] ?? []).map((file) => `[${file.replace(".md", "")}](../${file})`);
+  const more = (guides[page] ?? []).map((file) => `[${path.basename(file, ".md")}](../../${file})`);
   const shared = "[flags that every command has](README.md#flags-that-every-command-has)";
   const rest = [shared, "[exit codes](../errors.md#exit-codes)", "[all commands](README.md)"];
   return `See also: ${[...more, ...rest].join(", ")}.`;
@@ -80,7 +80,7 @@ function indexPage(pages: ReadonlyMap<string, readonly ManifestCommand[]>): stri
     "# Commands",
     "",
     "Every command with its flags, exit codes and JSON. `lockd help COMMAND` has most of it;",
-    "for everyday use the [cheat sheet](../cheatsheet.md) is shorter.",
+    "for everyday use the [cheat sheet](../../guides/cheatsheet.md) is shorter.",
     "",
     "`lockd client COMMAND` is the same as `lockd COMMAND`, for scripts that were written so.",
     "",

@@ -1,5 +1,5 @@
 /**
- * Writes docs/dashboard.svg (`npm run docs`): sample data, drawn by the real dashboard code.
+ * Writes docs/guides/dashboard.svg (`npm run docs`): sample data, drawn by the real dashboard code.
  */
 import { writeFileSync } from "node:fs";
 import path from "node:path";
@@ -13,7 +13,7 @@ import { lookRequest, questionOf } from "../src/tui/view-model/looks.ts";
 import { reduce } from "../src/tui/view-model/reduce.ts";
 import { type DashboardEvent, initialState } from "../src/tui/view-model/state.ts";
 
-export const dashboardSvgFile = path.join(import.meta.dirname, "..", "docs", "dashboard.svg");
+export const dashboardSvgFile = path.join(import.meta.dirname, "../docs/guides/dashboard.svg");
 
 /** Noon wherever this runs: the dashboard shows local time. */
 const nowMs = new Date(2026, 11, 1, 12).getTime();

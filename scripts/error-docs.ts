@@ -1,9 +1,9 @@
-/** Writes docs/errors.md from the error registry: `npm run docs`. */
+/** Writes docs/reference/errors.md from the error registry: `npm run docs`. */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { type ErrorEntry, errorRegistry, exitCodes } from "../src/api/error-registry.ts";
 
-const file = path.join(import.meta.dirname, "..", "docs", "errors.md");
+const file = path.join(import.meta.dirname, "../docs/reference/errors.md");
 
 /** What each exit code means, for people who write scripts. */
 const exitMeanings: Readonly<Record<keyof typeof exitCodes, string>> = {

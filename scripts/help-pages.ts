@@ -144,7 +144,7 @@ function fullPage(command: ManifestCommand): string {
   });
   const names = [...aliases, ...hiddenAliases].map(typed).join(", ");
   const [topic = ""] = id.split(":");
-  const manual = [...(guides[topic] ?? []), `cli/${topic}.md`];
+  const manual = [...(guides[topic] ?? []), `reference/cli/${topic}.md`];
   return page(
     ...opening(command),
     section("aliases", names === "" ? [] : wrapped(names, "  ")),
@@ -197,7 +197,7 @@ function programPage(commands: readonly ManifestCommand[]): string {
     section("examples", table(firstSteps, Infinity)),
     section("learn more", [
       '  "lockd COMMAND --help" explains a command, "lockd help TOPIC" a topic.',
-      `  ${manualFolder}/quickstart.md`,
+      `  ${manualFolder}/guides/quickstart.md`,
     ]),
   );
 }
@@ -252,7 +252,7 @@ function subjectPages(
           'plugin. "lockd help COMMAND" says what the codes mean for that command.',
       ),
       section("exit codes", table(Object.entries(meaningsByCode))),
-      [`Every error, and what to do about it: ${manualFolder}/errors.md`],
+      [`Every error, and what to do about it: ${manualFolder}/reference/errors.md`],
     ),
   };
 }

@@ -9,7 +9,7 @@ import { sizeFindings } from "./house-rules/size-rules.ts";
 import { readSources } from "./house-rules/source-tree.ts";
 
 const root = path.join(import.meta.dirname, "..");
-const folders = ["src", "test", "bench", "scripts", "examples", "devenv", "docs/model"];
+const folders = ["src", "test", "bench", "scripts", "examples", "devenv"];
 const modules = readSources(root, folders);
 const findings = [
   ...importFindings(modules),

@@ -1,6 +1,6 @@
 /**
- * Writes docs/openapi.json from the operation table: `npm run docs`. The descriptions are the doc
- * comments of the interfaces in src/api, read with the TypeScript compiler.
+ * Writes docs/reference/openapi.json from the operation table: `npm run docs`. The descriptions are
+ * the doc comments of the interfaces in src/api, read with the TypeScript compiler.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
@@ -19,7 +19,7 @@ import { txnCalls } from "../src/api/operations/transactions.ts";
 import { Comments, type Face } from "./openapi-comments.ts";
 
 const root = path.join(import.meta.dirname, "..");
-export const openApiFile = path.join(root, "docs/openapi.json");
+export const openApiFile = path.join(root, "docs/reference/openapi.json");
 
 type Json = Record<string, unknown>;
 
@@ -258,7 +258,10 @@ const errorSchema = {
   type: "object",
   required: ["error"],
   properties: {
-    error: { type: "string", description: "a stable code; docs/errors.md lists them all" },
+    error: {
+      type: "string",
+      description: "a stable code; docs/reference/errors.md lists them all",
+    },
     detail: { type: "string", description: "for people" },
     leader_endpoint: { type: "string", description: "who can do it instead" },
     current_version: { type: "integer" },
@@ -267,7 +270,7 @@ const errorSchema = {
   },
 };
 
-/** The content of docs/openapi.json. */
+/** The content of docs/reference/openapi.json. */
 export function openApiText(): string {
   const { version, license } = JSON.parse(readFileSync(path.join(root, "package.json"), "utf8"));
   const document = {
@@ -287,7 +290,7 @@ export function openApiText(): string {
           type: "mutualTLS",
           description:
             "A server with certificates answers 403 `namespace_forbidden` to any call that the " +
-            "client's certificate does not allow; docs/security.md has the rights.",
+            "client's certificate does not allow; docs/operations/security.md has the rights.",
         },
       },
       schemas: { Error: errorSchema },

@@ -1,12 +1,12 @@
 /**
- * Runs the shell blocks of docs/quickstart.md in a fresh home and writes below each what it
+ * Runs the shell blocks of docs/guides/quickstart.md in a fresh home and writes below each what it
  * printed: `npm run docs`. Blocks without a `text` block below them are left alone.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { recordSession } from "./recording/shell-session.ts";
 
-export const quickstartFile = path.join(import.meta.dirname, "..", "docs", "quickstart.md");
+export const quickstartFile = path.join(import.meta.dirname, "../docs/guides/quickstart.md");
 
 /** A shell block followed by its output. */
 const recorded = /```sh\n((?:(?!```).*\n)*)```\n```text\n((?:(?!```).*\n)*)```/g;

@@ -7,21 +7,21 @@
 import type { BundleOptions } from "./api/credentials.ts";
 import { LockdConfigError } from "./api/errors.ts";
 import type { Lockd as Transport } from "./api/lockd.ts";
-import { activeTraceContext } from "./host/trace-context.ts";
-import { parseEndpoints } from "./http/endpoints.ts";
-import { HttpLockd } from "./http/http-lockd.ts";
-import { clientOver } from "./sdk/client.ts";
-import type { DrainListener } from "./sdk/client-base.ts";
-import { checkOptions, isObject, mistake } from "./sdk/guard/argument-checks.ts";
-import { atCaller } from "./sdk/guard/guard.ts";
+import { clientOver } from "./client/client.ts";
+import type { DrainListener } from "./client/client-base.ts";
+import { checkOptions, isObject, mistake } from "./client/guard/argument-checks.ts";
+import { atCaller } from "./client/guard/guard.ts";
 import {
   bundleOptions,
   clientOptions,
   sessionOptions,
   type Table,
-} from "./sdk/guard/signatures.ts";
-import { needClientNode, needNativeNode } from "./sdk/old-node.ts";
-import type { ClientOptions, LockdClient, SessionOptions } from "./sdk/types.ts";
+} from "./client/guard/signatures.ts";
+import { needClientNode, needNativeNode } from "./client/old-node.ts";
+import { parseEndpoints } from "./client/transports/http/endpoints.ts";
+import { HttpLockd } from "./client/transports/http/http-lockd.ts";
+import type { ClientOptions, LockdClient, SessionOptions } from "./client/types.ts";
+import { activeTraceContext } from "./platform/trace-context.ts";
 import { namedBundle, namedBundleText, namedCredentials } from "./security/client-credentials.ts";
 import type { BlobSettings } from "./storage/blobs/blob-settings.ts";
 
@@ -32,9 +32,23 @@ export * from "./api/errors.ts";
 export type * as islandsWire from "./api/islands.ts";
 export type * as wire from "./api/lockd.ts";
 export type * as queueWire from "./api/queues.ts";
-export type { TraceContext, TraceContextSource } from "./host/trace-context.ts";
-export { parseRetryAfter } from "./http/answer-error.ts";
-export { type Endpoint, type EndpointOptions, parseEndpoints } from "./http/endpoints.ts";
+export { withCorrelation } from "./client/client.ts";
+export { Document, type DocumentInput } from "./client/document.ts";
+export * from "./client/error-tests.ts";
+export * from "./client/free-functions.ts";
+export type * from "./client/observation/observation-types.ts";
+export type * from "./client/query/query-types.ts";
+export { runConsumers, startConsumers } from "./client/queue/consumer-group.ts";
+export type * from "./client/queue/queue-types.ts";
+export {
+  type Endpoint,
+  type EndpointOptions,
+  parseEndpoints,
+} from "./client/transports/http/endpoints.ts";
+export { parseRetryAfter } from "./client/transports/http/response-error.ts";
+export type { TcApi } from "./client/txn/tc-calls.ts";
+export type * from "./client/txn/txn-types.ts";
+export type * from "./client/types.ts";
 export { matchSelector } from "./lql/match/compile-selector.ts";
 export {
   type ApplyOptions,
@@ -46,17 +60,7 @@ export { printMutation } from "./lql/mutation/mutation.ts";
 export { type ParseMutationsOptions, parseMutations } from "./lql/mutation/parse-mutations.ts";
 export { parseSelector } from "./lql/selector/parse-selector.ts";
 export type { Selector } from "./lql/selector/selector.ts";
-export { withCorrelation } from "./sdk/client.ts";
-export { Document, type DocumentInput } from "./sdk/document.ts";
-export * from "./sdk/error-tests.ts";
-export * from "./sdk/free-functions.ts";
-export type * from "./sdk/observation/observation-types.ts";
-export type * from "./sdk/query/query-types.ts";
-export { runConsumers, startConsumers } from "./sdk/queue/consumer-group.ts";
-export type * from "./sdk/queue/queue-types.ts";
-export type { TcApi } from "./sdk/txn/tc-calls.ts";
-export type * from "./sdk/txn/txn-types.ts";
-export type * from "./sdk/types.ts";
+export type { TraceContext, TraceContextSource } from "./platform/trace-context.ts";
 export { loadBundle } from "./security/client-credentials.ts";
 export type { BlobSettings, Transport };
 
@@ -166,7 +170,7 @@ export async function openLockd(options: OpenOptions): Promise<Lockd> {
 }
 
 async function localClient(options: OpenOptions): Promise<Lockd> {
-  const { LocalLockd } = await import("./local/local-lockd.ts");
+  const { LocalLockd } = await import("./client/transports/in-process/local-lockd.ts");
   const { store, jsonBytesMax, defaultTtlMs, maxTtlMs, blobs, clientBundle, ...rest } = options;
   // A copy, because `process.env` cannot be handed to a thread.
   const log = { settings: { ...blobs, env: blobs?.env && { ...blobs.env } } };

@@ -1,6 +1,6 @@
 /** The library's cycles as bare frames: what the server does for a client as cheap as a peer's. */
 import assert from "node:assert/strict";
-import { Outbox, windowDefault, wirePath, wireProtocol } from "../../src/api/wire/protocol.ts";
+import { Outbox, windowDefault, wirePath, wireProtocol } from "../../src/api/websocket/protocol.ts";
 import { pad } from "../support/cycles.ts";
 import type { Workload } from "../support/load.ts";
 

@@ -1,5 +1,5 @@
 /** Cycles that a load in a process of its own can be asked for by their names. */
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { libraryLoads } from "../peers/library-loads.ts";
 import { peerLoads } from "../peers/peer-loads.ts";
 import { wireLoads } from "../peers/wire-loads.ts";

@@ -9,7 +9,7 @@ import { type Finding, lineOf, type SourceModule } from "./source-tree.ts";
 /** The writers themselves, and the dashboard's reset of the terminal. */
 const writingFiles = new Set([
   "src/cli/output/output.ts",
-  "src/host/telemetry.ts",
+  "src/platform/telemetry.ts",
   "src/tui/terminal.ts",
 ]);
 

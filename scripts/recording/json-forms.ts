@@ -1,6 +1,6 @@
 /**
  * Writes scripts/recording/json-forms.json: what commands print as JSON, recorded in one session
- * with the built program. The pages of docs/cli show it.
+ * with the built program. The pages of docs/reference/cli show it.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";

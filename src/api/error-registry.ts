@@ -1,6 +1,6 @@
 /**
  * Every error code of lockd, in one place: HTTP status, exit code, whether the same request may be
- * retried, what it means and what to do next. `docs/errors.md` is kept equal to this table by
+ * retried, what it means and what to do next. `docs/reference/errors.md` is kept equal to this table by
  * `test/api/error-registry.test.ts`.
  */
 
@@ -378,7 +378,7 @@ export const errorRegistry = {
   invalid_lql: local(
     exitCodes.usage,
     "the LQL text does not parse",
-    "fix it at the position named; see docs/lql.md",
+    "fix it at the position named; see docs/reference/lql.md",
   ),
   invalid_document: local(
     exitCodes.usage,
@@ -417,7 +417,7 @@ export const errorRegistry = {
   ),
   invalid_selector: rejected(
     "the selector does not parse or has an invalid member",
-    "fix it at the place named; see docs/lql.md for the forms",
+    "fix it at the place named; see docs/reference/lql.md for the forms",
   ),
   invalid_cursor: rejected(
     "the cursor is damaged or from another engine",
@@ -453,7 +453,7 @@ export const errorRegistry = {
   // Overviews and change streams.
   invalid_observation: rejected(
     "these options of a watch or overview cannot be combined",
-    "see `lockd help watch` and docs/watching.md for what can be combined",
+    "see `lockd help watch` and docs/guides/watching.md for what can be combined",
   ),
   // The fence guard; never on the wire.
   fencing_token_stale: local(
@@ -514,7 +514,7 @@ export const errorRegistry = {
   queue_disabled: unsupported("this server keeps no queues", "use a server that does"),
   invalid_queue_option: rejected(
     "an option of the message is out of range",
-    "see docs/queues.md for the bounds of priority, group, dedupe and max_deliveries",
+    "see docs/guides/queues.md for the bounds of priority, group, dedupe and max_deliveries",
   ),
   message_settled: local(
     exitCodes.error,

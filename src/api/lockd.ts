@@ -1,6 +1,6 @@
 /**
  * The one interface of lockd. Implemented twice: by the engine in this process
- * (`src/engine/engine.ts`) and over HTTP (`src/http/http-lockd.ts`). Commands, sessions, the server
+ * (`src/engine/engine.ts`) and over HTTP (`src/client/transports/http/http-lockd.ts`). Commands, sessions, the server
  * and most tests hold a `Lockd` and cannot tell which.
  *
  * Requests carry raw input: names as typed, numbers as values or decimal text. The engine validates

@@ -7,7 +7,8 @@ import { changeLocal, givenMutations, mutationArgs } from "../cli/state/mutation
 export default class Mutate extends BaseCommand {
   static override summary = "Change parts of a state you hold";
   static override description =
-    "Applies LQL mutations where the state is; only what they name changes. See docs/lql.md.";
+    "Applies LQL mutations where the state is; only what they name changes. " +
+    "See docs/reference/lql.md.";
   static override usage = "mutate MUTATION... [FLAGS]";
   static override examples = [
     "lockd mutate '/count++' 'time:/seen=NOW'",

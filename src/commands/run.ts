@@ -7,7 +7,7 @@ import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
 import { UsageError } from "../cli/usage-error.ts";
-import { defaultOwner } from "../sdk/call-options.ts";
+import { defaultOwner } from "../client/call-options.ts";
 
 export default class Run extends BaseCommand {
   static override summary = "Run a command while holding a key";

@@ -1,11 +1,11 @@
 import type { TokenFloor } from "./backup/restore-mark.ts";
-import type { WaitingRoom } from "./lease/waiting-room.ts";
+import type { RecordShell } from "./keys/key-repository.ts";
+import type { WaitingRoom } from "./keys/leases/waiting-room.ts";
 import type { ChangeDraft } from "./observe/record-changes.ts";
 import type { EngineOptions } from "./options.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
-import type { EngineQueues } from "./queue/engine-queues.ts";
-import type { RecordShell } from "./record/record-shell.ts";
-import type { EngineTransactions } from "./txn/engine-transactions.ts";
+import type { EngineQueues } from "./queues/engine-queues.ts";
+import type { EngineTransactions } from "./transactions/engine-transactions.ts";
 
 /** What the facets of one engine (keys, attachments, queries, queues, transactions) share. */
 export interface EngineParts {

@@ -10,17 +10,35 @@ import type { Cluster } from "../api/cluster.ts";
 import { failure, type LockdError } from "../api/errors.ts";
 import type { Islands } from "../api/islands.ts";
 import type * as api from "../api/lockd.ts";
-import { EngineAttachments } from "./attachment/engine-attachments.ts";
 import { EngineBackups } from "./backup/engine-backups.ts";
 import { TokenFloor } from "./backup/restore-mark.ts";
-import { describeKey, keyStatus, metadataOf } from "./describe-key.ts";
+import { noCluster } from "./consensus/no-island.ts";
 import type { EngineParts } from "./engine-parts.ts";
 import { GarbageCollector } from "./garbage.ts";
-import { noCluster } from "./island/no-island.ts";
-import { acquireLease, ttlSecondsOf } from "./lease/acquire.ts";
-import { heldUntilUnix, leaseEnd } from "./lease/lease-rules.ts";
-import { keepLeaseAlive, releaseLease } from "./lease/release.ts";
-import { WaitingRoom } from "./lease/waiting-room.ts";
+import { EngineAttachments } from "./keys/attachments/engine-attachments.ts";
+import {
+  checkCas,
+  checkKeepAlive,
+  checkRelease,
+  checkUpdateMetadata,
+  checkWriteClaim,
+} from "./keys/checked-requests.ts";
+import { describeKey, keyStatus, metadataOf } from "./keys/describe-key.ts";
+import {
+  type KeyRecord,
+  namespaceOfRecord,
+  publishesAnew,
+  recordName,
+  referencedObjects,
+} from "./keys/key-record.ts";
+import { RecordShell } from "./keys/key-repository.ts";
+import { acquireLease, ttlSecondsOf } from "./keys/leases/acquire.ts";
+import { heldUntilUnix, leaseEnd } from "./keys/leases/lease-rules.ts";
+import { keepLeaseAlive, releaseLease } from "./keys/leases/release.ts";
+import { WaitingRoom } from "./keys/leases/waiting-room.ts";
+import { readState } from "./keys/state/read-state.ts";
+import { stageMetadata, stageRemoval } from "./keys/state/stage.ts";
+import { StateWriter } from "./keys/state/write-state.ts";
 import { EngineObservation } from "./observe/engine-observation.ts";
 import { KnownLeases } from "./observe/known-leases.ts";
 import { storedNamespaces } from "./observe/stored-names.ts";
@@ -28,31 +46,13 @@ import type { EngineOptions } from "./options.ts";
 import type { Monotonic } from "./ports/clock.ts";
 import type { Meter } from "./ports/metrics.ts";
 import { EngineQueries } from "./query/engine-queries.ts";
-import { EngineQueues } from "./queue/engine-queues.ts";
-import {
-  type KeyRecord,
-  namespaceOfRecord,
-  publishesAnew,
-  recordName,
-  referencedObjects,
-} from "./record/key-record.ts";
-import { RecordShell } from "./record/record-shell.ts";
-import {
-  checkCas,
-  checkKeepAlive,
-  checkRelease,
-  checkUpdateMetadata,
-  checkWriteClaim,
-} from "./requests/checked.ts";
-import { readState } from "./state/read-state.ts";
-import { stageMetadata, stageRemoval } from "./state/stage.ts";
-import { StateWriter } from "./state/write-state.ts";
+import { EngineQueues } from "./queues/engine-queues.ts";
 import { keyPhases } from "./sweep/sweep-keys.ts";
 import { Orphans, type SweepBudget, Sweeper, type SweepSummary } from "./sweep/sweeper.ts";
-import { EngineTransactions } from "./txn/engine-transactions.ts";
-import type { IslandCode } from "./txn/island-code.ts";
-import { LeasedTxns } from "./txn/joining.ts";
-import { requireWriter } from "./txn/txn-rights.ts";
+import { EngineTransactions } from "./transactions/engine-transactions.ts";
+import type { IslandCode } from "./transactions/island-code.ts";
+import { LeasedTxns } from "./transactions/joining.ts";
+import { requireWriter } from "./transactions/txn-rights.ts";
 
 const noCall: api.LockdCall = {};
 

@@ -8,8 +8,8 @@ import type { Store } from "./ports/store.ts";
 import type { Telemetry } from "./ports/telemetry.ts";
 import type { WaitBoard } from "./ports/wait-board.ts";
 import type { NamespaceIndex } from "./query/candidates.ts";
-import type { QueueSettings } from "./queue/live-queue.ts";
-import type { TxnSettings } from "./txn/txn-parts.ts";
+import type { QueueSettings } from "./queues/live-queue.ts";
+import type { TxnSettings } from "./transactions/txn-parts.ts";
 
 /** The engine's configuration and ports; defaults are resolved by the caller. */
 export interface EngineOptions {

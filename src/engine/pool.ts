@@ -7,7 +7,7 @@
  */
 import { failure } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
-import { BusySet } from "../bytes/busy-map.ts";
+import { BusySet } from "../platform/bytes/busy-map.ts";
 
 const certificateShare = 0.75;
 

@@ -1,5 +1,5 @@
 import type { LockdApiError } from "../api/errors.ts";
-import type { KeyRecord } from "./record/key-record.ts";
+import type { KeyRecord } from "./keys/key-record.ts";
 import type { View, Write } from "./records/decision.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** A file of revoked serials: one a line, `#` begins a comment. */
 import { readFileSync } from "node:fs";
 import { LockdConfigError } from "../api/errors.ts";
-import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
+import { lenientText, NotText, readText } from "../platform/bytes/text-encoding.ts";
 import { normalSerial } from "./certificate.ts";
 
 export interface Denylist {

@@ -1,6 +1,6 @@
 /** PEM files: labelled blocks of base64, with optional headers. */
 import { LockdConfigError } from "../api/errors.ts";
-import { lenientText, NotText, readText } from "../bytes/text-encoding.ts";
+import { lenientText, NotText, readText } from "../platform/bytes/text-encoding.ts";
 
 export interface PemBlock {
   readonly label: string;

@@ -1,6 +1,6 @@
 /** The root keys of encrypted stores, as bundles hold them. */
 import { createHash, randomBytes, type X509Certificate } from "node:crypto";
-import { hash } from "../bytes/checksums.ts";
+import { hash } from "../platform/bytes/checksums.ts";
 import { invalidBundle, type PemBlock } from "./pem.ts";
 
 export interface RootKey {

@@ -4,7 +4,7 @@ import type { Connections } from "./listener.ts";
 import { Pipelines } from "./pipelines.ts";
 import { answerRefusals } from "./refusals.ts";
 import type { Router } from "./router.ts";
-import { offerWire } from "./wire/upgrade.ts";
+import { offerWire } from "./websocket/upgrade.ts";
 
 /** Speaks HTTP/1.1 on connections that somebody else has accepted. */
 export function http1Server(

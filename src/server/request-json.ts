@@ -3,7 +3,7 @@ import { isInt64 } from "../api/decimals.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
 import { isJsonObject, JsonText, keptJson, memberTexts } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
-import { isFrameBytes } from "../api/wire/frame-bytes.ts";
+import { isFrameBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
 
 export interface Manner {

@@ -1,9 +1,9 @@
 import { failure } from "../api/errors.ts";
-import { hash } from "../bytes/checksums.ts";
 import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
+import { hash } from "../platform/bytes/checksums.ts";
+import type { KeyNote } from "./encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
-import type { KeyNote } from "./encryption/key-note.ts";
 import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
 import { kindHeldIn, placeOf, type StorePlace, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
@@ -133,7 +133,7 @@ export async function storeExists(url: string, log?: LogOptions): Promise<boolea
 export async function storeEncryption(url: string, log?: LogOptions): Promise<KeyNote | undefined> {
   const note = await storedKeyNote(url, log);
   if (note === undefined) return undefined;
-  return (await import("./encryption/key-note.ts")).decodeKeyNote(note, storeLabel(url));
+  return (await import("./encryption/encryption-metadata.ts")).decodeKeyNote(note, storeLabel(url));
 }
 
 export async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {

@@ -10,7 +10,7 @@ import {
   ThrottledError,
 } from "../../src/api/errors.ts";
 
-test("docs/errors.md is fresh (npm run docs)", () => {
+test("docs/reference/errors.md is fresh (npm run docs)", () => {
   expect(isFresh()).toBe(true);
 });
 

@@ -88,16 +88,27 @@ test("a command against a server loads neither engine nor store", () => {
 });
 
 // An update needs these without a server too: the body that can be sent again, and JSON's syntax.
-const ofUpdates = under("src/http/outgoing-body", "src/lql/json/compact", "src/lql/json/scan-json");
+const ofUpdates = under(
+  "src/client/transports/http/outgoing-body",
+  "src/lql/json/compact",
+  "src/lql/json/scan-json",
+);
 
 test.each([
   ["a database", []],
   ["a shared log", ["--store", `disk://${directory}/log?shared=true`]],
 ])("a command on %s that nobody owns loads neither the HTTP client nor LQL", (_store, words) => {
   const files = loadedBy(["acquire", "k", ...words]).filter((file) => !ofUpdates(file));
-  expect(among(files, [under("src/engine/lease/grant")])).toHaveLength(1);
-  expect(among(files, [...rest, under("src/http/", "src/multipart/", "src/lql/")])).toEqual([]);
-  expect(among(files, [under("src/engine/cluster/", "src/engine/island/island.ts")])).toEqual([]);
+  expect(among(files, [under("src/engine/keys/leases/grant")])).toHaveLength(1);
+  expect(
+    among(files, [
+      ...rest,
+      under("src/client/transports/http/", "src/platform/multipart/", "src/lql/"),
+    ]),
+  ).toEqual([]);
+  expect(among(files, [under("src/engine/membership/", "src/engine/consensus/island.ts")])).toEqual(
+    [],
+  );
 });
 
 /** Names of the classes of which lockd made an object while it ran with these words. */
@@ -133,8 +144,8 @@ test("one frame without a terminal loads neither Ink nor React", () => {
 test("a server that nobody observes loads neither metrics nor traces", async () => {
   const files = await loadedByServer(["serve", "--store", "mem://", "--listen", "127.0.0.1:0"]);
   expect(files.some((file) => file.includes("src/server/server"))).toBe(true);
-  const own = under("src/server/metrics", "src/server/observe", "src/host/otlp/otlp-tracing");
-  expect(among(files, [observing, own, under("src/host/otlp/grpc-exporter")])).toEqual([]);
+  const own = under("src/server/metrics", "src/server/observe", "src/platform/otlp/otlp-tracing");
+  expect(among(files, [observing, own, under("src/platform/otlp/grpc-exporter")])).toEqual([]);
 });
 
 test("help, version and usage errors load nothing of either", () => {
@@ -142,7 +153,14 @@ test("help, version and usage errors load nothing of either", () => {
   for (const words of [...help, ["version"], ["status", "--nope"], ["acquire", "--ttl", "x"]]) {
     const files = loadedBy(words);
     expect(among(files, [under("src/cli/launch")])).toHaveLength(1);
-    expect(among(files, [engine, screen, ...rest, under("src/local/", "src/tui/")])).toEqual([]);
+    expect(
+      among(files, [
+        engine,
+        screen,
+        ...rest,
+        under("src/client/transports/in-process/", "src/tui/"),
+      ]),
+    ).toEqual([]);
   }
 });
 

@@ -8,7 +8,7 @@ import {
   startSupervising,
   superviseStep,
 } from "../../src/cli/run/supervise.ts";
-import { heldSince } from "../../src/sdk/lease-keeper.ts";
+import { heldSince } from "../../src/client/lease-keeper.ts";
 import { describeTranscripts, type Interpreter, parseCommand } from "../support/transcript.ts";
 
 function newStory(): Interpreter {

@@ -1,7 +1,7 @@
 /** Messages enqueued inside transactions, on every carrier and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { EnqueueResult, QueueWatchEvent } from "../../src/api/queues.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { until } from "../support/until.ts";
 import { addressOf, expect, freshKey, json, longAgo, type Story, test } from "./lockd-suite.ts";
 import { identityOf, QueueStory, textOf } from "./queue-story.ts";

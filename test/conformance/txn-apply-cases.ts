@@ -2,7 +2,7 @@
  * Decisions as a cluster's coordinator sends them, and joining a transaction too late, on every
  * carrier and store.
  */
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { addressOf, expect, freshKey, json, refusal, type Story, test } from "./lockd-suite.ts";
 
 const random = systemRandom();

@@ -1,7 +1,7 @@
 /** Transactions of several keys in one store, on every carrier and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AcquireResult } from "../../src/api/lockd.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { until } from "../support/until.ts";
 import {
   addressOf,

@@ -1,7 +1,7 @@
 /** Messages as participants of transactions, on every carrier and store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivery } from "../../src/api/queues.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { until } from "../support/until.ts";
 import {
   addressOf,

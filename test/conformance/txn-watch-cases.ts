@@ -1,5 +1,5 @@
 /** Decisions in the stream of changes, on every carrier and store. */
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { addressOf, expect, freshKey, json, type Story, test } from "./lockd-suite.ts";
 import { Reader } from "./observation-cases.ts";
 

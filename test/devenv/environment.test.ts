@@ -5,8 +5,8 @@ import { createServer } from "node:http";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
+import { freePort } from "../chaos/storm-server.ts";
 import { Place } from "../e2e/lockd-process.ts";
-import { freePort } from "../storm/storm-server.ts";
 import { startCollector } from "../support/otlp-collector.ts";
 import { realBucket } from "../support/services.ts";
 

@@ -1,14 +1,14 @@
-/** Every recipe of docs/backup.md runs as printed, on a directory and on a bucket. */
+/** Every recipe of docs/operations/backup.md runs as printed, on a directory and on a bucket. */
 import { copyFileSync, mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { freePort } from "../chaos/storm-server.ts";
 import { type Ended, Place, type Started } from "../e2e/lockd-process.ts";
-import { freePort } from "../storm/storm-server.ts";
 import { S3Server } from "../support/s3-server.ts";
 import { shellBlocks } from "./documented-commands.ts";
 import { pages } from "./pages.ts";
 
-const recipes = shellBlocks(pages().get("docs/backup.md") ?? "");
+const recipes = shellBlocks(pages().get("docs/operations/backup.md") ?? "");
 const [first = "", nightly = "", remote = "", newMachine = "", moving = ""] = recipes;
 
 let place: Place;

@@ -1,4 +1,4 @@
-/** docs/cli/ matches the manifest: no page is missing, outdated or left over. */
+/** docs/reference/cli/ matches the manifest: no page is missing, outdated or left over. */
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
@@ -11,9 +11,10 @@ import { meaningsByCode } from "../../scripts/error-docs.ts";
 const commands = readManifest();
 const pages = cliPages();
 
-const stale = "docs/cli is not what oclif.manifest.json says: run `npm run build && npm run docs`";
+const stale =
+  "docs/reference/cli is not what oclif.manifest.json says: run `npm run build && npm run docs`";
 
-test("docs/cli has the pages of the manifest, fresh (npm run build && npm run docs)", () => {
+test("docs/reference/cli matches the manifest (npm run build && npm run docs)", () => {
   const written = readdirSync(cliDocsFolder).sort();
   expect(written, stale).toEqual([...pages.keys()].sort());
   for (const [name, page] of pages) {

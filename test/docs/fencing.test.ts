@@ -1,4 +1,4 @@
-/** The recipes of docs/fencing.md do what the page says. */
+/** The recipes of docs/guides/fencing.md do what the page says. */
 import { readFileSync, writeFileSync } from "node:fs";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -8,7 +8,7 @@ import Database from "better-sqlite3";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Place } from "../e2e/lockd-process.ts";
 
-const page = readFileSync(path.join(import.meta.dirname, "../../docs/fencing.md"), "utf8");
+const page = readFileSync(path.join(import.meta.dirname, "../../docs/guides/fencing.md"), "utf8");
 
 function blocks(language: string): string[] {
   const fence = new RegExp(`\`\`\`${language}\n([\\s\\S]*?)\`\`\``, "g");

@@ -1,10 +1,10 @@
-/** Each promise of docs/guarantees.md names files of tests, and nothing else. */
+/** Each promise of docs/reference/guarantees.md names files of tests, and nothing else. */
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 
 const root = path.join(import.meta.dirname, "../..");
-const lines = readFileSync(path.join(root, "docs/guarantees.md"), "utf8").split("\n");
+const lines = readFileSync(path.join(root, "docs/reference/guarantees.md"), "utf8").split("\n");
 
 const rows = lines
   .filter((line) => line.startsWith("| ") && !line.startsWith("| promise"))

@@ -1,4 +1,4 @@
-/** The JSON that docs/cli shows is what the built program prints. */
+/** The JSON that docs/reference/cli shows is what the built program prints. */
 import { expect, test } from "vitest";
 import { recordJsonForms, savedJsonForms } from "../../scripts/recording/json-forms.ts";
 import { sessionMsMax } from "../../scripts/recording/shell-session.ts";

@@ -15,25 +15,26 @@ const sources = `
 a namespace | api/names namespaceBytesMax
 a key; | api/names keyBytesMax queueStateKeyBytesMax
 an owner | engine/limits ownerLengthMax
-an idempotency key | engine/lease/idempotency idempotencyKeyLengthMax
+an idempotency key | engine/keys/leases/idempotency idempotencyKeyLengthMax
 a lease or | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault jsonDepthMax
 the body and the result | engine/limits jsonBytesMaxDefault
 the body of a mutate | server/endpoints/state-endpoints mutateBodyBytesMax
 one stored record | engine/ports/store recordBytesMax
-attachments of | engine/attachment/stage-attachment attachmentsPerKeyMax
-an attachment | engine/attachment/checked-attachment attachmentBytesMaxDefault
-its name; | engine/attachment/checked-attachment attachmentNameBytesMax attachmentTypeLengthMax
+attachments of | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
+an attachment | engine/keys/attachments/checked-attachment attachmentBytesMaxDefault
+its name; | engine/keys/attachments/checked-attachment attachmentNameBytesMax \
+  attachmentTypeLengthMax
 the name of a queue | api/names queueBytesMax
-attributes; | engine/queue/requests attributesBytesMax contentTypeLengthMax
-a group; | engine/queue/requests groupBytesMax dedupeKeyBytesMax dedupeWindowSecondsMax
-a priority | engine/queue/requests priorityMax
+attributes; | engine/queues/requests attributesBytesMax contentTypeLengthMax
+a group; | engine/queues/requests groupBytesMax dedupeKeyBytesMax dedupeWindowSecondsMax
+a priority | engine/queues/requests priorityMax
 a last error | api/last-error lastErrorBytesMax
-messages of one | engine/queue/requests deliveryPageMax
-rows in a list of queues | engine/queue/requests queueRowsMax
-participants | engine/txn/decide-txn txnParticipantsMax
-a backend hash | engine/txn/checked-txn backendHashLengthMax
-rows in a list of transactions | engine/txn/checked-txn txnListMax
+messages of one | engine/queues/requests deliveryPageMax
+rows in a list of queues | engine/queues/requests queueRowsMax
+participants | engine/transactions/decide-txn txnParticipantsMax
+a backend hash | engine/transactions/checked-txn backendHashLengthMax
+rows in a list of transactions | engine/transactions/checked-txn txnListMax
 the endpoint | api/endpoints endpointLengthMax
 a path | lql/path pathSegmentsMax pathLengthMax
 clauses | lql/selector/selector selectorClausesMax selectorNestingMax
@@ -58,7 +59,7 @@ values and member | server/limits bodyValuesMax server/endpoints/query-request q
 nesting of a JSON | server/limits bodyDepthMax
 growth | server/content-coding factorMax freeBytes
 parts before | server/multipart/enqueue-form enqueuePartsMax skippedBytesMax
-the headers of a part | multipart/multipart-decoder partHeaderBytesMax \
+the headers of a part | platform/multipart/multipart-decoder partHeaderBytesMax \
   server/multipart/enqueue-form boundaryLengthMax
 parameters | server/query-string parametersMax malformedParametersMax
 URL and headers | server/limits headerBytesMax server/http2/http2-server headerListBytesMax
@@ -66,13 +67,13 @@ time for the headers | server/limits headersTimeoutMs
 a .pause in a body | server/stalled-bodies announced unannounced
 the least that a body | server/stalled-bodies bytesMin
 requests pipelined | server/pipelines pipelinedRequestsMax
-open calls | server/wire/upgrade callsMaxDefault
-a WebSocket message | api/wire/protocol messageBytesMax \
-  server/wire/wire-session messageValuesMax messageCallsMax
-a body that is read | api/wire/protocol frameBodyBytesMax
-acquires that wait | engine/lease/waiting-room waitersPerKeyMax waitersMax
+open calls | server/websocket/upgrade callsMaxDefault
+a WebSocket message | api/websocket/protocol messageBytesMax \
+  server/websocket/websocket-session messageValuesMax messageCallsMax
+a body that is read | api/websocket/protocol frameBodyBytesMax
+acquires that wait | engine/keys/leases/waiting-room waitersPerKeyMax waitersMax
 consumers that wait | cli/serve/serve-plan consumersMaxDefault
-subscriptions | engine/queue/queue-directory queueStreamsMax
+subscriptions | engine/queues/queue-directory queueStreamsMax
 streams of changes | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
 namespaces whose index | engine/query/index-flushes backgroundFlushesMax
@@ -104,7 +105,7 @@ function constantsOf(words: string): number[] {
 }
 
 test("the table has the numbers of the source, and no others", () => {
-  const rows = [...read("docs/limits.md").matchAll(/^\| (.+?) \| (.+?) \|/gm)]
+  const rows = [...read("docs/reference/limits.md").matchAll(/^\| (.+?) \| (.+?) \|/gm)]
     .map(([, what = "", limit = ""]) => ({ what, numbers: numbersIn(limit) }))
     .filter(({ numbers }) => numbers.length > 0);
   const expected = sources

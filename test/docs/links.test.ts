@@ -75,6 +75,6 @@ test("every page is linked from some other", () => {
 
 test("dead links and headings are noticed", () => {
   expect(faultOf("README.md", "docs/nowhere.md")).toContain("there is no docs/nowhere.md");
-  expect(faultOf("docs/run.md", "#no-such-heading")).toContain("no such heading");
-  expect(faultOf("docs/work.md", "run.md#self-fencing")).toBeUndefined();
+  expect(faultOf("docs/guides/run.md", "#no-such-heading")).toContain("no such heading");
+  expect(faultOf("docs/guides/work.md", "run.md#self-fencing")).toBeUndefined();
 });

@@ -1,11 +1,11 @@
-/** The worked examples of docs/lql.md do what the page says. */
+/** The worked examples of docs/reference/lql.md do what the page says. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { applyToBytes } from "../../src/lql/mutation/apply-mutations.ts";
 import { parseMutations } from "../../src/lql/mutation/parse-mutations.ts";
 
-const page = readFileSync(path.join(import.meta.dirname, "../../docs/lql.md"), "utf8");
+const page = readFileSync(path.join(import.meta.dirname, "../../docs/reference/lql.md"), "utf8");
 const table = page.slice(page.indexOf("| before | mutations | after |"));
 const examples = [...table.matchAll(/^\| `(\{.*)` \| `(.*)` \| `(.*)` \|$/gm)];
 

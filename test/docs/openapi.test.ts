@@ -14,7 +14,7 @@ const file = readFileSync(openApiFile, "utf8");
 const { paths } = JSON.parse(file) as { readonly paths: Readonly<Record<string, Members>> };
 const calls = Object.values(paths).flatMap((path) => Object.values(path) as Call[]);
 
-test("docs/openapi.json is up to date (npm run docs)", () => {
+test("docs/reference/openapi.json is up to date (npm run docs)", () => {
   expect(openApiText()).toBe(file);
 });
 

@@ -1,4 +1,4 @@
-/** The recorded session of docs/quickstart.md is what its commands print now. */
+/** The recorded session of docs/guides/quickstart.md is what its commands print now. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { quickstartFile, recordedBlocks, recordQuickstart } from "../../scripts/quickstart.ts";

@@ -1,10 +1,16 @@
-/** Every shell block of docs/transactions.md runs, in the page's order, and does what it says. */
+/**
+ * Every shell block of docs/guides/transactions.md runs, in the page's order, and does what it
+ * says.
+ */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Place } from "../e2e/lockd-process.ts";
 
-const page = readFileSync(path.join(import.meta.dirname, "../../docs/transactions.md"), "utf8");
+const page = readFileSync(
+  path.join(import.meta.dirname, "../../docs/guides/transactions.md"),
+  "utf8",
+);
 const blocks = [...page.matchAll(/```sh\n([\s\S]*?)```/g)].map(([, block = ""]) => block);
 
 /** The expected end of each block's output. */

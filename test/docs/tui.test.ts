@@ -6,7 +6,7 @@ import { dashboardSvg, dashboardSvgFile } from "../../scripts/dashboard-picture.
 import { helpRows } from "../../src/tui/view/help.ts";
 import { initialState } from "../../src/tui/view-model/state.ts";
 
-const page = readFileSync(path.join(import.meta.dirname, "../../docs/tui.md"), "utf8");
+const page = readFileSync(path.join(import.meta.dirname, "../../docs/guides/tui.md"), "utf8");
 
 test("the picture shows the dashboard as it is (npm run docs)", () => {
   expect(readFileSync(dashboardSvgFile, "utf8")).toBe(dashboardSvg());

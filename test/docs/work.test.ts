@@ -1,4 +1,6 @@
-/** The transactions of docs/work.md and docs/run.md run, and do what the pages say. */
+/**
+ * The transactions of docs/guides/work.md and docs/guides/run.md run, and do what the pages say.
+ */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -18,14 +20,14 @@ beforeAll(() => {
 afterAll(() => place.remove());
 
 test("run: two keys are changed and the mail is sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("run.md"));
+  const { code, stdout } = await place.runScript(recipe("guides/run.md"));
   expect([code, stdout]).toEqual([0, expect.stringMatching(/your parcel is on its way$/)]);
   expect((await place.run(["get", "stock/tea", "--public", "-q"])).stdout).toContain('"sold": 1');
   expect((await place.run(["get", "orders/7", "--public", "-q"])).stdout).toContain("true");
 });
 
 test("work: the key is changed and the parcel sent", async () => {
-  const { code, stdout } = await place.runScript(recipe("work.md"));
+  const { code, stdout } = await place.runScript(recipe("guides/work.md"));
   expect(code).toBe(0);
   expect(stdout).toMatch(/"wrapped": 1[\s\S]*tea, wrapped$/);
   expect((await place.run(["queue", "ls", "--json"])).stdout).toBe("[]\n");

@@ -9,12 +9,12 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { restoreBackup } from "../../src/engine/backup/restore-backup.ts";
-import { systemRandom } from "../../src/host/random.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { openStore } from "../../src/storage/open.ts";
-import { stage } from "../engine/island/story.ts";
+import { stage } from "../engine/consensus/story.ts";
 import { Islands } from "../support/islands.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { testEngine } from "../support/test-engine.ts";

@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { tlsFront } from "../http/tls-front.ts";
+import { tlsFront } from "../client/transports/http/tls-front.ts";
 import { TestCa } from "../support/certificates.ts";
 import { startRealServer } from "../support/real-server.ts";
 import { Place } from "./lockd-process.ts";

@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { segmentBytesDefault } from "../../src/storage/disk/journal/segment-file.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";

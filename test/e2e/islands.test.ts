@@ -1,6 +1,6 @@
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 import { Place } from "./lockd-process.ts";

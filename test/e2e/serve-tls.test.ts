@@ -2,7 +2,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { call } from "../server/raw-http.ts";
 import { Http2Client, presenting } from "../server/tls-clients.ts";

@@ -3,16 +3,16 @@ import { createHash } from "node:crypto";
 import path from "node:path";
 import { LockdApiError } from "../../src/api/errors.ts";
 import type { Key, Namespace } from "../../src/api/names.ts";
-import { grantLease } from "../../src/engine/lease/grant.ts";
-import { holderView, type LeaseClaim } from "../../src/engine/lease/lease-rules.ts";
-import { keepLeaseAlive, releaseLease } from "../../src/engine/lease/release.ts";
 import {
   absentRecord,
   type KeyRecord,
   type StoredState,
-} from "../../src/engine/record/key-record.ts";
-import { decodeRecord, encodeRecord } from "../../src/engine/record/record-codec.ts";
-import { stageMetadata, stageRemoval, stageState } from "../../src/engine/state/stage.ts";
+} from "../../src/engine/keys/key-record.ts";
+import { grantLease } from "../../src/engine/keys/leases/grant.ts";
+import { holderView, type LeaseClaim } from "../../src/engine/keys/leases/lease-rules.ts";
+import { keepLeaseAlive, releaseLease } from "../../src/engine/keys/leases/release.ts";
+import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
+import { stageMetadata, stageRemoval, stageState } from "../../src/engine/keys/state/stage.ts";
 import type { Decision } from "../../src/engine/transition.ts";
 import { describeTranscripts, type Interpreter, parseCommand } from "../support/transcript.ts";
 

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { AcquireResult } from "../../src/api/lockd.ts";
 import { garbageDelayMs } from "../../src/engine/garbage.ts";
-import { mutateAttemptsMax } from "../../src/engine/state/write-state.ts";
+import { mutateAttemptsMax } from "../../src/engine/keys/state/write-state.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";
 import { testEngine } from "../support/test-engine.ts";
 

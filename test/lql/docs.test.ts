@@ -1,4 +1,4 @@
-/** Everything that docs/lql.md says in examples is true. */
+/** Everything that docs/reference/lql.md says in examples is true. */
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
@@ -6,7 +6,7 @@ import { matchSelector } from "../../src/lql/match/compile-selector.ts";
 import { checkSelector } from "../../src/lql/selector/check-selector.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 
-const page = readFileSync(path.join(import.meta.dirname, "../../docs/lql.md"), "utf8");
+const page = readFileSync(path.join(import.meta.dirname, "../../docs/reference/lql.md"), "utf8");
 
 /** The text of a heading's section up to the next heading of its level or above. */
 function section(heading: string): string {

@@ -18,7 +18,7 @@ describe("import rules", () => {
     ["src/api/a.ts", 'import { x } from "../engine/limits.ts";'],
     ["src/server/a.ts", 'import { x } from "../engine/engine.ts";'],
     ["src/commands/a.ts", 'import { Engine } from "../engine/engine.ts";'],
-    ["src/sdk/a.ts", 'import { x } from "../commands/get.ts";'],
+    ["src/client/a.ts", 'import { x } from "../commands/get.ts";'],
   ])("%s may not: %s", (file, text) => {
     expect(rulesOf(importFindings([parseModule(file, text)]))).toEqual(["import-direction"]);
   });

@@ -3,7 +3,7 @@ import "reflect-metadata";
 import { generateKeyPairSync } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import { expect, onTestFinished, test } from "vitest";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { keyBlock } from "../../src/security/issue.ts";
 import { TestCa } from "../support/certificates.ts";

@@ -2,8 +2,8 @@
 import { Agent, request } from "undici";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import type { LockdError } from "../../src/api/errors.ts";
-import { systemRandom } from "../../src/host/random.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { credentialsIn } from "../../src/security/client-credentials.ts";
 import { callerOf } from "../../src/server/access.ts";
 import { type TestBundle, TestCa } from "../support/certificates.ts";

@@ -9,7 +9,7 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { AcquireResult, BodyOut } from "../../src/api/lockd.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 
 const bodyBytes = 160 * 1024 * 1024;
 

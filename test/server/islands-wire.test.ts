@@ -10,11 +10,11 @@ import type { AnyPlainOperation, PlainOperation } from "../../src/api/operations
 import { queueCalls } from "../../src/api/operations/queues.ts";
 import { txnCalls } from "../../src/api/operations/transactions.ts";
 import { HttpPeers } from "../../src/cli/serve/http-peers.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import { OutgoingCall } from "../../src/client/transports/http/outgoing-call.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../src/host/clock.ts";
-import { systemRandom } from "../../src/host/random.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
-import { OutgoingCall } from "../../src/http/outgoing-call.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { type RunningServer, startServer } from "../../src/server/server.ts";
 import { call } from "./raw-http.ts";
 

@@ -2,7 +2,7 @@
 import { cpSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, type TestContext, test } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { Fleet, planOf, type Settings } from "../support/fleet.ts";
 import { IslandSites, trust, trustFileOf } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";

@@ -4,7 +4,7 @@ import type { ServedLockd } from "../../src/api/lockd.ts";
 import type { Engine } from "../../src/engine/engine.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { MachineLoadSampler } from "../../src/host/machine-load.ts";
+import { MachineLoadSampler } from "../../src/platform/machine-load.ts";
 import { LabelValues, LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
 import { callMeters } from "../../src/server/metrics/metered-calls.ts";
 import { type RunningMetrics, startMetrics } from "../../src/server/metrics/metrics-server.ts";

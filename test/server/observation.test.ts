@@ -1,6 +1,6 @@
 /** Overview and events on the wire. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 
 let server: RealServer;

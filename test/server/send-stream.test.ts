@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 import type { BodyOutStream, ServedLockd } from "../../src/api/lockd.ts";
-import { noCluster } from "../../src/engine/island/no-island.ts";
+import { noCluster } from "../../src/engine/consensus/no-island.ts";
 import { Exchange } from "../../src/server/exchange.ts";
 import { sendBody } from "../../src/server/send-stream.ts";
 import { call, RawConnection } from "./raw-http.ts";

@@ -1,10 +1,10 @@
 /** Traces to a collector of OTLP, over HTTP and gRPC. */
 import { expect, test } from "vitest";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import type { LogFields, Telemetry } from "../../src/engine/ports/telemetry.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { parseOtlpEndpoint } from "../../src/host/otlp/otlp-endpoint.ts";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
-import { Front } from "../http/wire/front.ts";
+import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
+import { Front } from "../client/transports/websocket/front.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { startObservedServer } from "../support/observed-server.ts";
 import { startCollector, startGrpcCollector } from "../support/otlp-collector.ts";

@@ -1,7 +1,7 @@
 /** Metrics of transactions and the sweeper: what they count. Their names: metric-list.test.ts. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { MachineLoadSampler } from "../../src/host/machine-load.ts";
+import { MachineLoadSampler } from "../../src/platform/machine-load.ts";
 import { LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
 import { type RunningMetrics, startMetrics } from "../../src/server/metrics/metrics-server.ts";
 import { CallsInFlight } from "../../src/server/protection/calls-in-flight.ts";

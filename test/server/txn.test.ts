@@ -1,6 +1,6 @@
 /** /v1/txn/* and /v1/x/txn/* as bytes on the wire. */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
 import { call } from "./raw-http.ts";
 

@@ -3,7 +3,7 @@ import { onTestFinished } from "vitest";
 import { ServedStory } from "../support/served-story.ts";
 import { describeTranscripts } from "../support/transcript.ts";
 
-describeTranscripts(path.join(import.meta.dirname, "../transcripts/wire/server"), () => {
+describeTranscripts(path.join(import.meta.dirname, "../transcripts/websocket/server"), () => {
   const story = new ServedStory();
   onTestFinished(() => story.stop());
   return (command) => story.run(command);

@@ -2,7 +2,7 @@
 
 import { LockdError } from "../../src/api/errors.ts";
 import type { CasConditions, Lockd, StateResult } from "../../src/api/lockd.ts";
-import type { LeaseEnd } from "../../src/engine/lease/lease-rules.ts";
+import type { LeaseEnd } from "../../src/engine/keys/leases/lease-rules.ts";
 import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { type FileCall, fileAnswer } from "./file-calls.ts";
 import { CallerGone } from "./links.ts";

@@ -8,8 +8,8 @@ import {
   recordPrefix,
   referencedObjects,
   stateObjectPrefix,
-} from "../../src/engine/record/key-record.ts";
-import { decodeRecord } from "../../src/engine/record/record-codec.ts";
+} from "../../src/engine/keys/key-record.ts";
+import { decodeRecord } from "../../src/engine/keys/record-codec.ts";
 import { sha256 } from "./answer.ts";
 import type { AcquireCall, Outcome } from "./calls.ts";
 import { filesText } from "./files.ts";

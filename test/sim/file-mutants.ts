@@ -1,7 +1,8 @@
 /** Seeded bugs of attachments. */
+
+import { type KeyRecord, referencedObjects } from "../../src/engine/keys/key-record.ts";
+import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
 import type { Plan, Store } from "../../src/engine/ports/store.ts";
-import { type KeyRecord, referencedObjects } from "../../src/engine/record/key-record.ts";
-import { decodeRecord, encodeRecord } from "../../src/engine/record/record-codec.ts";
 import type { Mutant } from "./mutant.ts";
 import { withApply } from "./with-apply.ts";
 

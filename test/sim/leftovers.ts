@@ -3,12 +3,17 @@
  * markers, staged changes, leases, and unreferenced objects. Used by the simulator and by the soak
  * of a real server.
  */
-import { deadLetterPrefix, messagePrefix, payloadObjects } from "../../src/engine/queue/message.ts";
-import { decodeMessage } from "../../src/engine/queue/message-codec.ts";
-import { recordPrefix, referencedObjects } from "../../src/engine/record/key-record.ts";
-import { decodeRecord } from "../../src/engine/record/record-codec.ts";
-import { decodeMarker } from "../../src/engine/txn/txn-codec.ts";
-import { markerPrefix, txnPrefix } from "../../src/engine/txn/txn-record.ts";
+
+import { recordPrefix, referencedObjects } from "../../src/engine/keys/key-record.ts";
+import { decodeRecord } from "../../src/engine/keys/record-codec.ts";
+import {
+  deadLetterPrefix,
+  messagePrefix,
+  payloadObjects,
+} from "../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../src/engine/queues/message-codec.ts";
+import { decodeMarker } from "../../src/engine/transactions/txn-codec.ts";
+import { markerPrefix, txnPrefix } from "../../src/engine/transactions/txn-record.ts";
 
 export interface StoreContent {
   readonly objects: readonly { readonly name: string; readonly bytes: Uint8Array }[];

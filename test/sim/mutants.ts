@@ -1,5 +1,5 @@
 /** The seeded bugs which the simulator must find within its usual budget. */
-import { WaitingRoom } from "../../src/engine/lease/waiting-room.ts";
+import { WaitingRoom } from "../../src/engine/keys/leases/waiting-room.ts";
 import type { Plan, Store, StoredObject, VersionTag } from "../../src/engine/ports/store.ts";
 import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";

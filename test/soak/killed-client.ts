@@ -2,7 +2,7 @@
  * A client that is killed in the middle of a transaction: it holds two keys and a message, has
  * staged a state, and is sending an attachment that never ends. Arguments: port, number.
  */
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { ordersQueue, sharedKey, soakTxnId } from "./soak-names.ts";
 
 const [port = "", number = "0"] = process.argv.slice(2);

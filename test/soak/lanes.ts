@@ -4,8 +4,8 @@ import { once } from "node:events";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
-import type { HttpLockd } from "../../src/http/http-lockd.ts";
-import type { LockdClient } from "../../src/sdk/types.ts";
+import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import type { LockdClient } from "../../src/client/types.ts";
 import { keysOfKind, ordersQueue, sharedKey, soakTxnId } from "./soak-names.ts";
 
 /** Producers pause while more messages than this are waiting. */

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { type Store, StoreFailure } from "../../src/engine/ports/store.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { backendHash, backendIdName, openStore } from "../../src/storage/open.ts";
 import { ScriptedStore } from "../support/scripted-store.ts";

@@ -11,7 +11,7 @@ import type { BodyOut } from "../../src/api/lockd.ts";
 import type { Delivery } from "../../src/api/queues.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { systemRandom } from "../../src/host/random.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { codeOf } from "../../src/storage/disk/sqlite-failure.ts";
 import { openStore, settledPlace } from "../../src/storage/open.ts";
 import { ManualClock } from "../support/manual-clock.ts";

@@ -4,8 +4,8 @@
  */
 import { once } from "node:events";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../src/host/clock.ts";
-import { openIndex } from "../../src/indexing/open-index.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
+import { openIndex } from "../../src/storage/index/open-index.ts";
 import { type Gear, openStore } from "../../src/storage/open.ts";
 
 const [directory = "", gear = "shared"] = process.argv.slice(2);

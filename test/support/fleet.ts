@@ -7,7 +7,7 @@ import { readSettings, type SettingName } from "../../src/cli/serve/settings.ts"
 import type { Instant, MachineClock } from "../../src/engine/ports/clock.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { telemetryOf } from "../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../src/host/clock.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
 import type { Blobs } from "../../src/storage/blobs/blobs.ts";
 import { MemoryBlobs } from "./memory-blobs.ts";
 

@@ -4,9 +4,9 @@ import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
 import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
 import type { CallerRights } from "../../src/api/transactions.ts";
+import { readMembers } from "../../src/client/transports/http/read-response.ts";
 import { pause } from "../../src/engine/ports/clock.ts";
 import type { PeerCall, Peers } from "../../src/engine/ports/peers.ts";
-import { readMembers } from "../../src/http/read-answer.ts";
 import { forwardedCaller } from "../../src/server/access.ts";
 import { ManualClock } from "./manual-clock.ts";
 

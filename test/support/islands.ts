@@ -9,17 +9,17 @@
  */
 
 import { failure } from "../../src/api/errors.ts";
-import type { ClusterHooks } from "../../src/engine/cluster/node-parts.ts";
-import { ServerNode } from "../../src/engine/cluster/server-node.ts";
 import { Engine } from "../../src/engine/engine.ts";
+import type { ClusterHooks } from "../../src/engine/membership/node-parts.ts";
+import { ServerNode } from "../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../src/engine/options.ts";
 import type { Clock, Instant } from "../../src/engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../src/engine/ports/peers.ts";
 import type { Random } from "../../src/engine/ports/random.ts";
 import { StoreFailure } from "../../src/engine/ports/store.ts";
 import { type LogFields, type Telemetry, telemetryOf } from "../../src/engine/ports/telemetry.ts";
-import { islandCode } from "../../src/engine/txn/island-code.ts";
-import { XidSource } from "../../src/ids/xid.ts";
+import { islandCode } from "../../src/engine/transactions/island-code.ts";
+import { XidSource } from "../../src/platform/xid.ts";
 import { storeWith } from "../../src/storage/decorators/store-with.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { Rng } from "../sim/rng.ts";

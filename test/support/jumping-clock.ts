@@ -1,4 +1,4 @@
-import type { ClientClock } from "../../src/host/client-ports.ts";
+import type { ClientClock } from "../../src/platform/client-ports.ts";
 
 interface Timer {
   readonly atMs: number;

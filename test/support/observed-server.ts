@@ -1,12 +1,12 @@
 import { openObservers } from "../../src/cli/serve/observers.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import { silentTelemetry, type Telemetry } from "../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../src/host/clock.ts";
-import { parseOtlpEndpoint } from "../../src/host/otlp/otlp-endpoint.ts";
-import { systemRandom } from "../../src/host/random.ts";
-import { EveryKey } from "../../src/indexing/open-index.ts";
-import { StoreIndex } from "../../src/indexing/store-index.ts";
+import { SystemClock } from "../../src/platform/clock.ts";
+import { parseOtlpEndpoint } from "../../src/platform/otlp/otlp-endpoint.ts";
+import { systemRandom } from "../../src/platform/random.ts";
 import { startServer } from "../../src/server/server.ts";
+import { EveryKey } from "../../src/storage/index/open-index.ts";
+import { StoreIndex } from "../../src/storage/index/store-index.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 import { protectionOf, type SettingFlags } from "./protection-settings.ts";
 

@@ -1,5 +1,5 @@
-import type { CarrierCall } from "../../src/api/carrier-call.ts";
 import type { BodyIn, Lockd, LockdCall } from "../../src/api/lockd.ts";
+import type { CarrierCall } from "../../src/api/transport-call.ts";
 
 type Facet = "queues" | "queries" | "attachments" | "observation" | "transactions" | "backups";
 export type Verb = Exclude<keyof Lockd, "close" | Facet>;

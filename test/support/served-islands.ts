@@ -10,7 +10,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { TestContext } from "vitest";
-import { HttpLockd } from "../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { readCredentials } from "../../src/security/client-credentials.ts";
 import type { Place } from "../e2e/lockd-process.ts";
 import { TestCa } from "./certificates.ts";

@@ -4,7 +4,7 @@
  */
 import { LockdApiError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { mintTxnId } from "../../sdk/txn/own-txn.ts";
+import { mintTxnId } from "../../client/txn/own-txn.ts";
 import type { MeasureName } from "./bench-plan.ts";
 
 /** The longest that a killed benchmark's leases block the next one. */

@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { nearest } from "../../api/nearest.ts";
-import type { HttpLockdOptions } from "../../http/http-options.ts";
+import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
@@ -193,8 +193,8 @@ async function openInline(
   const named = firstGiven(ownStoreUrl(input, config), serverValue(config, "store"));
   const doubt = named === undefined ? doubtAboutHome(input.env) : undefined;
   if (doubt !== undefined) noteOnce(doubt);
-  const { LocalLockd } = await import("../../local/local-lockd.ts");
-  const { inheritedTraceContext } = await import("../../host/trace-context.ts");
+  const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
+  const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const traceContext = inheritedTraceContext(process.env);
   const log = clientLog(input, config);
   let inline = true;
@@ -231,8 +231,8 @@ async function openServer(
   options: HttpLockdOptions,
 ): Promise<Lockd> {
   const { flags, typed, stays = false } = input;
-  const { HttpLockd } = await import("../../http/http-lockd.ts");
-  const { inheritedTraceContext } = await import("../../host/trace-context.ts");
+  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
+  const { inheritedTraceContext } = await import("../../platform/trace-context.ts");
   const shuffle = clientSetting(config, "endpoint-shuffle");
   return new HttpLockd({
     ...options,

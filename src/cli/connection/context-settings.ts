@@ -2,7 +2,7 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
-import { parseEndpoints } from "../../http/endpoints.ts";
+import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { columns, table, withoutSecrets } from "../output/plain-text.ts";

@@ -1,5 +1,5 @@
 /** What `--retries` means for the calls of a command. */
-import type { HttpLockdOptions } from "../../http/http-options.ts";
+import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";

@@ -1,5 +1,5 @@
 /** What a command presents to the servers at some endpoints. */
-import type { HttpLockdOptions } from "../../http/http-options.ts";
+import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
 import { parseSwitch } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
@@ -17,7 +17,7 @@ export async function routeTo(
   config: LoadedConfig,
   mode: Mode & { readonly kind: "server" },
 ): Promise<Route> {
-  const { parseEndpoints } = await import("../../http/endpoints.ts");
+  const { parseEndpoints } = await import("../../client/transports/http/endpoints.ts");
   const disableMtls = isMtlsDisabled(input, config, mode);
   const urls = parseEndpoints(mode.endpoints, { disableMtls }).map(({ url }) => url);
   // With their schemes spelled out, they mean the same to a command without the switch.

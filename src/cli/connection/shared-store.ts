@@ -1,6 +1,6 @@
 /** What a command needs for a store that is a shared log: the way to it, and to its owner. */
 import path from "node:path";
-import type { LocalLockdOptions } from "../../local/local-options.ts";
+import type { LocalLockdOptions } from "../../client/transports/in-process/local-options.ts";
 import { commandBlobSettings } from "../store/blob-settings.ts";
 import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";

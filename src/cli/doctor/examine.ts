@@ -164,7 +164,7 @@ async function ownerFindings(storeUrl: string, version: string): Promise<Finding
     const text = `nobody listens on ${socketPath}; harmless, the next server replaces it`;
     return [warned("socket", text, `rm ${shellWord(socketPath)}`)];
   }
-  const { HttpLockd } = await import("../../http/http-lockd.ts");
+  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   const lockd = new HttpLockd({
     socketPath: found.via,
     httpLibrary: "node",

@@ -57,7 +57,7 @@ export async function serverFindings(server: ServerToExamine): Promise<Finding[]
 
 /** Asked apart from the overview, which a standby refuses or has its owner answer. */
 async function roleFindings({ label, lockd }: ServerToExamine): Promise<Finding[]> {
-  const { HttpLockd } = await import("../../http/http-lockd.ts");
+  const { HttpLockd } = await import("../../client/transports/http/http-lockd.ts");
   // An older server does not say.
   const status = lockd instanceof HttpLockd && (await lockd.haStatus().catch(() => undefined));
   return status ? roleFinding(label, status) : [];

@@ -158,7 +158,7 @@ export function checkFindings(storeUrl: string, checks: readonly StoreCheck[]): 
 export async function payloadFindings({ store, encryption, log }: StorePlace): Promise<Finding[]> {
   const { storeExists } = await import("../../storage/open.ts");
   if (!(await storeExists(store, log).catch(() => false))) return [];
-  const { LocalLockd } = await import("../../local/local-lockd.ts");
+  const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
   const lockd = new LocalLockd({ store, encryption, log });
   try {
     const fix = "restore them from a backup, or lockd queue dlq purge";

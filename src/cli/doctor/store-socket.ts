@@ -2,8 +2,8 @@
 
 import net from "node:net";
 import path from "node:path";
-import { usableSocketPath } from "../../host/socket-path.ts";
-import { isLinkedSocket, socketName } from "../../local/owner-socket.ts";
+import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
+import { usableSocketPath } from "../../platform/socket-path.ts";
 import { statOf } from "./config-findings.ts";
 
 const connectMsMax = 2_000;

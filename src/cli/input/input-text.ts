@@ -5,8 +5,8 @@ import {
   readText,
   readTextChunks,
   toUtf8Chunks,
-} from "../../bytes/text-encoding.ts";
-import { utf8Text } from "../../bytes/utf8-text.ts";
+} from "../../platform/bytes/text-encoding.ts";
+import { utf8Text } from "../../platform/bytes/utf8-text.ts";
 import { UsageError } from "../usage-error.ts";
 
 /** The content as a string. @throws UsageError with the name, position and likely encoding */

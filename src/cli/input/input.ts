@@ -3,7 +3,7 @@
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
-import { fileBody } from "../../host/body-spool.ts";
+import { fileBody } from "../../platform/body-spool.ts";
 import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */

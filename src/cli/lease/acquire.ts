@@ -1,7 +1,8 @@
 /** `lockd acquire`: chooses the transaction and handles keys held by an enclosing run or worker. */
-import { withoutRetries } from "../../api/carrier-call.ts";
+
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
 import type { Connection } from "../connection/connect.ts";
 import { type FormFlags, note } from "../output/output.ts";
 import {
@@ -43,7 +44,7 @@ export async function acquireLease(
   const { txnId } = request;
   // Under `lockd work --transaction` the lease must join the message's transaction, or fail.
   if (txnId !== undefined && txnId === ownTxnId(env)) {
-    const { checkJoined } = await import("../../sdk/acquire.ts");
+    const { checkJoined } = await import("../../client/acquire.ts");
     await checkJoined(lockd, lease, txnId, call);
   }
   // An enclosing command paces its renewals by the time that was granted.
@@ -82,7 +83,7 @@ export async function acquireTxn(
   }
   const isLeft = flags.implicit === true || flags["idempotency-key"] !== undefined;
   if (isLeft) return { txnId: undefined, txnLocal: undefined };
-  const { mintTxnId } = await import("../../sdk/txn/own-txn.ts");
+  const { mintTxnId } = await import("../../client/txn/own-txn.ts");
   return { txnId: mintTxnId(Date.now()), txnLocal: true };
 }
 

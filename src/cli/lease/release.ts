@@ -1,8 +1,9 @@
 /** `lockd release`: reports effects that a script might not expect, and implements `--dry-run`. */
-import { withoutRetries } from "../../api/carrier-call.ts";
+
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { Lockd, LockdCall, ReleaseRequest } from "../../api/lockd.ts";
 import type { TxnParticipant, TxnParticipantStory } from "../../api/transactions.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
 import { type LookUp, wouldDecide } from "../txn/decide.ts";

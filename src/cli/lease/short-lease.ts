@@ -1,7 +1,7 @@
 /** The warning for a lease that is shorter than was asked for. */
 import type { Lockd } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
-import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../sdk/short-lease.ts";
+import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../client/short-lease.ts";
 import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/connect.ts";
 import { noteOnce } from "../connection/store-notes.ts";
 import { spanText } from "../output/plain-text.ts";

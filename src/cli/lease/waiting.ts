@@ -1,8 +1,9 @@
 /** Says for whom `lockd acquire` or `lockd run` is waiting. */
-import { withoutRetries } from "../../api/carrier-call.ts";
+
 import { ForbiddenError, LockdError, LockdTransportError } from "../../api/errors.ts";
 import type { AcquireRequest, Lockd } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
+import { withoutRetries } from "../../api/transport-call.ts";
 import { plainText, withoutSecrets } from "../output/plain-text.ts";
 
 /** Milliseconds of waiting that need no explanation. */
@@ -59,7 +60,7 @@ async function waitText(
     const status = await lockd.status({ namespace, key }, call);
     return status.held ? `${status.namespace}/${key}, held by ${status.owner}` : undefined;
   }
-  const { holdersText, namedHoldersMax, slotKey } = await import("../../sdk/slots.ts");
+  const { holdersText, namedHoldersMax, slotKey } = await import("../../client/slots.ts");
   const found = await Promise.all(
     Array.from({ length: Math.min(slots, namedHoldersMax) }, (_, at) =>
       lockd.status({ namespace, key: slotKey(key, at + 1) }, call),

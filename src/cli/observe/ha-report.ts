@@ -54,8 +54,8 @@ export async function ownerProbes(connection: Connection): Promise<OwnerProbes |
   const { mode, credentials } = connection;
   if (mode.kind === "inline") return undefined;
   const [{ HttpLockd }, { parseEndpoints }] = await Promise.all([
-    import("../../http/http-lockd.ts"),
-    import("../../http/endpoints.ts"),
+    import("../../client/transports/http/http-lockd.ts"),
+    import("../../client/transports/http/endpoints.ts"),
   ]);
   const options = { credentials, httpTimeoutMs: answerMsMax, failureRetries: 0 };
   const servers = parseEndpoints(mode.endpoints, {}).map(({ url: endpoint }) => ({

@@ -73,8 +73,8 @@ export async function showChanges(
   onReady: () => void,
 ): Promise<void> {
   const [{ followChanges }, { SystemClock }] = await Promise.all([
-    import("../../sdk/observation/follow-changes.ts"),
-    import("../../host/clock.ts"),
+    import("../../client/observation/follow-changes.ts"),
+    import("../../platform/clock.ts"),
   ]);
   const { request, count, limitMs, keepsStates, asJson } = plan;
   const over = new AbortController();

@@ -82,7 +82,7 @@ export async function writeList(
 /** Reports a list's unreadable entries on stderr, to keep stdout parseable. */
 export function noteDamaged(damaged: readonly (readonly [id: string, detail: string])[]): void {
   for (const [id, detail] of damaged) note(`damaged: ${id} cannot be read (${detail})`);
-  if (damaged.length > 0) note("next: see lockd verify store, and docs/operations.md");
+  if (damaged.length > 0) note("next: see lockd verify store, and docs/operations/server.md");
 }
 
 /** One line on stderr, whatever the text holds. */

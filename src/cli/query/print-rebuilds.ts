@@ -23,7 +23,7 @@ export async function printRebuilds(plan: RebuildPlan): Promise<void> {
   const { store, encryption, log, namespace, dryRun, asJson } = plan;
   await requireStore(store, log);
   const label = (await import("../../storage/store-url.ts")).storeLabel(store);
-  const { openInlineEngine } = await import("../../local/inline-engine.ts");
+  const { openInlineEngine } = await import("../../client/transports/in-process/inline-engine.ts");
   const { lockd: engine } = await openInlineEngine(store, { encryption, log });
   try {
     const names = namespace === undefined ? await engine.namespaces() : [namespace];

@@ -11,8 +11,8 @@ import type {
   QueueAddress,
   Queues,
 } from "../../api/queues.ts";
-import { abortLater } from "../../host/pause.ts";
-import { damagedLetters } from "../../sdk/queue/queue-terms.ts";
+import { damagedLetters } from "../../client/queue/queue-terms.ts";
+import { abortLater } from "../../platform/pause.ts";
 import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags, Flags, outputIn } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";

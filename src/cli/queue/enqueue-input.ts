@@ -6,7 +6,7 @@ import type { BodyIn } from "../../api/lockd.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
-import { maxDeliveriesDefault } from "../../sdk/queue/queue-terms.ts";
+import { maxDeliveriesDefault } from "../../client/queue/queue-terms.ts";
 import { Flags, type Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";

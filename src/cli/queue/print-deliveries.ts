@@ -5,7 +5,7 @@ import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
-import { addressOf } from "../../sdk/queue/queue-terms.ts";
+import { addressOf } from "../../client/queue/queue-terms.ts";
 import { collected } from "../input/input.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
 import { writeOut } from "../output/output.ts";

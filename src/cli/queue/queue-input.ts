@@ -1,7 +1,7 @@
 /** Queue and delivery of a command: flags, then the environment that dequeue exported. */
 
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
-import { defaultOwner } from "../../sdk/call-options.ts";
+import { defaultOwner } from "../../client/call-options.ts";
 import { Flags, type Given, optionalArg } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { UsageError } from "../usage-error.ts";

@@ -2,7 +2,7 @@
 
 import { exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
-import { doublingPauses } from "../../host/backoff.ts";
+import { doublingPauses } from "../../client/retry/backoff.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
 
 /** The pause doubles with each consecutive failure, up to the maximum. */

@@ -4,20 +4,20 @@
  * with the keys or the message that it works under, or rolled back with them.
  */
 import path from "node:path";
-import type { CarrierCall } from "../../api/carrier-call.ts";
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
-import { asUnknown, mayHaveTakenEffect } from "../../sdk/outcome.ts";
-import { HolderDecision, type HolderStep } from "../../sdk/txn/holder-decision.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import { LeaseKeeper } from "../../client/lease-keeper.ts";
+import { asUnknown, mayHaveTakenEffect } from "../../client/outcome.ts";
+import { HolderDecision, type HolderStep } from "../../client/txn/holder-decision.ts";
 import {
   decideOverIslands,
   decideSurely,
   islandsCommitMsMax,
   mintTxnId,
-} from "../../sdk/txn/own-txn.ts";
+} from "../../client/txn/own-txn.ts";
 import { KeptKeys } from "./kept-keys.ts";
 import { type HeldLease, type RunClock, renewShare } from "./leases.ts";
 import { notesName, type OnIsland, txnState } from "./own-transaction.ts";

@@ -1,7 +1,7 @@
 import { rm } from "node:fs/promises";
 import { failure, type LockdError } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../sdk/lease-keeper.ts";
+import { type Hold, heldSince, LeaseKeeper, saysLost } from "../../client/lease-keeper.ts";
 import type { IslandPlace } from "../txn/join-txn.ts";
 import type { RunClock } from "./leases.ts";
 import { type KeptKey, notesOf, readNotes } from "./own-transaction.ts";

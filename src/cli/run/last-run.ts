@@ -9,8 +9,8 @@
 import { failure, LockdError } from "../../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { heldSince, LeaseKeeper } from "../../sdk/lease-keeper.ts";
-import { Snapshot } from "../../sdk/once-body.ts";
+import { heldSince, LeaseKeeper } from "../../client/lease-keeper.ts";
+import { Snapshot } from "../../client/once-body.ts";
 import { explainingWait } from "../lease/waiting.ts";
 import { plainText } from "../output/plain-text.ts";
 import { UsageError } from "../usage-error.ts";

@@ -3,18 +3,19 @@
  * All times are milliseconds of the lease clock, counted from before a request was sent (see
  * `sdk/lease-keeper.ts`).
  */
-import type { CarrierCall } from "../../api/carrier-call.ts";
+
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
-import type { ClientClock } from "../../host/client-ports.ts";
-import { LeaseClock } from "../../host/lease-clock.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
 import {
   clockRateShare,
   type Hold,
   heldSince,
   roundedMs,
   saysLost,
-} from "../../sdk/lease-keeper.ts";
+} from "../../client/lease-keeper.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { LeaseClock } from "../../platform/lease-clock.ts";
 import type { OnIsland } from "./own-transaction.ts";
 import type { TxnIsland } from "./txn-islands.ts";
 

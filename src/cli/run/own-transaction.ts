@@ -16,7 +16,7 @@ import type {
 } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Transactions, TxnState } from "../../api/transactions.ts";
-import { saysLost } from "../../sdk/lease-keeper.ts";
+import { saysLost } from "../../client/lease-keeper.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import type { IslandPlace } from "../txn/join-txn.ts";

@@ -1,6 +1,6 @@
 import type { AcquireRequest, KeyAddress } from "../../api/lockd.ts";
-import { closeTimeoutMsDefault } from "../../host/common-options.ts";
-import { slotsMax } from "../../sdk/call-options.ts";
+import { slotsMax } from "../../client/call-options.ts";
+import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";

@@ -10,7 +10,7 @@
 
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
-import { type Hold, LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import { type Hold, LeaseKeeper } from "../../client/lease-keeper.ts";
 import { reasonOf } from "../usage-error.ts";
 import type { Clearing } from "./child-process.ts";
 import {

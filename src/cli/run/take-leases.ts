@@ -1,10 +1,10 @@
 /** Waits for the keys of a run. */
 import { failure } from "../../api/errors.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import { failureRetriesDefault } from "../../host/common-options.ts";
-import { abortLater } from "../../host/pause.ts";
-import { blockSecondsLeft } from "../../sdk/call-options.ts";
-import { LeaseKeeper } from "../../sdk/lease-keeper.ts";
+import { blockSecondsLeft } from "../../client/call-options.ts";
+import { failureRetriesDefault } from "../../client/common-options.ts";
+import { LeaseKeeper } from "../../client/lease-keeper.ts";
+import { abortLater } from "../../platform/pause.ts";
 import { explainingWait } from "../lease/waiting.ts";
 import {
   type GrantedLease,
@@ -55,7 +55,7 @@ export async function takeLeases(parts: TakingParts): Promise<LeaseSet> {
       const { lease, sentAt } = await explainingWait(taking, there, asked, parts.sayWaiting);
       if (on !== undefined) {
         // An island that finds the id too old grants the key in a transaction of its own.
-        const { checkJoined } = await import("../../sdk/acquire.ts");
+        const { checkJoined } = await import("../../client/acquire.ts");
         await checkJoined(there, lease, acquire.txnId, {});
       }
       leases.add({ lease, sentAt, on });
@@ -92,6 +92,6 @@ async function takeOne(
 ): Promise<GrantedLease> {
   const sentAt = clock.nowMs();
   if (slots === undefined) return { lease: await lockd.acquire(request, { signal }), sentAt };
-  const { acquireSlot } = await import("../../sdk/slots.ts");
+  const { acquireSlot } = await import("../../client/slots.ts");
   return await acquireSlot(lockd, request, { slots, clock, failureRetries }, { signal });
 }

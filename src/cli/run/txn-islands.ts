@@ -1,7 +1,7 @@
 /** The islands on which `lockd run` or `lockd work` holds keys for its transactions. */
 import assert from "node:assert";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import { type ClusterMember, OneCluster } from "../../sdk/txn/one-cluster.ts";
+import { type ClusterMember, OneCluster } from "../../client/txn/one-cluster.ts";
 import { type ConnectInput, type Connection, connect } from "../connection/connect.ts";
 import { connectIsland } from "../connection/named-islands.ts";
 import { type IslandPlace, islandPlace, placeText } from "../txn/join-txn.ts";

@@ -10,7 +10,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { exitCodes } from "../../api/error-registry.ts";
-import { LeaseClock } from "../../host/lease-clock.ts";
+import { LeaseClock } from "../../platform/lease-clock.ts";
 import {
   isForeign,
   killTree,

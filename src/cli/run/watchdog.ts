@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { LockdError } from "../../api/errors.ts";
 import type { LeaseAddress } from "../../api/lockd.ts";
-import type { LeaseClock } from "../../host/lease-clock.ts";
+import type { LeaseClock } from "../../platform/lease-clock.ts";
 import type { OnIsland } from "./own-transaction.ts";
 import { type ChildScope, runLeasesVariable } from "./process-tree.ts";
 

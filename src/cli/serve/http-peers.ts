@@ -2,9 +2,9 @@
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
+import { HttpCarrier } from "../../client/transports/http/http-transport.ts";
+import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
-import { HttpCarrier } from "../../http/http-carrier.ts";
-import { namesakeAdvice, TlsRefusal } from "../../http/tls-refusal.ts";
 
 /** What a server presents to others; each also names the CAs that it trusts in them. */
 export interface PeerCredentials {

@@ -42,7 +42,7 @@ export async function openObservers(input: ObserversInput) {
   if (tracing !== undefined) {
     const { tracedRequests } = await import("../../server/observe/traced-requests.ts");
     const { tracedStoreCalls } = await import("../../storage/decorators/observed-store.ts");
-    const { tracedTelemetry } = await import("../../host/otlp/otlp-tracing.ts");
+    const { tracedTelemetry } = await import("../../platform/otlp/otlp-tracing.ts");
     requests = tracedRequests(tracing);
     aroundStore.push(tracedStoreCalls(tracing));
     telemetry = tracedTelemetry(telemetry, tracing);
@@ -97,7 +97,7 @@ async function openLoad(input: ObserversInput, measures: LockdMetrics | undefine
       import("../../server/protection/calls-in-flight.ts"),
       import("../../server/protection/watched-calls.ts"),
       import("../../server/protection/load-shedder.ts"),
-      import("../../host/machine-load.ts"),
+      import("../../platform/machine-load.ts"),
     ]);
   const machine = new MachineLoadSampler();
   const shared = { inFlight: new CallsInFlight(), sampleMachine: () => machine.sample() };
@@ -116,6 +116,6 @@ async function openMetrics({ plan, ...settings }: ObserversInput) {
 
 async function openTraces({ plan, ...settings }: ObserversInput) {
   if (plan.otlpEndpoint === undefined) return undefined;
-  const { OtlpTracing } = await import("../../host/otlp/otlp-tracing.ts");
+  const { OtlpTracing } = await import("../../platform/otlp/otlp-tracing.ts");
   return new OtlpTracing({ ...settings, endpoint: plan.otlpEndpoint });
 }

@@ -1,8 +1,8 @@
 /** Validates the settings and turns them into the server's options. */
 
 import { isIPv4 } from "node:net";
-import { type OtlpEndpoint, parseOtlpEndpoint } from "../../host/otlp/otlp-endpoint.ts";
-import { parseLogLevel } from "../../host/telemetry.ts";
+import { type OtlpEndpoint, parseOtlpEndpoint } from "../../platform/otlp/otlp-endpoint.ts";
+import { parseLogLevel } from "../../platform/telemetry.ts";
 import type { ListenerAddress } from "../../server/listener.ts";
 import { blobSettingsOf } from "../store/blob-settings.ts";
 import { UsageError } from "../usage-error.ts";

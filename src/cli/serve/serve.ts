@@ -1,5 +1,5 @@
 /** `lockd serve` from its flags: bootstrap if asked, read the settings, run the server. */
-import { openTelemetry, parseLogLevel } from "../../host/telemetry.ts";
+import { openTelemetry, parseLogLevel } from "../../platform/telemetry.ts";
 import { loadConfig } from "../connection/config-file.ts";
 import { writeOut } from "../output/output.ts";
 import type { BootstrapFiles } from "./bootstrap.ts";

@@ -97,7 +97,7 @@ async function newEngine(
   const { telemetry, measures } = observers;
   const [{ Engine }, { openIndex, queryEngineDefault }, { keptOpen }] = await Promise.all([
     import("../../engine/engine.ts"),
-    import("../../indexing/open-index.ts"),
+    import("../../storage/index/open-index.ts"),
     import("../../storage/decorators/store-with.ts"),
   ]);
   const ties = await island?.options();
@@ -132,7 +132,7 @@ async function targetOf(engine: Engine, store: Store, parts: EngineParts): Promi
   if (mark === undefined || mark.isWhole) {
     if (island === undefined) await warnIfIsland(engine, observers.telemetry);
     else {
-      const { islandCode } = await import("../../engine/txn/island-code.ts");
+      const { islandCode } = await import("../../engine/transactions/island-code.ts");
       await engine.startIsland(islandCode).then(island.started);
     }
     return await observers.lockd(engine);

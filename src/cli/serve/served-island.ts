@@ -3,8 +3,8 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import path from "node:path";
 import { failure, type LockdApiError } from "../../api/errors.ts";
-import type { ClusterOptions } from "../../engine/cluster/node-parts.ts";
-import type { ServerNode } from "../../engine/cluster/server-node.ts";
+import type { ClusterOptions } from "../../engine/membership/node-parts.ts";
+import type { ServerNode } from "../../engine/membership/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
@@ -26,8 +26,8 @@ type IslandParts = EngineParts & { readonly certificates?: ServerCertificates | 
 /** Calls nobody yet. @throws UsageError, invalid_bundle */
 export async function openIsland(parts: IslandParts, plan: IslandPlan): Promise<ServedIsland> {
   const [{ ServerNode }, { leaderLeaseMsDefault, leaderLeaseMsMin }] = await Promise.all([
-    import("../../engine/cluster/server-node.ts"),
-    import("../../engine/cluster/node-parts.ts"),
+    import("../../engine/membership/server-node.ts"),
+    import("../../engine/membership/node-parts.ts"),
   ]);
   const leaseMs = Math.max(leaderLeaseMsMin, plan.leaseMs ?? leaderLeaseMsDefault);
   return new ServedIsland(parts, plan, (options) => new ServerNode({ ...options, leaseMs }));

@@ -4,11 +4,11 @@ import { rmSync } from "node:fs";
 import { hostname } from "node:os";
 import type { Lockd } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
+import { isLinkedSocket, socketName } from "../../client/transports/in-process/owner-socket.ts";
 import { type Clock, type MachineClock, pause, within } from "../../engine/ports/clock.ts";
 import type { Telemetry } from "../../engine/ports/telemetry.ts";
-import { systemRandom } from "../../host/random.ts";
-import { usableSocketPath } from "../../host/socket-path.ts";
-import { isLinkedSocket, socketName } from "../../local/owner-socket.ts";
+import { systemRandom } from "../../platform/random.ts";
+import { usableSocketPath } from "../../platform/socket-path.ts";
 import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
@@ -162,7 +162,7 @@ class Node {
     });
     const inside = ownership.served === undefined ? [] : await ownerSocket(place, telemetry);
     const { startServer } = await import("../../server/server.ts");
-    const { noCluster } = await import("../../engine/island/no-island.ts");
+    const { noCluster } = await import("../../engine/consensus/no-island.ts");
     return await startServer({
       ...plan,
       lockd: () => ownership.owned().lockd(),

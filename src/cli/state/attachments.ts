@@ -15,7 +15,7 @@ import { escapeControls } from "../../api/control-characters.ts";
 import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeMembers } from "../../api/operations/fields.ts";
-import { verifiedBody } from "../../sdk/attachments.ts";
+import { verifiedBody } from "../../client/attachments.ts";
 import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";

@@ -8,16 +8,16 @@ import type {
   LockdCall,
   UpdateResult,
 } from "../../api/lockd.ts";
-import { encodeText, encodingOf } from "../../bytes/text-encoding.ts";
-import { applyMutations } from "../../lql/mutation/apply-mutations.ts";
-import type { Mutation } from "../../lql/mutation/mutation.ts";
 import {
   type MutationInput,
   mutateLocal,
   mutationInput,
   openLocalFile,
   withAbsoluteFiles,
-} from "../../sdk/mutate-local.ts";
+} from "../../client/mutate-local.ts";
+import { applyMutations } from "../../lql/mutation/apply-mutations.ts";
+import type { Mutation } from "../../lql/mutation/mutation.ts";
+import { encodeText, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { optionalArg } from "../flags.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText } from "../input/input-text.ts";

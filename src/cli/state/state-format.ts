@@ -7,7 +7,7 @@ import type {
   UpdateRequest,
   UpdateResult,
 } from "../../api/lockd.ts";
-import { positionAfter } from "../../bytes/text-encoding.ts";
+import { positionAfter } from "../../platform/bytes/text-encoding.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";

@@ -60,7 +60,7 @@ export async function newStore(input: ConnectInput, mode: Mode) {
   return {
     /** An empty plaintext store that is left behind would be served as it is. */
     async requireKey({ keyId }: BackupHeader): Promise<void> {
-      const { backupCipher } = await import("../../local/restore-inline.ts");
+      const { backupCipher } = await import("../../client/transports/in-process/restore-inline.ts");
       if (keyId !== undefined) await backupCipher(keyId, encryption);
     },
     async noteIfPlaintext(): Promise<void> {

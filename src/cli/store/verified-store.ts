@@ -39,7 +39,7 @@ async function hasTransactions(place: CheckedStore, report: StoreReport): Promis
 
 /** Goes through the server that owns the store, if there is one. */
 async function transactionsCheck({ store, encryption, log }: StorePlace): Promise<StoreCheck> {
-  const { LocalLockd } = await import("../../local/local-lockd.ts");
+  const { LocalLockd } = await import("../../client/transports/in-process/local-lockd.ts");
   const lockd = new LocalLockd({ store, encryption, log });
   try {
     return await checkTransactions(lockd.transactions);

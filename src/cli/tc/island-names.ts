@@ -5,7 +5,7 @@ import { shortHash } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { parseEndpoints } from "../../http/endpoints.ts";
+import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
 import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { connectIsland, type NamedIsland, namedIslands } from "../connection/named-islands.ts";
 import { describeFailure } from "../output/failure-report.ts";

@@ -8,8 +8,8 @@ import type {
   TxnResult,
   TxnState,
 } from "../../api/transactions.ts";
-import { doublingPauses } from "../../host/backoff.ts";
-import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../sdk/outcome.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../client/outcome.ts";
+import { doublingPauses } from "../../client/retry/backoff.ts";
 import { BaseCommand } from "../base-command.ts";
 import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { retriesOf } from "../connection/retries.ts";

@@ -50,7 +50,7 @@ export async function joinTxn(
   const { txnLocal, begunIn } = kindOf(txnId, env);
   if (txnLocal === true) await checkPlace({ lockd, mode }, txnId, env, call);
   if (txnLocal !== false) return { txnLocal };
-  const { OneCluster } = await import("../../sdk/txn/one-cluster.ts");
+  const { OneCluster } = await import("../../client/txn/one-cluster.ts");
   const { RunClock } = await import("../run/leases.ts");
   const member = await new OneCluster(new RunClock()).admit(lockd, call, placeText(mode));
   const { clusterId, backendHash } = member;

@@ -1,10 +1,10 @@
 /** A message that a command works on: how long it is surely ours. */
 import type { Delivery, Queues } from "../../api/queues.ts";
-import { systemClientRandom } from "../../host/client-ports.ts";
-import { callOptions } from "../../sdk/call-options.ts";
-import type { Hold } from "../../sdk/lease-keeper.ts";
-import { Message } from "../../sdk/queue/message.ts";
-import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { callOptions } from "../../client/call-options.ts";
+import type { Hold } from "../../client/lease-keeper.ts";
+import { Message } from "../../client/queue/message.ts";
+import { isNotOurs } from "../../client/queue/queue-terms.ts";
+import { systemClientRandom } from "../../platform/client-ports.ts";
 import type { CommandTransaction } from "../run/command-transaction.ts";
 import {
   type HeldLease,

@@ -2,8 +2,8 @@
 
 import { LockdError } from "../../api/errors.ts";
 import { messageKeyOf } from "../../api/message-keys.ts";
-import { isOutcomeUnknown } from "../../sdk/held-lease.ts";
-import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { isOutcomeUnknown } from "../../client/held-lease.ts";
+import { isNotOurs } from "../../client/queue/queue-terms.ts";
 import { isRefusal } from "../queue/reconnect.ts";
 import { rolledBackBy } from "../run/command-transaction.ts";
 import { killAt } from "../run/leases.ts";

@@ -3,9 +3,9 @@
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
 import type { DequeueRequest, Queues } from "../../api/queues.ts";
-import { abortLater, pause } from "../../host/pause.ts";
-import { Consumer } from "../../sdk/queue/consumer.ts";
-import { isNotOurs } from "../../sdk/queue/queue-terms.ts";
+import { Consumer } from "../../client/queue/consumer.ts";
+import { isNotOurs } from "../../client/queue/queue-terms.ts";
+import { abortLater, pause } from "../../platform/pause.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
 import { numbered } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";

@@ -12,7 +12,7 @@ export default class FenceCheck extends BaseCommand {
     "new, 6 (fencing_token_stale) when a newer one was seen. --replace puts new content in the " +
     "place of the file while the guard is held, so that no older holder can write after a newer " +
     "one; without it, the check holds only for the moment it was made. Recipes for SQL, S3 and " +
-    "HTTP: docs/fencing.md.";
+    "HTTP: docs/guides/fencing.md.";
   static override examples = [
     "lockd run k -- sh -c " + "'./make >new && lockd fence check -f out.json --replace new'",
     "lockd fence check --file /srv/report.json --token 7",

@@ -28,7 +28,7 @@ export default class TxnBegin extends BaseCommand {
 
   protected override async run(): Promise<void> {
     const { flags } = await this.parse(TxnBegin);
-    const { mintTxnId } = await import("../../sdk/txn/own-txn.ts");
+    const { mintTxnId } = await import("../../client/txn/own-txn.ts");
     const txnId = mintTxnId(Date.now());
     const { islands } = flags;
     const clusterId = islands ? await this.#clusterId(txnId) : undefined;

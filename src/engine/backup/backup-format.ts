@@ -18,8 +18,8 @@ import type { BackupCounts } from "../../api/backups.ts";
 import { failure } from "../../api/errors.ts";
 import { shown } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { crc32 } from "../../bytes/checksums.ts";
-import { ExactReads } from "../../bytes/exact-reads.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
+import { ExactReads } from "../../platform/bytes/exact-reads.ts";
 import { type Cipher, nameBytesMax } from "../ports/store.ts";
 import { isDamage } from "../store-failure.ts";
 

@@ -1,6 +1,7 @@
 /** Fetches the next small bodies of a backup at once, where each of them costs a round trip. */
+
+import { oneChunk } from "../keys/state/body-intake.ts";
 import type { NamedObject, ObjectStream, Snapshot } from "../ports/store.ts";
-import { oneChunk } from "../state/body-intake.ts";
 import { unlessDamaged } from "../store-failure.ts";
 import { kindOf } from "./stored-kinds.ts";
 

@@ -8,10 +8,12 @@
  * that whoever asks for its outcome hears the voters' and not this store's.
  */
 
-import { rolledBack } from "../lease/lease-rules.ts";
+import { type KeyRecord, recordPrefix, referencedObjects } from "../keys/key-record.ts";
+import { rolledBack } from "../keys/leases/lease-rules.ts";
+import { keyCodec } from "../keys/record-codec.ts";
 import { StoreFailure } from "../ports/store.ts";
 import { configCodec } from "../query/namespace-configs.ts";
-import { type DedupeRecord, dedupeCodec, groupCodec } from "../queue/groups-and-keys.ts";
+import { type DedupeRecord, dedupeCodec, groupCodec } from "../queues/groups-and-keys.ts";
 import {
   deadLetterPrefix,
   dedupePrefix,
@@ -22,14 +24,18 @@ import {
   payloadObjects,
   type StoredMessage,
   timeOfMessageId,
-} from "../queue/message.ts";
-import { messageCodec } from "../queue/message-codec.ts";
-import { requeued } from "../queue/transitions.ts";
-import { type KeyRecord, recordPrefix, referencedObjects } from "../record/key-record.ts";
-import { keyCodec } from "../record/record-codec.ts";
+} from "../queues/message.ts";
+import { messageCodec } from "../queues/message-codec.ts";
+import { requeued } from "../queues/transitions.ts";
 import type { Codec } from "../records/record-kind.ts";
-import { decodeTxn, encodeMarker, encodeTxn, markerCodec, txnCodec } from "../txn/txn-codec.ts";
-import { txnSettings } from "../txn/txn-parts.ts";
+import {
+  decodeTxn,
+  encodeMarker,
+  encodeTxn,
+  markerCodec,
+  txnCodec,
+} from "../transactions/txn-codec.ts";
+import { txnSettings } from "../transactions/txn-parts.ts";
 import {
   type DecisionMarker,
   isDecided,
@@ -38,7 +44,7 @@ import {
   markerPrefix,
   type TxnRecord,
   txnPrefix,
-} from "../txn/txn-record.ts";
+} from "../transactions/txn-record.ts";
 import type { BackupHeader } from "./backup-format.ts";
 
 interface RestoreTerms extends Pick<BackupHeader, "island" | "otherIslands" | "namespaces"> {

@@ -2,7 +2,7 @@ import { parseDecimal } from "../../api/decimals.ts";
 import { failure } from "../../api/errors.ts";
 import { isXidText, normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { ChangesRequest } from "../../api/observation.ts";
-import { recordName, recordPrefix } from "../record/key-record.ts";
+import { recordName, recordPrefix } from "../keys/key-record.ts";
 import type { ChangeDraft } from "./record-changes.ts";
 
 /** Selects key records by exact name or by prefix. */

@@ -2,10 +2,10 @@
  * All held keys, for overviews and change streams. The sole writer of a store keeps them in memory,
  * after loading those held before it started; on a shared store each visit scans the records.
  */
-import { BusyMap } from "../../bytes/busy-map.ts";
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import { type KeyRecord, type Lease, recordPrefix } from "../keys/key-record.ts";
 import type { EngineOptions } from "../options.ts";
 import { pause, within } from "../ports/clock.ts";
-import { type KeyRecord, type Lease, recordPrefix } from "../record/key-record.ts";
 import { walkRecords } from "./record-walk.ts";
 
 /** Held keys visited before yielding to the event loop; about a millisecond. */

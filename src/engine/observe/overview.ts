@@ -10,11 +10,11 @@ import {
   overviewLeasesDefault,
   overviewLeasesMax,
 } from "../../api/observation.ts";
-import { keyStatus } from "../describe-key.ts";
 import type { EngineParts } from "../engine-parts.ts";
-import { heldUntilUnix, leaseEndMs } from "../lease/lease-rules.ts";
-import type { WaitingLines } from "../lease/waiting-room.ts";
-import { recordName } from "../record/key-record.ts";
+import { keyStatus } from "../keys/describe-key.ts";
+import { recordName } from "../keys/key-record.ts";
+import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
+import type { WaitingLines } from "../keys/leases/waiting-room.ts";
 import type { ObservedEngine } from "./engine-observation.ts";
 import type { HeldKey } from "./known-leases.ts";
 import { placeOf } from "./record-changes.ts";

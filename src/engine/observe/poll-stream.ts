@@ -4,12 +4,12 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { ChangeEvent } from "../../api/observation.ts";
-import { leaseEndMs } from "../lease/lease-rules.ts";
+import { leaseEndMs } from "../keys/leases/lease-rules.ts";
 import { pause } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
-import { decodeMarker, decodeTxn } from "../txn/txn-codec.ts";
-import { markerName, type Outcome, txnName } from "../txn/txn-record.ts";
+import { decodeMarker, decodeTxn } from "../transactions/txn-codec.ts";
+import { markerName, type Outcome, txnName } from "../transactions/txn-record.ts";
 import { matches } from "./change-filter.ts";
 import {
   type ChangeDraft,

@@ -2,9 +2,9 @@
 import { beginningOfBody } from "../../api/bodies.ts";
 import * as api from "../../api/observation.ts";
 import type { EngineOptions } from "../options.ts";
-import { isLeased, type Message, messagePrefix, nameOf } from "../queue/message.ts";
-import { decodeMessage } from "../queue/message-codec.ts";
-import { checkMessageId, checkQueue, rowLimit } from "../queue/requests.ts";
+import { isLeased, type Message, messagePrefix, nameOf } from "../queues/message.ts";
+import { decodeMessage } from "../queues/message-codec.ts";
+import { checkMessageId, checkQueue, rowLimit } from "../queues/requests.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 
 type Ports = Pick<EngineOptions, "store" | "clock" | "defaultNamespace">;

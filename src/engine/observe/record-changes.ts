@@ -1,8 +1,8 @@
 /** Derives change events from two versions of a key's or a message's record. Pure. */
 import type { ChangeEvent, ChangeKind } from "../../api/observation.ts";
-import { heldUntilUnix, leaseEndMs } from "../lease/lease-rules.ts";
-import type { Message, MessageAt, MessageLease } from "../queue/message.ts";
-import type { KeyRecord, Lease } from "../record/key-record.ts";
+import type { KeyRecord, Lease } from "../keys/key-record.ts";
+import { heldUntilUnix, leaseEndMs } from "../keys/leases/lease-rules.ts";
+import type { Message, MessageAt, MessageLease } from "../queues/message.ts";
 
 /** An event before a stream gives it an id. */
 export type ChangeDraft = Omit<ChangeEvent, "id">;

@@ -1,7 +1,7 @@
+import type { KeyRecord } from "../keys/key-record.ts";
+import { decodeRecord } from "../keys/record-codec.ts";
 import type { EngineOptions } from "../options.ts";
 import { pause } from "../ports/clock.ts";
-import type { KeyRecord } from "../record/key-record.ts";
-import { decodeRecord } from "../record/record-codec.ts";
 import { callStore, scanPages } from "../store-failure.ts";
 import type { KeyRange } from "./change-filter.ts";
 

@@ -4,9 +4,9 @@
  * first: whatever the scan misses comes from the ring, possibly twice.
  */
 import type { ChangeEvent } from "../../api/observation.ts";
+import { recordName } from "../keys/key-record.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
-import { recordName } from "../record/key-record.ts";
 import { type ChangeFilter, matches } from "./change-filter.ts";
 import {
   type ChangeDraft,

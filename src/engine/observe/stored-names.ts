@@ -12,12 +12,12 @@ import {
   namesDefault,
   namesMax,
 } from "../../api/observation.ts";
+import { isInternalKey, recordPrefix } from "../keys/key-record.ts";
 import type { EngineOptions } from "../options.ts";
 import type { Store } from "../ports/store.ts";
-import { deadLetterPrefix, messagePrefix } from "../queue/message.ts";
-import { isInternalKey, recordPrefix } from "../record/key-record.ts";
+import { deadLetterPrefix, messagePrefix } from "../queues/message.ts";
 import { callStore } from "../store-failure.ts";
-import { txnPrefix } from "../txn/txn-record.ts";
+import { txnPrefix } from "../transactions/txn-record.ts";
 
 /** Sorts after every character that a name may contain. */
 const behindAllNames = "\u{10ffff}";

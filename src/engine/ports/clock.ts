@@ -16,7 +16,7 @@ export interface ClockStep {
 }
 
 /**
- * Time as the engine sees it. The real one lives in `src/host`, the virtual one in `test/sim`.
+ * Time as the engine sees it. The real one lives in `src/platform`, the virtual one in `test/sim`.
  */
 export interface Clock {
   /** Wall time. Used for everything that is stored (expiry, `updated_at`). */

@@ -1,6 +1,7 @@
 /** Where a walk gets its keys from, a page at a time: the records themselves, or an index. */
+
+import { recordName } from "../keys/key-record.ts";
 import type { Store } from "../ports/store.ts";
-import { recordName } from "../record/key-record.ts";
 import { callStore } from "../store-failure.ts";
 import type { CandidatePage, CandidateQuery, IndexStand, NamespaceIndex } from "./candidates.ts";
 

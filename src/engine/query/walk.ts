@@ -6,10 +6,10 @@
 import type { BodyOut } from "../../api/lockd.ts";
 import type { QueryEnd, QueryEngine } from "../../api/queries.ts";
 import type { Matcher } from "../../lql/match/compile-selector.ts";
+import { isInternalKey, recordName } from "../keys/key-record.ts";
+import { publishedState } from "../keys/record-codec.ts";
 import { stateOpenAttemptsMax } from "../limits.ts";
 import type { EngineOptions } from "../options.ts";
-import { isInternalKey, recordName } from "../record/key-record.ts";
-import { publishedState } from "../record/record-codec.ts";
 import { callStore, isDamage, unlessDamaged } from "../store-failure.ts";
 import type { PageEntry, PageSource } from "./page-source.ts";
 import { cursorAfter } from "./query-request.ts";

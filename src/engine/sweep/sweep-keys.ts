@@ -8,9 +8,6 @@
  */
 import { isQueueStateKey } from "../../api/names.ts";
 import type { EngineParts } from "../engine-parts.ts";
-import { cleanedIfExpired } from "../lease/lease-rules.ts";
-import type { Meter } from "../ports/metrics.ts";
-import type { Store } from "../ports/store.ts";
 import {
   type KeyRecord,
   keyOfRecordName,
@@ -18,9 +15,12 @@ import {
   recordPrefix,
   referencedObjects,
   stateObjectPrefix,
-} from "../record/key-record.ts";
-import { decodeRecord } from "../record/record-codec.ts";
-import { InDoubt } from "../record/record-shell.ts";
+} from "../keys/key-record.ts";
+import { InDoubt } from "../keys/key-repository.ts";
+import { cleanedIfExpired } from "../keys/leases/lease-rules.ts";
+import { decodeRecord } from "../keys/record-codec.ts";
+import type { Meter } from "../ports/metrics.ts";
+import type { Store } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 import { keep, write } from "../transition.ts";
 import type { Orphans, PageMemory, SweepPhase } from "./sweeper.ts";

@@ -1,6 +1,6 @@
 /** What the clocks that are kept in a store share. */
 import type { Store } from "../ports/store.ts";
-import { dedupePrefix, messagePrefix } from "../queue/message.ts";
+import { dedupePrefix, messagePrefix } from "../queues/message.ts";
 
 /** The object that holds the clock's last reading. */
 export const storeTimeName = ".lockd/clock";

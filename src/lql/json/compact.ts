@@ -2,7 +2,7 @@
  * Byte-level JSON check and compaction in one pass: the stored bytes are the input minus white
  * space outside strings, and nothing else changes. Chunks may be cut anywhere; nothing is decoded.
  */
-import { encodingName, encodingOf } from "../../bytes/text-encoding.ts";
+import { encodingName, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { byteClasses, digit, hexDigit, plainInString, simpleEscape, space } from "./scan-json.ts";
 
 /** States between tokens: white space may come. */

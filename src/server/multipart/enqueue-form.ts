@@ -1,8 +1,8 @@
 import { failure } from "../../api/errors.ts";
 import type { BodyIn } from "../../api/lockd.ts";
-import { MultipartDecoder } from "../../multipart/multipart-decoder.ts";
-import { MultipartReader } from "../../multipart/multipart-reader.ts";
-import { MalformedMultipart, parseHeaderValue } from "../../multipart/part-headers.ts";
+import { MultipartDecoder } from "../../platform/multipart/multipart-decoder.ts";
+import { MultipartReader } from "../../platform/multipart/multipart-reader.ts";
+import { MalformedMultipart, parseHeaderValue } from "../../platform/multipart/part-headers.ts";
 import { isPlainCoding, unsupportedEncoding } from "../content-coding.ts";
 import { bodyBytesMaxDefault, collectedBodyBytesMax } from "../limits.ts";
 import { bodyText } from "../request-body.ts";

@@ -2,7 +2,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../api/errors.ts";
-import { lenientText } from "../../bytes/text-encoding.ts";
+import { lenientText } from "../../platform/bytes/text-encoding.ts";
 import { type AzureAccess, noCredentials, tokenOf } from "./azure-access.ts";
 import { NoAnswer, type Watch, watched } from "./request-watch.ts";
 

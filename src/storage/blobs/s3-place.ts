@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { encodingName, encodingOf } from "../../bytes/text-encoding.ts";
+import { encodingName, encodingOf } from "../../platform/bytes/text-encoding.ts";
 import { refuseGoogle, type S3Url } from "../store-url.ts";
 import type { BlobSettings } from "./blob-settings.ts";
 import { loadSharedConfigFiles } from "./s3-sdk.ts";

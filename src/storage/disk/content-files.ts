@@ -5,9 +5,9 @@
 
 import { chmod, lstat, open, rm } from "node:fs/promises";
 import path from "node:path";
-import { byBytes } from "../../bytes/byte-order.ts";
-import { crc32 } from "../../bytes/checksums.ts";
 import type { ObjectStream, PageOptions, StreamPage } from "../../engine/ports/store.ts";
+import { byBytes } from "../../platform/bytes/byte-order.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
 import { makeStorePart } from "../make-directory.ts";
 import {
   entriesOf,

@@ -1,5 +1,5 @@
 import type { FileHandle } from "node:fs/promises";
-import { freeBytes } from "../../bytes/free-bytes.ts";
+import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 
 /** Bytes buffered per write, so that small chunks do not cost a system call each. */
 const writeBytes = 1024 * 1024;

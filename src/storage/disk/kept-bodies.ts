@@ -6,8 +6,8 @@
 import { randomUUID } from "node:crypto";
 import { copyFile, type FileHandle, link, open, readdir, rename, rm } from "node:fs/promises";
 import path from "node:path";
-import { hash } from "../../bytes/checksums.ts";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import { hash } from "../../platform/bytes/checksums.ts";
 import { makeStorePart } from "../make-directory.ts";
 import { codeOf, storeFailureOf } from "./sqlite-failure.ts";
 

@@ -5,7 +5,6 @@
  */
 
 import Database from "better-sqlite3";
-import { byBytes } from "../../bytes/byte-order.ts";
 import {
   type ApplyResult,
   type NamedObject,
@@ -17,6 +16,7 @@ import {
   StoreFailure,
   type VersionTag,
 } from "../../engine/ports/store.ts";
+import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { firstFailingStep } from "../check-plan.ts";
 import { type JournalEntry, tagOf } from "../frames/entry-frame.ts";
 import { scanPage } from "../pages.ts";

@@ -5,9 +5,9 @@
  * whether it is the last, so chunks cannot be reordered, repeated or dropped.
  */
 import { createCipheriv, createDecipheriv, type KeyObject } from "node:crypto";
-import { ExactReads } from "../../bytes/exact-reads.ts";
-import { freeBytes } from "../../bytes/free-bytes.ts";
 import type { BodyStream, ObjectStream } from "../../engine/ports/store.ts";
+import { ExactReads } from "../../platform/bytes/exact-reads.ts";
+import { freeBytes } from "../../platform/bytes/free-bytes.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import { Compression } from "./compression.ts";
 import {

@@ -9,8 +9,6 @@ import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { LastingStore, LogOptions } from "../lasting-store.ts";
 import { openLastingStore, storeEncryption } from "../open.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
-import type { EncryptionOptions } from "./encryption-options.ts";
-import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import {
   decodeKeyNote,
   encodeKeyNote,
@@ -19,7 +17,9 @@ import {
   refuseForgedNote,
   settled,
   withActiveKey,
-} from "./key-note.ts";
+} from "./encryption-metadata.ts";
+import type { EncryptionOptions } from "./encryption-options.ts";
+import { keyById, keysFor, keysOfStore, searchKeys } from "./find-keys.ts";
 import { Reencryption } from "./reencryption.ts";
 
 interface EncryptOptions {

@@ -9,8 +9,8 @@ import { usages } from "../../security/certificate.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
+import type { KeyNote } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
-import type { KeyNote } from "./key-note.ts";
 
 interface ReadBundle {
   readonly source: string;

@@ -4,8 +4,6 @@ import { type Store, StoreFailure } from "../../engine/ports/store.ts";
 import type { StorageKeys } from "../../security/storage-keys.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { encryptedStore } from "./encrypted-store.ts";
-import type { EncryptionOptions } from "./encryption-options.ts";
-import { foundingKeys, keysFor, keysOfStore } from "./find-keys.ts";
 import {
   decodeKeyNote,
   encodeKeyNote,
@@ -14,7 +12,9 @@ import {
   refuseForgedNote,
   settled,
   withActiveKey,
-} from "./key-note.ts";
+} from "./encryption-metadata.ts";
+import type { EncryptionOptions } from "./encryption-options.ts";
+import { foundingKeys, keysFor, keysOfStore } from "./find-keys.ts";
 
 /** Undefined if no server bundle is named. @throws invalid_bundle */
 export async function foundingNote(options: EncryptionOptions): Promise<string | undefined> {

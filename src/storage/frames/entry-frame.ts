@@ -5,8 +5,9 @@
  *     8  length of the payload (u32)     12  number of entries (u32)
  *    16  entries: kind (u8), length of the name (u16), seq (u48), length of the bytes (u32), both
  */
-import { crc32 } from "../../bytes/checksums.ts";
+
 import { type Plan, StoreFailure, type VersionTag } from "../../engine/ports/store.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
 
 export const frameHeaderBytes = 16;
 const entryHeaderBytes = 13;

@@ -1,6 +1,7 @@
 /** The objects that hold a large body: `content/<id>/<part>`, each sent in one request. */
-import { crc32 } from "../../bytes/checksums.ts";
+
 import { type BodyStream, StoreFailure } from "../../engine/ports/store.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
 import type { LogRequests } from "./log-requests.ts";
 import { PartBuffer, type UploadMemory } from "./part-buffer.ts";
 

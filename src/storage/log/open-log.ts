@@ -41,9 +41,9 @@ export interface OpenNode extends LogNode {
 async function openRequests(url: LogUrl, options: OpenLastingOptions["log"]): Promise<LogRequests> {
   const { settings = {}, ports: given } = options ?? {};
   const [{ SystemClock }, { systemRandom }, { pause }] = await Promise.all([
-    import("../../host/clock.ts"),
-    import("../../host/random.ts"),
-    import("../../host/pause.ts"),
+    import("../../platform/clock.ts"),
+    import("../../platform/random.ts"),
+    import("../../platform/pause.ts"),
   ]);
   const machine = given?.machine ?? new SystemClock();
   const ports: LogPorts = {

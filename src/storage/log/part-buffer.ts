@@ -45,7 +45,7 @@ export class PartBuffer {
       if (blocks.length === 1 && blocks[0] !== undefined) return blocks[0];
       return { size, open: () => each(blocks) };
     }
-    const { fileBody } = await import("../../host/body-spool.ts");
+    const { fileBody } = await import("../../platform/body-spool.ts");
     const cut = (): Error => new StoreFailure("failed", "an upload's temporary file was cut short");
     const body = fileBody(this.#file, size, cut);
     return { size, open: () => body };
@@ -76,7 +76,7 @@ export class PartBuffer {
   }
 
   async #spill(): Promise<FileHandle> {
-    const file = await (await import("../../host/body-spool.ts")).openUnnamed();
+    const file = await (await import("../../platform/body-spool.ts")).openUnnamed();
     this.#file = file;
     for (const block of this.#filled()) await file.writeFile(block);
     this.#free();

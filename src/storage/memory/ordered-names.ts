@@ -1,5 +1,5 @@
-import { byBytes } from "../../bytes/byte-order.ts";
 import type { NamePage, PageOptions } from "../../engine/ports/store.ts";
+import { byBytes } from "../../platform/bytes/byte-order.ts";
 
 /** Max names in a run; a longer one is split in two. */
 const runLengthMax = 512;

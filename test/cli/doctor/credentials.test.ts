@@ -9,9 +9,9 @@ import { encryptionFindings } from "../../../src/cli/doctor/encryption-findings.
 import { failureFinding } from "../../../src/cli/doctor/server-findings.ts";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { readSettings } from "../../../src/cli/serve/settings.ts";
+import { encodeKeyNote, newKeyNote } from "../../../src/storage/encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { keysFor } from "../../../src/storage/encryption/find-keys.ts";
-import { encodeKeyNote, newKeyNote } from "../../../src/storage/encryption/key-note.ts";
 import { openLastingStore, openStore } from "../../../src/storage/open.ts";
 import { TestCa } from "../../support/certificates.ts";
 import { at, blocksOf, inspect, issue, rewrite, run, useAuthPlace } from "../auth/auth-place.ts";

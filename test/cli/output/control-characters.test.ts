@@ -17,7 +17,7 @@ import { escapedJson } from "../../../src/cli/output/plain-text.ts";
 import { progressLine } from "../../../src/cli/output/progress.ts";
 import { writeRows } from "../../../src/cli/query/query-rows.ts";
 import { printState } from "../../../src/cli/state/state-format.ts";
-import { openTelemetry } from "../../../src/host/telemetry.ts";
+import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { line, lineText } from "../../../src/tui/view/line.ts";
 
 const hostile = "é😀'\\n\u001b[31m\u009b\u007f\u202e\u200f\u061c\u2028\r\t\nFORGED\n";

@@ -5,7 +5,7 @@ import { oddTimeNote } from "../../../src/cli/query/odd-times.ts";
 import { QueryPages } from "../../../src/cli/query/query-pages.ts";
 import { writeRows } from "../../../src/cli/query/query-rows.ts";
 import { printState } from "../../../src/cli/state/state-format.ts";
-import { recordName } from "../../../src/engine/record/key-record.ts";
+import { recordName } from "../../../src/engine/keys/key-record.ts";
 import { parseSelector } from "../../../src/lql/selector/parse-selector.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

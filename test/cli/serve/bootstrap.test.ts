@@ -6,7 +6,7 @@ import { type Invitation, invitationText, invite } from "../../../src/cli/serve/
 import { overridesOf } from "../../../src/cli/serve/overrides.ts";
 import { servePlan } from "../../../src/cli/serve/serve-plan.ts";
 import { readSettings, unknownKeys } from "../../../src/cli/serve/settings.ts";
-import { openTelemetry } from "../../../src/host/telemetry.ts";
+import { openTelemetry } from "../../../src/platform/telemetry.ts";
 import { openStore, storeEncryption } from "../../../src/storage/open.ts";
 import { at, inspect, issue, run, textAt, useAuthPlace } from "../auth/auth-place.ts";
 

@@ -13,7 +13,7 @@ import { keptKeyLine } from "../../../src/cli/run/own-transaction.ts";
 import { Watchdog } from "../../../src/cli/run/watchdog.ts";
 import { HeldMessage } from "../../../src/cli/work/held-message.ts";
 import { MessageWork } from "../../../src/cli/work/work-on-message.ts";
-import { systemRandom } from "../../../src/host/random.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import { addressOf, json } from "../../conformance/lockd-suite.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";

@@ -9,7 +9,7 @@ import { RunClock } from "../../../src/cli/run/leases.ts";
 import { Watchdog } from "../../../src/cli/run/watchdog.ts";
 import { Worker } from "../../../src/cli/work/worker.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { systemRandom } from "../../../src/host/random.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
 let directory: string;

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeAll, describe, expect, test } from "vitest";
 import type { Monotonic } from "../../../src/engine/ports/clock.ts";
-import { systemRandom } from "../../../src/host/random.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 import { SkippingClock } from "../../support/fleet.ts";
 import { blobsOf, type SharedStore, storeBelow } from "../../support/shared-stores.ts";

@@ -1,8 +1,8 @@
 /** `acquireForUpdate` when connections break or stall: the client's, or those to the store. */
 import { once } from "node:events";
 import { afterAll, beforeAll, describe, expect, type TestContext, test } from "vitest";
+import type { ClientOptions, LockdClient, UpdateContext } from "../../../src/client/types.ts";
 import { createClient } from "../../../src/index.ts";
-import type { ClientOptions, LockdClient, UpdateContext } from "../../../src/sdk/types.ts";
 import { blobsOf, type SharedStore, storeBelow } from "../../support/shared-stores.ts";
 import { type ProxyFault, TcpProxy } from "../../support/tcp-proxy.ts";
 import { withGrowingTime } from "../../support/until.ts";

@@ -1,10 +1,10 @@
 /** The two ways to use a shared store in this process: through a server, or directly. */
 import { startNode } from "../../../src/cli/serve/serving-node.ts";
+import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
+import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import type { MachineClock } from "../../../src/engine/ports/clock.ts";
 import { telemetryOf } from "../../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../../src/host/clock.ts";
-import { HttpLockd } from "../../../src/http/http-lockd.ts";
-import { LocalLockd } from "../../../src/local/local-lockd.ts";
+import { SystemClock } from "../../../src/platform/clock.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 import { planOf, type Settings } from "../../support/fleet.ts";
 import { type SharedStore, settingsIn, temporaryDirectory } from "../../support/shared-stores.ts";

@@ -2,8 +2,8 @@
 import { describe, expect, test } from "vitest";
 import type { LeaseAddress } from "../../../src/api/lockd.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { decodeTxn, encodeTxn } from "../../../src/engine/txn/txn-codec.ts";
-import { txnName } from "../../../src/engine/txn/txn-record.ts";
+import { decodeTxn, encodeTxn } from "../../../src/engine/transactions/txn-codec.ts";
+import { txnName } from "../../../src/engine/transactions/txn-record.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { backupOf, bytesOf, restored } from "./restored-store.ts";
 

@@ -2,12 +2,12 @@
 
 import { expect, test } from "vitest";
 import type { ChangeEvent, ChangesRequest } from "../../../src/api/observation.ts";
+import { absentRecord, type KeyRecord, recordName } from "../../../src/engine/keys/key-record.ts";
+import { encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { checkChanges } from "../../../src/engine/observe/change-filter.ts";
 import { placeOf, recordChanges, seenKey } from "../../../src/engine/observe/record-changes.ts";
 import { ChangeRing, RingStream } from "../../../src/engine/observe/ring-stream.ts";
-import { absentRecord, type KeyRecord, recordName } from "../../../src/engine/record/key-record.ts";
-import { encodeRecord } from "../../../src/engine/record/record-codec.ts";
-import { SystemClock } from "../../../src/host/clock.ts";
+import { SystemClock } from "../../../src/platform/clock.ts";
 import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { fc } from "../../support/seeded-fc.ts";

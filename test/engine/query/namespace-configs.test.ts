@@ -1,6 +1,6 @@
 /** Namespace configurations, above all writes with an unknown outcome. */
 import { describe, expect, test } from "vitest";
-import { systemRandom } from "../../../src/host/random.ts";
+import { systemRandom } from "../../../src/platform/random.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 

@@ -1,17 +1,17 @@
 /** What a query sees of a record is what the record says. */
 
 import { expect, test } from "vitest";
-import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
   isInternalKey,
   type KeyRecord,
   type StoredState,
-} from "../../../src/engine/record/key-record.ts";
+} from "../../../src/engine/keys/key-record.ts";
 import {
   decodeRecord,
   encodeRecord,
   publishedState,
-} from "../../../src/engine/record/record-codec.ts";
+} from "../../../src/engine/keys/record-codec.ts";
+import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { fc } from "../../support/seeded-fc.ts";
 
 const id = "c5v9d0sl70b3m3q8ndg0";

@@ -1,16 +1,16 @@
 /** The cases in which bodies, waits and streams matter, over HTTP/2. */
 
 import { afterAll, describe } from "vitest";
-import { HttpLockd } from "../../../src/http/http-lockd.ts";
+import { HttpLockd } from "../../../src/client/transports/http/http-lockd.ts";
 import { attachmentCases, uploadCases } from "../../conformance/attachment-cases.ts";
+import { enqueueWireCases } from "../../conformance/http/delivery-wire-cases.ts";
+import { orderWireCases } from "../../conformance/http/order-wire-cases.ts";
+import { observerWireCases } from "../../conformance/http/settle-wire-cases.ts";
+import { Wire } from "../../conformance/http/wire.ts";
 import { describeLockd, patient } from "../../conformance/lockd-suite.ts";
 import { queryCases } from "../../conformance/query-cases.ts";
 import { subscribeCases } from "../../conformance/queue-state-cases.ts";
 import { fusedCases, updateCases } from "../../conformance/state-cases.ts";
-import { enqueueWireCases } from "../../conformance/wire/delivery-wire-cases.ts";
-import { orderWireCases } from "../../conformance/wire/order-wire-cases.ts";
-import { observerWireCases } from "../../conformance/wire/settle-wire-cases.ts";
-import { Wire } from "../../conformance/wire/wire.ts";
 import { startRealServer } from "../../support/real-server.ts";
 import { startHttp2Bridge } from "./http2-bridge.ts";
 

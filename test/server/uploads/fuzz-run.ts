@@ -6,8 +6,8 @@ import { ServerCertificates } from "../../../src/cli/serve/server-certificates.t
 import { type ServingNode, startNode } from "../../../src/cli/serve/serving-node.ts";
 import { Pool } from "../../../src/engine/pool.ts";
 import { telemetryOf } from "../../../src/engine/ports/telemetry.ts";
-import { SystemClock } from "../../../src/host/clock.ts";
 import { createClient } from "../../../src/index.ts";
+import { SystemClock } from "../../../src/platform/clock.ts";
 import { Router } from "../../../src/server/router.ts";
 import type { Blobs } from "../../../src/storage/blobs/blobs.ts";
 import { PartBuffer } from "../../../src/storage/log/part-buffer.ts";

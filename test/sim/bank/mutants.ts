@@ -1,9 +1,10 @@
 /** The seeded bugs of joint transactions over keys, attachments and messages. */
+
+import { type KeyRecord, recordPrefix } from "../../../src/engine/keys/key-record.ts";
+import { decodeRecord, encodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import type { Plan, Step, Store } from "../../../src/engine/ports/store.ts";
-import { MessageParticipants } from "../../../src/engine/queue/message-participants.ts";
-import { type KeyRecord, recordPrefix } from "../../../src/engine/record/key-record.ts";
-import { decodeRecord, encodeRecord } from "../../../src/engine/record/record-codec.ts";
-import { Applier } from "../../../src/engine/txn/applier.ts";
+import { MessageParticipants } from "../../../src/engine/queues/message-participants.ts";
+import { Applier } from "../../../src/engine/transactions/applier.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { withApply } from "../with-apply.ts";

@@ -5,10 +5,10 @@
  */
 
 import type { Namespace } from "../../../src/api/names.ts";
-import { messagePrefix, nameOf, type QueueName } from "../../../src/engine/queue/message.ts";
-import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";
-import { decodeMarker } from "../../../src/engine/txn/txn-codec.ts";
-import { markerPrefix } from "../../../src/engine/txn/txn-record.ts";
+import { messagePrefix, nameOf, type QueueName } from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
+import { decodeMarker } from "../../../src/engine/transactions/txn-codec.ts";
+import { markerPrefix } from "../../../src/engine/transactions/txn-record.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import type { StoreTruth } from "../store-truth.ts";

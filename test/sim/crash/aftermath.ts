@@ -1,7 +1,7 @@
 /** Checks the store after the story, however often it was interrupted. */
-import type { KeyRecord } from "../../../src/engine/record/key-record.ts";
-import { recordName } from "../../../src/engine/record/key-record.ts";
-import { decodeRecord } from "../../../src/engine/record/record-codec.ts";
+import type { KeyRecord } from "../../../src/engine/keys/key-record.ts";
+import { recordName } from "../../../src/engine/keys/key-record.ts";
+import { decodeRecord } from "../../../src/engine/keys/record-codec.ts";
 import { leftoversIn, type StoreContent } from "../leftovers.ts";
 import type { StoreTruth } from "../store-truth.ts";
 import { storyKeys } from "./story.ts";

@@ -1,8 +1,8 @@
 /** When the faults have ended: everything comes to rest, the books are right, nothing is left. */
-import { votePrefix } from "../../../src/engine/island/vote-records.ts";
-import { isAlone } from "../../../src/engine/island/voters.ts";
-import { messagePrefix } from "../../../src/engine/queue/message.ts";
-import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";
+import { votePrefix } from "../../../src/engine/consensus/vote-records.ts";
+import { isAlone } from "../../../src/engine/consensus/voters.ts";
+import { messagePrefix } from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import { accounts, type Clients } from "./clients.ts";
 import type { Operator } from "./operator.ts";
 import { described } from "./oracle.ts";

@@ -1,14 +1,18 @@
 /** The store of an island or a witness as it really is, and what it says about the votes. */
-import type { Standing } from "../../../src/engine/island/standing.ts";
+import type { Standing } from "../../../src/engine/consensus/acceptor-state.ts";
 import {
   standingCodec,
   standingName,
   voteCodec,
   votePrefix,
-} from "../../../src/engine/island/vote-records.ts";
+} from "../../../src/engine/consensus/vote-records.ts";
 import { type Store, StoreFailure } from "../../../src/engine/ports/store.ts";
-import { decodeMarker, decodeTxn } from "../../../src/engine/txn/txn-codec.ts";
-import { markerPrefix, type TxnRecord, txnPrefix } from "../../../src/engine/txn/txn-record.ts";
+import { decodeMarker, decodeTxn } from "../../../src/engine/transactions/txn-codec.ts";
+import {
+  markerPrefix,
+  type TxnRecord,
+  txnPrefix,
+} from "../../../src/engine/transactions/txn-record.ts";
 import { storeWith } from "../../../src/storage/decorators/store-with.ts";
 import { StoreTruth } from "../store-truth.ts";
 import type { Oracle } from "./oracle.ts";

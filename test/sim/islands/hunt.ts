@@ -11,8 +11,8 @@ const budget = 30;
 
 const sources: Sources = {
   folder: path.join(import.meta.dirname, "../../../src/engine"),
-  roots: ["engine", "txn/island-code"],
-  isCopied: (file) => /^(engine$|island\/|txn\/)/.test(file),
+  roots: ["engine", "transactions/island-code"],
+  isCopied: (file) => /^(engine$|consensus\/|transactions\/)/.test(file),
 };
 
 export async function patchedIslands(patches: readonly Patch[]): Promise<IslandCode> {

@@ -11,9 +11,13 @@ export interface IslandMutant {
   readonly patches: readonly Patch[];
 }
 
-const [ballots, book, proposer] = ["island/ballots", "island/book", "island/proposer"];
-const [standing, handover, admission] = ["island/standing", "island/handover", "island/admission"];
-const forgetting = "island/forgetting";
+const [ballots, book, proposer] = ["consensus/ballots", "consensus/acceptor", "consensus/proposer"];
+const [standing, handover, admission] = [
+  "consensus/acceptor-state",
+  "consensus/handover",
+  "consensus/admission",
+];
+const forgetting = "consensus/forgetting";
 
 export const islandMutants: readonly IslandMutant[] = [
   {
@@ -28,7 +32,7 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.unheardCommit,
     patches: [
       [proposer, 'wanted === "commit"', "true"],
-      ["island/checked-votes", 'state !== "rollback" ||', "true ||"],
+      ["consensus/checked-votes", 'state !== "rollback" ||', "true ||"],
     ],
   },
   {
@@ -70,7 +74,11 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island rolls back what a lapsed lease has staged without asking",
     play: plays.lapsedLease,
     patches: [
-      ["txn/shared-txns", "this.#ask(request, options)", "this.follow(request, request.state, {})"],
+      [
+        "transactions/shared-txns",
+        "this.#ask(request, options)",
+        "this.follow(request, request.state, {})",
+      ],
     ],
   },
   {
@@ -160,12 +168,12 @@ export const islandMutants: readonly IslandMutant[] = [
     play: plays.foreignLeader,
     patches: [
       [
-        "txn/to-leader",
+        "transactions/to-leader",
         "if (isAlone(config))",
         `if (leader?.isSelf === false) return { term: leader.term, leader: leader.endpoint };
         if (isAlone(config))`,
       ],
-      ["txn/shared-txns", "clusterId === own", "true"],
+      ["transactions/shared-txns", "clusterId === own", "true"],
     ],
   },
   {
@@ -182,7 +190,7 @@ export const islandMutants: readonly IslandMutant[] = [
     bug: "an island comes over first, and is named afterwards",
     play: plays.slowNaming,
     patches: [
-      ["island/steward", "[...newcomers, ...returned]", "returned"],
+      ["consensus/membership-reconciler", "[...newcomers, ...returned]", "returned"],
       [standing, "!config.islands.includes(", "false && ("],
     ],
   },

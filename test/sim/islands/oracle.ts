@@ -1,9 +1,9 @@
 /** Sees every answer and every durable write, and holds them against each other as they happen. */
 import type { Outcome, TxnVote, VoterConfig } from "../../../src/api/islands.ts";
-import { isYes } from "../../../src/engine/island/ballots.ts";
-import { isOlder } from "../../../src/engine/island/standing.ts";
-import { isVoting, majorityOf } from "../../../src/engine/island/voters.ts";
-import type { TxnRecord } from "../../../src/engine/txn/txn-record.ts";
+import { isOlder } from "../../../src/engine/consensus/acceptor-state.ts";
+import { isYes } from "../../../src/engine/consensus/ballots.ts";
+import { isVoting, majorityOf } from "../../../src/engine/consensus/voters.ts";
+import type { TxnRecord } from "../../../src/engine/transactions/txn-record.ts";
 import type { Violation } from "../violation.ts";
 import type { Disk } from "./disk.ts";
 import type { Stage } from "./stage.ts";

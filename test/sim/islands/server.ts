@@ -1,6 +1,7 @@
 /** An island: one server with the product's engine and membership, and the store under it. */
-import { ServerNode } from "../../../src/engine/cluster/server-node.ts";
+
 import type { Engine } from "../../../src/engine/engine.ts";
+import { ServerNode } from "../../../src/engine/membership/server-node.ts";
 import type { EngineOptions } from "../../../src/engine/options.ts";
 import type { Clock } from "../../../src/engine/ports/clock.ts";
 import type { ClusterNode, Witness } from "../../../src/engine/ports/peers.ts";

@@ -1,7 +1,7 @@
 /** All that one run consists of: servers, witnesses, networks, and the oracle that watches them. */
 import { LockdError } from "../../../src/api/errors.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
-import type { islandCode } from "../../../src/engine/txn/island-code.ts";
+import type { islandCode } from "../../../src/engine/transactions/island-code.ts";
 import { Faults } from "../faults.ts";
 import { CallerGone, Links } from "../links.ts";
 import type { Rng } from "../rng.ts";

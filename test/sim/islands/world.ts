@@ -1,7 +1,7 @@
 /** One run of several islands: money moves between them through all faults, then all is checked. */
 
 import { Engine } from "../../../src/engine/engine.ts";
-import { islandCode } from "../../../src/engine/txn/island-code.ts";
+import { islandCode } from "../../../src/engine/transactions/island-code.ts";
 import { Chaos } from "../chaos.ts";
 import { Rng } from "../rng.ts";
 import type { Replayed } from "../seed-plan.ts";

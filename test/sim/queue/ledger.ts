@@ -10,8 +10,8 @@ import {
   messagePrefix,
   nameOf,
   ownerOf,
-} from "../../../src/engine/queue/message.ts";
-import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";
+} from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { StoreTruth } from "../store-truth.ts";
 import { payloadText } from "./delivery.ts";

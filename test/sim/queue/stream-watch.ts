@@ -3,8 +3,8 @@
  * must be free again, long before their leases expire. Only without store faults and crashes,
  * because giving a message back is a write that can fail.
  */
-import { messagePrefix } from "../../../src/engine/queue/message.ts";
-import { decodeMessage } from "../../../src/engine/queue/message-codec.ts";
+import { messagePrefix } from "../../../src/engine/queues/message.ts";
+import { decodeMessage } from "../../../src/engine/queues/message-codec.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { epochMs } from "../sim-clock.ts";
 import type { StoreTruth } from "../store-truth.ts";

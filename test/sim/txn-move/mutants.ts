@@ -1,7 +1,7 @@
 /** The seeded bugs of messages in transactions which the simulator must find. */
-import { QueueRecords } from "../../../src/engine/queue/queue-records.ts";
-import { Applier } from "../../../src/engine/txn/applier.ts";
-import { EngineTransactions } from "../../../src/engine/txn/engine-transactions.ts";
+import { QueueRecords } from "../../../src/engine/queues/queue-records.ts";
+import { Applier } from "../../../src/engine/transactions/applier.ts";
+import { EngineTransactions } from "../../../src/engine/transactions/engine-transactions.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 

@@ -17,8 +17,8 @@ import path from "node:path";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
-import { LocalLockd } from "../../../src/local/local-lockd.ts";
-import { saysLost } from "../../../src/sdk/lease-keeper.ts";
+import { saysLost } from "../../../src/client/lease-keeper.ts";
+import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
 import { type Gear, openStore } from "../../../src/storage/open.ts";
 

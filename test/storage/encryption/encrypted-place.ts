@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, onTestFinished } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
-import { LocalLockd } from "../../../src/local/local-lockd.ts";
+import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { newRootKey, type StorageKeys } from "../../../src/security/storage-keys.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { bytesOf } from "../../engine/backup/restored-store.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Lockd } from "../../../src/api/lockd.ts";
 import { encryptedText } from "../../../src/cli/store/encrypt.ts";
-import { LocalLockd } from "../../../src/local/local-lockd.ts";
+import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { encryptStore } from "../../../src/storage/encryption/encrypt-store.ts";
 import type { EncryptionOptions } from "../../../src/storage/encryption/encryption-options.ts";
 import { logTimes } from "../../../src/storage/log/log-ports.ts";

@@ -6,13 +6,13 @@
  * the device cannot be trusted.
  */
 import { randomBytes } from "node:crypto";
-import { BusyMap } from "../../../bytes/busy-map.ts";
 import {
   type ApplyResult,
   type Plan,
   StoreFailure,
   type VersionTag,
 } from "../../../engine/ports/store.ts";
+import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import { firstFailingStep } from "../../check-plan.ts";
 import {
   bytesOfPlan,

@@ -3,7 +3,6 @@
  * synchronous and therefore sees one consistent state.
  */
 
-import { byBytes } from "../../../bytes/byte-order.ts";
 import {
   type ChangePage,
   listLimitMax,
@@ -13,6 +12,7 @@ import {
   type PageOptions,
   type StoredObject,
 } from "../../../engine/ports/store.ts";
+import { byBytes } from "../../../platform/bytes/byte-order.ts";
 import { type JournalEntry, tagOf } from "../../frames/entry-frame.ts";
 import { changePage, scanPage, sequenceOf } from "../../pages.ts";
 import type { SqliteRows } from "../sqlite-rows.ts";

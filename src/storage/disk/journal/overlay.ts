@@ -1,6 +1,6 @@
-import { BusySet } from "../../../bytes/busy-map.ts";
-import { byBytes } from "../../../bytes/byte-order.ts";
 import { changesPrefix, type NamePage, type PageOptions } from "../../../engine/ports/store.ts";
+import { BusySet } from "../../../platform/bytes/busy-map.ts";
+import { byBytes } from "../../../platform/bytes/byte-order.ts";
 import type { JournalEntry } from "../../frames/entry-frame.ts";
 
 /** Names that are remembered as absent; most are written within a moment, or never. */

@@ -1,7 +1,7 @@
 import { unlinkSync } from "node:fs";
 import path from "node:path";
-import { freeBytes } from "../../../bytes/free-bytes.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import { freeBytes } from "../../../platform/bytes/free-bytes.ts";
 import type { JournalEntry } from "../../frames/entry-frame.ts";
 import { syncDirectory } from "../content-files.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";

@@ -8,8 +8,8 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { crc32 } from "../../../bytes/checksums.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import { crc32 } from "../../../platform/bytes/checksums.ts";
 import { decodeFrame, type JournalEntry } from "../../frames/entry-frame.ts";
 import { codeOf, storeFailureOf } from "../sqlite-failure.ts";
 

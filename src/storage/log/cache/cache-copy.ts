@@ -144,7 +144,7 @@ export class CacheCopy implements Omit<Replica, "replace"> {
   }
 
   async checkpoint(signal?: AbortSignal): Promise<MadeCheckpoint> {
-    const { openUnnamed, fileBody } = await import("../../../host/body-spool.ts");
+    const { openUnnamed, fileBody } = await import("../../../platform/body-spool.ts");
     await this.#saved();
     const file = await this.#explained(openUnnamed(this.cache.directory));
     const isAborted = new Uint8Array(new SharedArrayBuffer(1));

@@ -4,13 +4,13 @@
  */
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { crc32 } from "../../../bytes/checksums.ts";
 import {
   listLimitMax,
   type ObjectPage,
   type StoredObject,
   StoreFailure,
 } from "../../../engine/ports/store.ts";
+import { crc32 } from "../../../platform/bytes/checksums.ts";
 import { fillRows, type RowValues } from "../../disk/fill-rows.ts";
 import type { ReadRows } from "../../disk/journal/journaled-rows.ts";
 import { noteWhereabouts } from "../../disk/ownership.ts";

@@ -7,8 +7,8 @@
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../../api/or-undefined.ts";
-import { hash } from "../../../bytes/checksums.ts";
 import { StoreFailure } from "../../../engine/ports/store.ts";
+import { hash } from "../../../platform/bytes/checksums.ts";
 import { passwdHome } from "../../../security/home-directory.ts";
 import { existingAbove } from "../../disk/store-directory.ts";
 import type { LogUrl } from "../../store-url.ts";

@@ -1,0 +1,284 @@
+/** `client.acquireForUpdate`: runs a handler under a lease, and again after transient failures. */
+
+import { LeaseLostError, LockdApiError, LockdError, LockdTransportError } from "../api/errors.ts";
+import { closedError } from "../api/transport-call.ts";
+import { pause } from "../platform/pause.ts";
+import { acquireLease } from "./acquire.ts";
+import { anySignal, callOptions, isTransient, limitedSignal } from "./call-options.ts";
+import type { ClientBase } from "./client-base.ts";
+import { type HeldLease, isOutcomeUnknown, isOwnConflict } from "./held-lease.ts";
+import { Snapshot } from "./once-body.ts";
+import { asUnknown } from "./outcome.ts";
+import { releaseLease, wasCommitted } from "./release.ts";
+import { AcquirePauses } from "./retry/backoff.ts";
+import { CallLimit } from "./retry/call-limit.ts";
+import { Session, SessionWithState } from "./session.ts";
+import { StateCalls } from "./state-calls.ts";
+import type { AcquireRequest, Call, CallOptions, StateSnapshot, UpdateContext } from "./types.ts";
+
+/** How an attempt ended; `again`: nothing was committed, and a retry may succeed. */
+export type Outcome<T> =
+  | { readonly kind: "done"; readonly value: T }
+  | { readonly kind: "failed"; readonly error: unknown; readonly again: boolean };
+
+interface Started {
+  readonly lease: HeldLease;
+  readonly state: StateSnapshot;
+}
+
+export async function acquireForUpdate<T>(
+  client: ClientBase,
+  request: AcquireRequest,
+  handler: (context: UpdateContext) => Promise<T>,
+  given: Call<{ retryHandler?: boolean | undefined }> | undefined,
+): Promise<T> {
+  const { retryHandler = true, timeoutMs, ...rest } = callOptions(given);
+  // The limit of the whole call ends the handler, too.
+  const limit = limitedSignal(client.options.clock, { ...rest, timeoutMs }, "acquireForUpdate");
+  const call = { ...rest, signal: limit.signal };
+  const attempts = new Attempts(client, request, call);
+  try {
+    for (;;) {
+      const { lease, state } = await attempts.start();
+      const session = client.adopt(new Session(lease, "handler"));
+      const context = new HandlerContext(session, state, attempts.count, call.signal);
+      const outcome = await runUnder(session, call.signal, async () => {
+        try {
+          return await handler(context);
+        } finally {
+          await state.close();
+        }
+      });
+      if (outcome.kind === "done") return outcome.value;
+      const { error, again } = outcome;
+      // A second run might apply the change twice.
+      if (lease.commitUnknown && lease.dirty) throw asUnknown(error);
+      if (again && lease.keeper?.starved === true) throw tooBusy(lease, error);
+      if (!again || !retryHandler || !(await attempts.next(error))) throw error;
+    }
+  } finally {
+    limit.done();
+  }
+}
+
+class HandlerContext extends StateCalls implements UpdateContext {
+  readonly session: Session;
+  readonly state: StateSnapshot;
+  readonly attempt: number;
+  readonly keepAlive: UpdateContext["keepAlive"];
+  readonly #callers: AbortSignal | undefined;
+  #signal: AbortSignal | undefined;
+
+  constructor(session: Session, state: StateSnapshot, attempt: number, signal?: AbortSignal) {
+    super(session.lease);
+    this.session = session;
+    this.state = state;
+    this.attempt = attempt;
+    this.keepAlive = (o) => session.keepAlive(o);
+    this.#callers = signal;
+  }
+
+  /** Made on demand: a signal is costly, and short handlers do not look at it. */
+  get signal(): AbortSignal {
+    this.#signal ??= anySignal(this.#callers, this.session.signal);
+    return this.#signal;
+  }
+}
+
+/** acquireForUpdate without a handler: a session that is kept alive, with its initial state. */
+export async function startForUpdate(
+  client: ClientBase,
+  request: AcquireRequest,
+  given: Call | undefined,
+): Promise<SessionWithState> {
+  const { lease, state } = await new Attempts(client, request, callOptions(given)).start();
+  const session = client.adopt(new SessionWithState(lease, state));
+  session.startKeepAlive();
+  return session;
+}
+
+/** The error for work that blocked the event loop until its lease expired, as a retry would. */
+export function tooBusy({ facts, dirty }: HeldLease, cause: unknown): LeaseLostError {
+  const message =
+    `the lease of "${facts.key}" ended while its work kept this process too busy to renew ` +
+    "it; nothing is committed. Take a longer ttlMs, or do such work in a thread or process";
+  return new LeaseLostError("lease_expired", message, { cause, staged: dirty });
+}
+
+/** Runs `work` once while renewing the lease, then commits or rolls back. */
+async function runUnder<T>(
+  session: Session,
+  signal: AbortSignal | undefined,
+  work: () => Promise<T>,
+): Promise<Outcome<T>> {
+  const { lease } = session;
+  let lost: { readonly error: unknown } | undefined;
+  session.startKeepAlive((error) => {
+    lost = { error };
+  });
+  let result: { readonly value: T } | undefined;
+  let thrown: unknown;
+  try {
+    result = { value: await work() };
+  } catch (error) {
+    thrown = error;
+  }
+  await session.stopKeepAlive();
+  if (result !== undefined && session.isGivenUp) {
+    return { kind: "failed", error: closedError(), again: false };
+  }
+  // The handler has committed already, with updateAndRelease or the like.
+  if (result !== undefined && lease.over) return { kind: "done", value: result.value };
+  if (result !== undefined && signal?.aborted !== true && lost === undefined) {
+    return await commit(session, result.value, signal);
+  }
+  await rollBack(session);
+  if (signal?.aborted === true) return { kind: "failed", error: signal.reason, again: false };
+  // If the handler only reacted to its aborted signal, report the lost lease instead.
+  if (lost !== undefined && (result !== undefined || isCausedBy(thrown, lost.error))) {
+    const again = result !== undefined || isWorthRerun(lost.error);
+    return { kind: "failed", error: lost.error, again };
+  }
+  const again = lease.raisedHere(thrown) && isWorthRerun(thrown);
+  return { kind: "failed", error: thrown, again };
+}
+
+/** Discards staged changes. False if that failed: the lease will expire anyway. */
+async function rollBack(session: Session): Promise<boolean> {
+  const { releaseTimeoutMs: timeoutMs } = session.lease.options;
+  try {
+    await session.release({ rollback: true, timeoutMs });
+    return true;
+  } catch {
+    session.lease.abandon();
+    return false;
+  }
+}
+
+/** Repeats a rollback that reached no server, or the acquire would wait out that lease. */
+async function rollBackDuring(acquiring: Promise<unknown>, lease: HeldLease): Promise<void> {
+  const { clock, backoff, random, closeTimeoutMs: timeoutMs } = lease.options;
+  const [pauses, settled] = [new AcquirePauses(backoff, random), new AbortController()];
+  acquiring.finally(() => settled.abort()).catch(() => {});
+  const request = { ...lease.address(), rollback: true };
+  const call = lease.carrierCall({ timeoutMs, signal: settled.signal });
+  while (await lease.lockd.release(request, call).then(() => false, isTransient)) {
+    await pause(clock, pauses.next(undefined), settled.signal);
+  }
+}
+
+/**
+ * A failed commit is followed by a rollback, so that the next attempt need not wait for the lease
+ * to expire. After a commit of unknown outcome, the handler runs again only if a lookup shows that
+ * nothing was committed: once the lease has ended, the commit has either happened or never will.
+ */
+async function commit<T>(session: Session, value: T, signal?: AbortSignal): Promise<Outcome<T>> {
+  const { lease } = session;
+  const { clock, closeTimeoutMs, failureRetries, backoff, random } = lease.options;
+  const pauses = new AcquirePauses(backoff, random);
+  for (let repeat = 0; ; repeat += 1) {
+    try {
+      await session.release();
+      return { kind: "done", value };
+    } catch (error) {
+      const isPassive = error instanceof LockdApiError && error.code === "node_passive";
+      const isUnknown = isOutcomeUnknown(error) && lease.dirty;
+      const mayRepeat = (failureRetries < 0 || repeat < failureRetries) && signal?.aborted !== true;
+      if (mayRepeat && (isPassive || (isUnknown && isTransient(error)))) {
+        // Repeat the commit, not the handler: committing twice is the same as once.
+        await pause(clock, pauses.next(isPassive ? error.retryAfterMs : undefined), undefined);
+        continue;
+      }
+      const hasEnded = error instanceof LeaseLostError || (await rollBack(session));
+      const limit = new CallLimit(clock, { timeoutMs: closeTimeoutMs });
+      const committed = isUnknown && (await wasCommitted(lease, limit).catch(() => undefined));
+      lease.end();
+      if (committed === true) return { kind: "done", value };
+      if (isUnknown) lease.commitUnknown = committed === undefined || !hasEnded;
+      return { kind: "failed", error, again: !isPassive && isWorthRerun(error) };
+    }
+  }
+}
+
+function isCausedBy(thrown: unknown, reason: unknown): boolean {
+  if (thrown === reason) return true;
+  if (!(thrown instanceof Error)) return false;
+  return thrown.name === "AbortError" || isCausedBy(thrown.cause, reason);
+}
+
+/** Failures after which a new attempt may succeed. */
+function isWorthRerun(error: unknown): boolean {
+  if (error instanceof LeaseLostError || isOwnConflict(error)) return true;
+  return isTransient(error) && !(error instanceof LockdError && error.code === "acquire_timeout");
+}
+
+/** Whether a failure of the acquire or the first read is worth a retry. */
+function isTransientStart(error: unknown): boolean {
+  // The acquire has already retried failed connections.
+  const acquiring = error instanceof LockdError && error.operation === "acquire";
+  if (acquiring && error instanceof LockdTransportError) return error.code === "truncated";
+  return isWorthRerun(error);
+}
+
+/** The attempts of one call: each acquires the lease anew, after a pause. */
+class Attempts {
+  count = 1;
+  readonly #client: ClientBase;
+  readonly #request: AcquireRequest;
+  readonly #call: CallOptions;
+  readonly #pauses: AcquirePauses;
+  #previous: HeldLease | undefined;
+
+  constructor(client: ClientBase, request: AcquireRequest, call: CallOptions) {
+    const { backoff, random } = client.options;
+    this.#client = client;
+    this.#request = request;
+    this.#call = call;
+    this.#pauses = new AcquirePauses({ ...backoff, ...request.backoff }, random);
+  }
+
+  /** Acquires the lease and reads its state, retrying transient failures. */
+  async start(): Promise<Started> {
+    for (;;) {
+      try {
+        return await this.#startOnce();
+      } catch (error) {
+        const again = this.#call.signal?.aborted !== true && isTransientStart(error);
+        if (!again || !(await this.next(error))) throw error;
+      }
+    }
+  }
+
+  /** Acquire and first read, within forUpdateTimeoutMs. A failed read releases the lease. */
+  async #startOnce(): Promise<Started> {
+    const { clock, forUpdateTimeoutMs, closeTimeoutMs } = this.#client.options;
+    const { timeoutMs = forUpdateTimeoutMs } = this.#call;
+    const limit = new CallLimit(clock, { ...this.#call, timeoutMs });
+    // The caller's idempotency key would bring back the lease of the attempt before.
+    const request = { ...this.#request, ...(this.#previous && { idempotencyKey: undefined }) };
+    const acquiring = acquireLease(this.#client, request, limit.left, true);
+    if (this.#previous?.abandoned === true)
+      rollBackDuring(acquiring, this.#previous).catch(() => {});
+    const { lease, state } = await acquiring;
+    this.#previous = lease;
+    if (state !== undefined) return { lease, state: new Snapshot(state) };
+    try {
+      return { lease, state: await new StateCalls(lease).get(limit.left) };
+    } catch (error) {
+      const call = lease.carrierCall({ timeoutMs: closeTimeoutMs });
+      await releaseLease(lease, call, { rollback: true }).catch(() => lease.abandon());
+      throw error;
+    }
+  }
+
+  /** Waits before the next attempt; false when the retries are used up. */
+  async next(error: unknown): Promise<boolean> {
+    const { clock, failureRetries } = this.#client.options;
+    const retries = this.#request.backoff?.failureRetries ?? failureRetries;
+    if (retries >= 0 && this.count > retries) return false;
+    this.count += 1;
+    const hintMs = error instanceof LockdApiError ? error.retryAfterMs : undefined;
+    await pause(clock, this.#pauses.next(hintMs), this.#call.signal);
+    return true;
+  }
+}

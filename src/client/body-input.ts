@@ -1,0 +1,67 @@
+import { isReplayable, type ReplayableBody } from "../api/bodies.ts";
+import { failure } from "../api/errors.ts";
+import type { BodyIn } from "../api/lockd.ts";
+import { type KeptBody, keepBody } from "../platform/body-spool.ts";
+import { NotText, toUtf8 } from "../platform/bytes/text-encoding.ts";
+import { mistake } from "./guard/argument-checks.ts";
+import type { BodyInput, BodySource } from "./types.ts";
+
+/** A body that can be resent: a function is called once per attempt, a stream is spooled. */
+export async function replayableBody(input: BodyInput): Promise<KeptBody> {
+  const body = streamedBody(input);
+  return isReplayable(body) ? { body, dispose: () => Promise.resolve() } : await keepBody(body);
+}
+
+/** A body that is never spooled; it can be resent only if its source can be read again. */
+export function streamedBody(input: BodyInput): BodyIn {
+  if (typeof input === "function") {
+    return readAgain(undefined, async function* () {
+      yield* chunksOf(await input());
+    });
+  }
+  if (typeof input === "string") return Buffer.from(input);
+  if (input instanceof Uint8Array) return input;
+  return input instanceof Blob ? readAgain(input.size, () => chunksOf(input)) : chunksOf(input);
+}
+
+/** A body for a single attempt, never spooled. */
+export async function oneShotBody(input: BodyInput): Promise<BodyIn> {
+  const source = typeof input === "function" ? await input() : input;
+  return chunksOf(source);
+}
+
+/** JSON text of a value. @throws LockdConfigError when it has none */
+export function jsonBody(value: unknown): Uint8Array {
+  const text: unknown = JSON.stringify(value);
+  if (typeof text === "string") return Buffer.from(text);
+  throw mistake("a value without JSON form cannot be saved");
+}
+
+/** JSON as a file may have it, with a mark or in UTF-16, as plain UTF-8. @throws invalid_body */
+export function plainJsonBytes(bytes: Uint8Array): Uint8Array {
+  try {
+    return toUtf8(bytes, "the document");
+  } catch (error) {
+    throw error instanceof NotText ? failure("invalid_body", error.message) : error;
+  }
+}
+
+function readAgain(
+  size: number | undefined,
+  read: () => AsyncGenerator<Uint8Array>,
+): ReplayableBody {
+  return { replayable: true, size, [Symbol.asyncIterator]: read };
+}
+
+async function* chunksOf(source: BodySource): AsyncGenerator<Uint8Array> {
+  if (typeof source === "string") yield Buffer.from(source);
+  else if (source instanceof Uint8Array) yield source;
+  else if (source instanceof Blob) yield* source.stream();
+  else if (typeof source === "object" && source !== null && Symbol.asyncIterator in source) {
+    for await (const chunk of source) {
+      if (chunk instanceof Uint8Array) yield chunk;
+      else if (typeof chunk === "string") yield Buffer.from(chunk);
+      else throw mistake("the body stream yields something other than bytes");
+    }
+  } else throw mistake("a body must be text, bytes, a Blob or a stream");
+}

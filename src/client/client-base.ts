@@ -1,0 +1,135 @@
+import { callerCorrelationId } from "../api/correlation-id.ts";
+import { LockdConfigError } from "../api/errors.ts";
+import type { Lockd } from "../api/lockd.ts";
+import { type CarrierCall, closedError } from "../api/transport-call.ts";
+import { BusyMap, BusySet } from "../platform/bytes/busy-map.ts";
+import { callOptions } from "./call-options.ts";
+import type { ResolvedSessionOptions } from "./client-options.ts";
+import { type ExtendingCarrier, ExtendingThread } from "./queue/extending-thread.ts";
+import type { Session } from "./session.ts";
+import type { Call, LockdClient } from "./types.ts";
+
+/** Called with the URL of a server that says it is about to shut down. */
+export type DrainListener = (endpoint: string) => void;
+
+/** What a client and its views with another correlation id have in common. */
+export class ClientShared {
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+  readonly sessions = new BusySet<Session>();
+  /** Fencing tokens by their lease ids, for calls that name the lease only. */
+  readonly tokens = new BusyMap<string, number>();
+  /** Run when the client closes, to stop consumers and event streams. */
+  readonly closers = new BusySet<() => Promise<void>>();
+  /** Extends the leases of messages from a worker thread; undefined where none can be used. */
+  readonly extending: ExtendingThread | undefined;
+  readonly warned = new Set<string>();
+  namespace: string;
+  stickyLeaseId: string | undefined;
+  closed: Promise<void> | undefined;
+  /** True once closing has gone so far that new calls are refused. */
+  isOver = false;
+
+  constructor(
+    open: (onDraining: DrainListener) => Lockd,
+    options: ResolvedSessionOptions,
+    extending?: ExtendingCarrier,
+  ) {
+    this.options = options;
+    this.extending = extending === undefined ? undefined : new ExtendingThread(extending);
+    this.namespace = options.namespace;
+    this.lockd = open((endpoint) => this.#drained(endpoint));
+  }
+
+  #drained(endpoint: string): void {
+    if (!this.options.drainAware) return;
+    for (const session of this.sessions) {
+      if (session.endpoint !== endpoint) continue;
+      session.drain().catch((error: unknown) => {
+        const fields = { endpoint, key: session.key, error: String(error) };
+        this.options.logger.warn("client.drain.release_failed", fields);
+      });
+    }
+  }
+}
+
+/** What every part of a client works with. */
+export class ClientBase {
+  readonly shared: ClientShared;
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+  /** Sent with every call that has none of its own. */
+  readonly correlationId: string | undefined;
+
+  constructor(shared: ClientShared, correlationId: string | undefined) {
+    this.shared = shared;
+    this.lockd = shared.lockd;
+    this.options = shared.options;
+    this.correlationId = callerCorrelationId(correlationId);
+  }
+
+  get namespace(): string {
+    return this.shared.namespace;
+  }
+
+  /** The carrier's form of a call's options. @throws LockdConfigError on a closed client */
+  carrierCall(given: Call<object> | undefined): CarrierCall {
+    if (this.shared.isOver) throw closedError();
+    const { signal, timeoutMs, correlationId = this.correlationId } = callOptions(given);
+    return { signal, timeoutMs, correlationId };
+  }
+
+  /** As `carrierCall`; `endpoint` is set to the server that answers. */
+  notingCall(given: Call<object> | undefined): CarrierCall & { readonly endpoint: string } {
+    const noting = {
+      ...this.carrierCall(given),
+      endpoint: "",
+      onEndpoint: (url: string) => {
+        noting.endpoint = url;
+      },
+    };
+    return noting;
+  }
+
+  /** Runs `close` when the client closes; the returned function unregisters it. */
+  atClose(close: () => Promise<void>): () => void {
+    const { closers } = this.shared;
+    closers.add(close);
+    return () => closers.delete(close);
+  }
+
+  /** Logs each kind of warning once per client. */
+  warnOnce(event: string, fields: Record<string, unknown>): void {
+    const { warned } = this.shared;
+    if (!warned.has(event)) this.options.logger.warn(event, fields);
+    warned.add(event);
+  }
+
+  /** Registers a new session, so that it is notified of a draining server and of `close`. */
+  adopt<S extends Session>(session: S): S {
+    const { shared } = this;
+    const { leaseId, fencingToken } = session;
+    shared.sessions.add(session);
+    shared.tokens.set(leaseId, fencingToken);
+    session.lease.atEnd((leaseOver) => {
+      shared.sessions.delete(session);
+      if (!leaseOver) return;
+      shared.tokens.delete(leaseId);
+      if (shared.stickyLeaseId === leaseId) shared.stickyLeaseId = undefined;
+    });
+    return session;
+  }
+}
+
+/** A client with its internal members. */
+export type InsideClient = LockdClient & ClientBase;
+
+/**
+ * Gives access to a client's internals. Avoids `instanceof`, as the client may come from another
+ * copy of this library. @throws LockdConfigError for any other object
+ */
+export function insideOf(client: LockdClient, caller: string): InsideClient {
+  if ("carrierCall" in Object(client)) return client as InsideClient;
+  const hint = client instanceof Promise ? ": await openLockd" : " as its first argument";
+  throw new LockdConfigError("invalid_option", `${caller} needs a client of this library${hint}`);
+}

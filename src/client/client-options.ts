@@ -1,0 +1,53 @@
+import { LockdConfigError } from "../api/errors.ts";
+import type { Complete } from "../platform/client-ports.ts";
+import { type ResolvedCommonOptions, resolveCommonOptions, timeLimit } from "./common-options.ts";
+import type { ClientLogger, SessionOptions } from "./types.ts";
+
+/** Milliseconds for acquire and the first read of acquireForUpdate together. */
+const forUpdateTimeoutMsDefault = 900_000;
+
+/** Milliseconds for an automatic release where it may have to wait for a takeover. */
+const takeoverReleaseMs = 20_000;
+
+export interface CarrierFacts {
+  /** True if another server, or this process, may go on when a server is lost. */
+  readonly mayFailOver?: boolean;
+}
+
+/** Validated, with defaults filled in. */
+export type ResolvedSessionOptions = Complete<SessionOptions> &
+  ResolvedCommonOptions & {
+    readonly mayFailOver: boolean;
+    /** Timeout of an automatic release. */
+    readonly releaseTimeoutMs: number;
+  };
+
+const silentLogger: ClientLogger = { debug() {}, warn() {} };
+
+/** @throws LockdConfigError for values that make no sense */
+export function resolveSessionOptions(
+  options: SessionOptions & CarrierFacts,
+): ResolvedSessionOptions {
+  const common = resolveCommonOptions(options);
+  const { mayFailOver = false } = options;
+  const isOpen = mayFailOver && options.closeTimeoutMs === undefined;
+  return {
+    ...common,
+    mayFailOver,
+    releaseTimeoutMs: isOpen ? takeoverReleaseMs : common.closeTimeoutMs,
+    forUpdateTimeoutMs: timeLimit(options, "forUpdateTimeoutMs") ?? forUpdateTimeoutMsDefault,
+    namespace: checkedNamespace(options.namespace ?? "default"),
+    drainAware: options.drainAware ?? true,
+    logger: options.logger ?? silentLogger,
+  };
+}
+
+/** The normal form of a namespace. @throws LockdConfigError */
+export function checkedNamespace(text: string): string {
+  const name = text.trim().toLowerCase();
+  if (/^[a-z0-9_-][a-z0-9._-]{0,127}$/.test(name)) return name;
+  throw new LockdConfigError(
+    "invalid_namespace",
+    `namespace "${text}" must be 1 to 128 of a-z 0-9 . _ - and not start with a dot`,
+  );
+}

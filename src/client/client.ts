@@ -1,0 +1,214 @@
+import { LockdConfigError } from "../api/errors.ts";
+import type { GetRequest, Lockd } from "../api/lockd.ts";
+import { closedError } from "../api/transport-call.ts";
+import { acquireForUpdate, startForUpdate } from "./acquire-for-update.ts";
+import { attachmentReader } from "./attachments.ts";
+import { callOptions } from "./call-options.ts";
+import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
+import { type CarrierFacts, checkedNamespace, resolveSessionOptions } from "./client-options.ts";
+import { guard } from "./guard/guard.ts";
+import {
+  atOnce,
+  clientSignatures,
+  leaseSignatures,
+  observationSignatures,
+  queueAdminSignatures,
+  txnSignatures,
+} from "./guard/signatures.ts";
+import { HeldLease } from "./held-lease.ts";
+import { observationOf } from "./observation/follow-changes.ts";
+import { Snapshot } from "./once-body.ts";
+import { QueryCalls } from "./query/query-calls.ts";
+import type { ExtendingCarrier } from "./queue/extending-thread.ts";
+import { keyDescription } from "./results.ts";
+import { Session } from "./session.ts";
+import { documentOf } from "./state-calls.ts";
+import { runTransaction } from "./txn/run-transaction.ts";
+import { tcCalls } from "./txn/tc-calls.ts";
+import { txnCalls } from "./txn/txn-calls.ts";
+import type {
+  Busy,
+  Call,
+  LeaseSession,
+  LockdClient,
+  ReadOptions,
+  SessionOptions,
+  UpdateContext,
+  Work,
+} from "./types.ts";
+import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./with-lease.ts";
+
+/**
+ * A client over the carrier that `open` makes; the carrier is closed with it. `extending` says how
+ * a thread can reach the same queues.
+ */
+export function clientOver(
+  open: (onDraining: DrainListener) => Lockd,
+  options: SessionOptions & CarrierFacts,
+  extending?: ExtendingCarrier,
+): LockdClient {
+  // The thread uses the system clock, so a custom clock rules it out.
+  const beside = options.clock === undefined ? extending : undefined;
+  return new Client(new ClientShared(open, resolveSessionOptions(options), beside), undefined);
+}
+
+class Client extends QueryCalls implements LockdClient {
+  readonly observation = observationOf(this);
+  readonly txn = txnCalls(this);
+  readonly tc = tcCalls(this);
+  readonly transaction: LockdClient["transaction"] = (work, o) => runTransaction(this, work, o);
+
+  constructor(shared: ClientShared, correlationId: string | undefined) {
+    super(shared, correlationId);
+    guard<Client>(this, { ...leaseSignatures, ...clientSignatures }, atOnce);
+    guard(this.queues, queueAdminSignatures, [...atOnce, "list"]);
+    guard(this.observation, observationSignatures, atOnce);
+    guard(this.txn, txnSignatures);
+  }
+
+  useNamespace(ns: string): void {
+    this.shared.namespace = checkedNamespace(ns);
+  }
+
+  useLeaseId(id: string): void {
+    this.shared.stickyLeaseId = id;
+  }
+
+  clearLeaseId(id?: string): void {
+    const { shared } = this;
+    if (id === undefined || shared.stickyLeaseId === id) shared.stickyLeaseId = undefined;
+  }
+
+  registerLeaseToken(leaseId: string, token: number): void {
+    if (!Number.isSafeInteger(token)) {
+      throw new LockdConfigError("invalid_fencing_token", "a fencing token is an integer");
+    }
+    this.shared.tokens.set(leaseId, token);
+  }
+
+  // Not async: a mistake is thrown while the caller is on the stack, whether it awaits or not.
+  readonly withLease = <T>(...args: unknown[]): Promise<T> =>
+    withLease(this, leaseCall<Work<T>>(this, "withLease", args));
+
+  readonly tryWithLease = <T>(...args: unknown[]): Promise<{ acquired: true; value: T } | Busy> =>
+    tryWithLease(this, leaseCall<Work<T>>(this, "tryWithLease", args));
+
+  readonly acquire = (...args: unknown[]): Promise<LeaseSession> =>
+    openSession(this, leaseCall(this, "acquire", args));
+
+  readonly tryAcquire: LockdClient["tryAcquire"] = (...args) =>
+    trySession(this, leaseCall(this, "tryAcquire", args));
+
+  acquireForUpdate<T>(...args: unknown[]): Promise<T> {
+    type Handler = (c: UpdateContext) => Promise<T>;
+    const { request, options, work } = leaseCall<Handler>(this, "acquireForUpdate", args);
+    if (work === undefined) return startForUpdate(this, request, options) as Promise<T>;
+    return acquireForUpdate(this, request, work, options);
+  }
+
+  readonly get: LockdClient["get"] = async (key, o) => {
+    const call = this.carrierCall(o);
+    return new Snapshot(await this.lockd.get(this.#readRequest(key, o), call));
+  };
+
+  readonly getBytes: LockdClient["getBytes"] = async (key, o) => {
+    const state = await this.get(key, o);
+    return state.exists ? await state.bytes() : null;
+  };
+
+  readonly load: LockdClient["load"] = async (key, o) =>
+    await documentOf(await this.get(key, o), key);
+
+  readonly loadOr: LockdClient["loadOr"] = async (key, fallback, o) => {
+    const state = await this.get(key, o);
+    return state.exists ? await state.json() : fallback;
+  };
+
+  readonly describe: LockdClient["describe"] = async (key, o) => {
+    const call = this.carrierCall(o);
+    const { namespace = this.namespace } = callOptions(o);
+    // Unlike other calls, describe has no default timeout.
+    const { timeoutMs = Number.POSITIVE_INFINITY } = call;
+    return keyDescription(await this.lockd.describe({ namespace, key }, { ...call, timeoutMs }));
+  };
+
+  readonly attachSession: LockdClient["attachSession"] = (s) => {
+    const { correlationId } = this.carrierCall(undefined);
+    const { namespace = this.namespace, key, leaseId, txnId = "" } = s;
+    const fencingToken = s.fencingToken ?? this.#token(leaseId);
+    const facts = { namespace, key, leaseId, txnId, fencingToken, correlationId };
+    return this.adopt(new Session(new HeldLease(this, facts), "elsewhere"));
+  };
+
+  readonly publicAttachments: LockdClient["publicAttachments"] = (key, o) => {
+    const address = { namespace: o?.namespace ?? this.namespace, key, public: true };
+    return attachmentReader({
+      lockd: this.lockd,
+      address: () => address,
+      carrierCall: (call) => this.carrierCall(call),
+      guarded: async (_operation, work) => await work(),
+    });
+  };
+
+  close(o: { releaseSessions?: boolean | undefined } = {}): Promise<void> {
+    this.shared.closed ??= this.#close(o.releaseSessions === true);
+    return this.shared.closed;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close(releaseSessions: boolean): Promise<void> {
+    const { shared } = this;
+    // Stop consumers first, while they can still make the calls that settle their messages.
+    const closing = [...shared.closers].map((close) => close());
+    if (closing.length > 0) await Promise.all(closing);
+    shared.isOver = true;
+    const sessions = [...shared.sessions];
+    if (releaseSessions) {
+      const releasing = sessions.map((session) =>
+        session.giveUp().catch((error: unknown) => {
+          this.options.logger.warn("client.close.release_failed", { error: String(error) });
+        }),
+      );
+      await Promise.all(releasing);
+    }
+    await Promise.all(sessions.map((session) => session.abandon(closedError())));
+    shared.sessions.clear();
+    await shared.extending?.close();
+    await this.lockd.close();
+  }
+
+  #readRequest(key: string, o: Call<ReadOptions> | undefined): GetRequest {
+    const { namespace = this.namespace, leaseId, public: isPublic } = callOptions(o);
+    const lease = leaseId ?? this.shared.stickyLeaseId;
+    if (isPublic ?? lease === undefined) return { namespace, key, public: true };
+    if (lease === undefined) {
+      throw new LockdConfigError("missing_lease", `a private read of "${key}" needs a lease id`);
+    }
+    return { namespace, key, leaseId: lease, fencingToken: this.#token(lease) };
+  }
+
+  #token(leaseId: string): number {
+    const token = this.shared.tokens.get(leaseId);
+    if (token !== undefined) return token;
+    throw new LockdConfigError(
+      "missing_fencing_token",
+      `no fencing token is known for lease ${leaseId}; pass it or register it`,
+    );
+  }
+
+  /** A view of this client with `correlationId` as the default of its calls. */
+  correlated(correlationId: string): LockdClient {
+    return new Client(this.shared, correlationId);
+  }
+}
+
+/**
+ * A view of `client` that sends the correlation id `id` with every call that has none of its own.
+ * @throws LockdConfigError for an invalid id or a client that is not of this library
+ */
+export function withCorrelation(client: LockdClient, id: string): LockdClient {
+  return (insideOf(client, "withCorrelation") as Client).correlated(id);
+}

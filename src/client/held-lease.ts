@@ -1,0 +1,231 @@
+import type { AttachmentInfo } from "../api/attachments.ts";
+import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
+import type { BodyOut, LeaseAddress, Lockd } from "../api/lockd.ts";
+import type { CarrierCall } from "../api/transport-call.ts";
+import { withDetails } from "../api/with-details.ts";
+import { callOptions } from "./call-options.ts";
+import type { ResolvedSessionOptions } from "./client-options.ts";
+import { clockRateShare, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
+import { SerialQueue } from "./serial-queue.ts";
+import type { Call } from "./types.ts";
+
+/** What is known of a lease when its session begins. */
+export interface LeaseFacts {
+  readonly namespace: string;
+  readonly key: string;
+  readonly leaseId: string;
+  readonly txnId: string;
+  readonly fencingToken: number;
+  readonly owner?: string;
+  readonly expiresAtUnix?: number;
+  readonly expiresAtMs?: number | undefined;
+  readonly version?: number;
+  readonly stateEtag?: string | undefined;
+  readonly correlationId?: string | undefined;
+  readonly endpoint?: string;
+  /** Lease time for renewals; if absent, the server chooses. */
+  readonly ttlSeconds?: number;
+  /** True when the caller named the transaction, so that its coordinator decides it. */
+  readonly joined?: boolean;
+}
+
+/** What the next change expects to find. */
+interface ExpectedState {
+  readonly version: number;
+  readonly etag: string;
+}
+
+/** A lease that this process holds: its expiry, its last known state, and what was staged. */
+export class HeldLease {
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+  readonly facts: LeaseFacts;
+  expiresAtUnix: number;
+  /** Absent where the server counts whole seconds. */
+  expiresAtMs: number | undefined;
+  fencingToken: number;
+  /** Absent for a lease that was obtained elsewhere. */
+  hold: Hold | undefined;
+  /** Longest lease time that the server was found to grant. */
+  longestMs = Number.POSITIVE_INFINITY;
+  version: number;
+  etag: string;
+  /** False for a lease obtained elsewhere whose state was neither read nor changed yet. */
+  knowsState: boolean;
+  /** True once a change may have been staged. */
+  dirty = false;
+  /** True after a release or an update-and-commit that may have committed. */
+  commitUnknown = false;
+  /** True if the session ended without a release, so that the server may still hold the lease. */
+  abandoned = false;
+  /** Settles with the last update-and-commit; never rejects. */
+  committing: Promise<unknown> | undefined;
+  /** Version and etag after the last confirmed change: what a commit would publish. */
+  staged: ExpectedState | undefined;
+  /** Staged attachments by name, to check later whether they were committed. */
+  readonly attached = new Map<string, AttachmentInfo>();
+  /** Changes run one at a time in call order. */
+  readonly changes = new SerialQueue();
+  readonly abort = new AbortController();
+  /** Set when the lease is renewed automatically. */
+  keeper: LeaseKeeper | undefined;
+  readonly #atEnd: ((leaseOver: boolean) => void)[] = [];
+  /** Errors thrown by calls under this lease, as opposed to a handler's own errors. */
+  #raised: WeakSet<object> | undefined;
+  #over = false;
+
+  constructor(
+    { lockd, options }: { readonly lockd: Lockd; readonly options: ResolvedSessionOptions },
+    facts: LeaseFacts,
+  ) {
+    this.lockd = lockd;
+    this.options = options;
+    this.facts = facts;
+    this.expiresAtUnix = facts.expiresAtUnix ?? 0;
+    this.expiresAtMs = facts.expiresAtMs;
+    this.fencingToken = facts.fencingToken;
+    this.version = facts.version ?? 0;
+    this.etag = facts.stateEtag ?? "";
+    this.knowsState = facts.version !== undefined;
+  }
+
+  address(): LeaseAddress {
+    const { namespace, key, leaseId, txnId } = this.facts;
+    return { namespace, key, leaseId, txnId, fencingToken: this.fencingToken };
+  }
+
+  /** The carrier's form of a call's options. */
+  carrierCall(given?: Call<object>): CarrierCall {
+    const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(given);
+    return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
+  }
+
+  /** Records a grant or renewal whose request was sent at `sentAt`. */
+  heldFor(sentAt: number, ttlMs: number): Hold {
+    const { clock } = this.options;
+    const hold = heldSince(sentAt, Math.min(ttlMs, this.longestMs));
+    const nowMs = clock.monotonicMs();
+    // A server that names the exact end does not round it down. The second that is set aside for
+    // that is a welcome margin on a fast line, but a slow one needs it for its round trips.
+    const exactUntil = Math.min(
+      hold.sureUntil + 2 * (nowMs - sentAt),
+      sentAt + hold.ttlMs * (1 - clockRateShare),
+      nowMs + (this.expiresAtMs ?? 0) - clock.wallMs(),
+    );
+    this.hold = { sentAt, ttlMs: hold.ttlMs, sureUntil: Math.max(hold.sureUntil, exactUntil) };
+    return this.hold;
+  }
+
+  /** Adopts the fencing token of an answer; 0 means that it carried none. */
+  sawToken(token: number | undefined): void {
+    if (token !== undefined && token > 0) this.fencingToken = token;
+  }
+
+  sawState(state: ExpectedState): void {
+    this.knowsState = true;
+    this.version = state.version;
+    this.etag = state.etag;
+  }
+
+  stagedState(state: ExpectedState): void {
+    this.dirty = true;
+    this.staged = state;
+    this.sawState(state);
+  }
+
+  /** An upload or deletion was staged: the commit will change the version, but not the etag. */
+  stagedAttachments(version: number): void {
+    this.dirty = true;
+    this.version = version;
+    this.staged = { version, etag: this.etag };
+  }
+
+  /** True once the lease was released or the session closed. */
+  get over(): boolean {
+    return this.#over;
+  }
+
+  /** Ends the session. `leaseOver` is false when the lease lives on with its holder elsewhere. */
+  end(leaseOver = true): void {
+    if (this.#over) return;
+    this.#over = true;
+    for (const run of this.#atEnd) run(leaseOver);
+  }
+
+  atEnd(run: (leaseOver: boolean) => void): void {
+    this.#atEnd.push(run);
+  }
+
+  /** Runs a call that needs the lease. */
+  async guarded<T>(operation: string, work: () => Promise<T>, stages = false): Promise<T> {
+    try {
+      if (!this.#over) return await work();
+      const { key } = this.facts;
+      const message = `the session of "${key}" was released; acquire it again to ${operation}`;
+      throw new SessionClosedError("session_closed", message, { operation });
+    } catch (error) {
+      // The change may have been staged, so losing the lease is no longer harmless.
+      if (stages && isOutcomeUnknown(error)) {
+        this.dirty = true;
+        // Nor is it known any more what a commit would publish.
+        this.staged = undefined;
+      }
+      throw this.remember(error);
+    }
+  }
+
+  /** Runs a call that stages a change: one at a time, in call order. */
+  change<T>(operation: string, o: Call<object> | undefined, work: () => Promise<T>): Promise<T> {
+    return this.changes.run(() => this.guarded(operation, work, true), callOptions(o).signal);
+  }
+
+  /**
+   * Records an error of this lease and returns the one to throw. A LeaseLostError is marked if
+   * staged changes were lost, and aborts the session's signal.
+   */
+  remember(error: unknown): unknown {
+    const marked =
+      error instanceof LeaseLostError && this.dirty && !error.staged
+        ? withDetails(error, { staged: true })
+        : error;
+    // A call that was in flight during the release does not mean that the lease was lost.
+    if (marked instanceof LeaseLostError && !this.#over) this.abort.abort(marked);
+    this.#raised ??= new WeakSet();
+    if (typeof marked === "object" && marked !== null) this.#raised.add(marked);
+    return marked;
+  }
+
+  /** The answer with a body that records its errors: it may break off after the call returned. */
+  watchBody<Answer extends { readonly body: BodyOut }>(answer: Answer): Answer {
+    const { body } = answer;
+    if (body instanceof Uint8Array) return answer;
+    const iterate = (): AsyncIterator<Uint8Array> => {
+      const chunks = body[Symbol.asyncIterator]();
+      return {
+        next: () => chunks.next().catch((error: unknown) => Promise.reject(this.remember(error))),
+        return: async () => (await chunks.return?.()) ?? { done: true, value: undefined },
+      };
+    };
+    return { ...answer, body: { [Symbol.asyncIterator]: iterate, close: () => body.close() } };
+  }
+
+  abandon(): void {
+    this.abandoned = true;
+    this.end();
+  }
+
+  raisedHere(error: unknown): boolean {
+    return typeof error === "object" && error !== null && this.#raised?.has(error) === true;
+  }
+}
+
+/** True when the request that failed may have taken effect. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  return error instanceof LockdError && error.outcomeUnknown;
+}
+
+/** True if a change was repeated after a lost answer, and may have met its own first attempt. */
+export function isOwnConflict(error: unknown): boolean {
+  if (!(error instanceof LockdError) || !error.outcomeUnknown) return false;
+  return error.code === "version_conflict" || error.code === "etag_mismatch";
+}

@@ -1,0 +1,150 @@
+import { LockdConfigError } from "../../api/errors.ts";
+import { pagesOf } from "../../api/pages.ts";
+import type {
+  NamespaceConfig as ConfigResult,
+  QueryDocuments,
+  QueryKeys,
+  QueryRequest as WireRequest,
+} from "../../api/queries.ts";
+import { parseSelector } from "../../lql/selector/parse-selector.ts";
+import { callOptions } from "../call-options.ts";
+import { ReadOnceBody } from "../once-body.ts";
+import { QueueCalls } from "../queue/queue-calls.ts";
+import { given } from "../results.ts";
+import type { Call } from "../types.ts";
+import type {
+  DocumentRows,
+  KeysResult,
+  QueryMethods,
+  QueryRequest,
+  QueryRow,
+} from "./query-types.ts";
+
+/** Default page size of `queryAll`, which is also the largest that a server allows. */
+const queryAllPageDefault = 1_000;
+
+type AskedQuery = QueryRequest & { return?: "keys" | "documents" | undefined };
+
+export class QueryCalls extends QueueCalls implements QueryMethods {
+  query(r: QueryRequest & { return: "documents" }, o?: Call): Promise<DocumentRows>;
+  query(r?: QueryRequest & { return?: "keys" | undefined }, o?: Call): Promise<KeysResult>;
+  async query(r: AskedQuery = {}, o?: Call): Promise<DocumentRows | KeysResult> {
+    const { queries } = this.lockd;
+    const call = this.carrierCall(o);
+    const request = this.#request(r);
+    if (r.return !== "documents") return keysResult(await queries.keys(request, call));
+    return new Rows(await queries.documents(request, call), request.namespace ?? "");
+  }
+
+  async *queryAll(
+    r: QueryRequest & { pageSize?: number | undefined },
+    o?: Call,
+  ): AsyncGenerator<string> {
+    const { pageSize = queryAllPageDefault, ...rest } = r;
+    const request = this.#request({ ...rest, limit: pageSize });
+    const read = (cursor = request.cursor) =>
+      this.lockd.queries.keys({ ...request, cursor }, this.carrierCall(o));
+    for await (const page of pagesOf(read)) yield* page.keys;
+  }
+
+  readonly flushIndex: QueryMethods["flushIndex"] = async (namespace = this.namespace, o) => {
+    const { mode = "async" } = callOptions(o);
+    const result = await this.lockd.queries.flushIndex({ namespace, mode }, this.carrierCall(o));
+    const { indexSeq, flushId, ...rest } = result;
+    return { ...rest, ...given({ indexSeq, flushId }) };
+  };
+
+  readonly getNamespaceConfig: QueryMethods["getNamespaceConfig"] = async (ns, o) => {
+    const namespace = ns ?? this.namespace;
+    const call = this.carrierCall(o);
+    return configState(await this.lockd.queries.namespaceConfig({ namespace }, call));
+  };
+
+  readonly updateNamespaceConfig: QueryMethods["updateNamespaceConfig"] = async (config, o) => {
+    const { preferredEngine, fallbackEngine } = config;
+    const { namespace = this.namespace, ifMatch } = callOptions(o);
+    const request = { namespace, query: { preferredEngine, fallbackEngine }, ifMatch };
+    const call = this.carrierCall(o);
+    return configState(await this.lockd.queries.setNamespaceConfig(request, call));
+  };
+
+  #request(r: QueryRequest): WireRequest {
+    const { lql, selector, namespace = this.namespace, limit, cursor, engine, refresh, fields } = r;
+    if (lql !== undefined && selector !== undefined) {
+      throw new LockdConfigError("invalid_option", "give lql or selector, not both");
+    }
+    const wanted = lql === undefined ? selector : parseSelector(lql);
+    return { namespace, selector: wanted, limit, cursor, engine, refresh, fields };
+  }
+}
+
+function keysResult({ namespace, keys, cursor, indexSeq, metadata }: QueryKeys): KeysResult {
+  return {
+    namespace,
+    keys,
+    cursor,
+    indexSeq,
+    metadata,
+    [Symbol.iterator]: () => keys[Symbol.iterator](),
+    forEach: async (visit) => {
+      for (const key of keys) await visit(key);
+    },
+  };
+}
+
+function configState({ preferredEngine, fallbackEngine, etag }: ConfigResult) {
+  return { config: { preferredEngine, fallbackEngine }, ...given({ etag }) };
+}
+
+class Rows implements DocumentRows {
+  readonly namespace: string;
+  readonly #documents: QueryDocuments;
+
+  constructor(documents: QueryDocuments, namespace: string) {
+    this.#documents = documents;
+    this.namespace = namespace;
+  }
+
+  get cursor(): string | undefined {
+    return this.#documents.end?.cursor;
+  }
+
+  get indexSeq(): number | undefined {
+    return this.#documents.end?.indexSeq;
+  }
+
+  get metadata(): Readonly<Record<string, string>> {
+    return this.#documents.end?.metadata ?? {};
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<QueryRow> {
+    try {
+      for await (const { namespace, key, version, doc } of this.#documents) {
+        const body = new ReadOnceBody(doc, doc instanceof Uint8Array ? doc.length : -1);
+        yield { namespace, key, ...(version === 0 ? {} : { version }), doc: body };
+        // A caller that kept the document now gets an error instead of the next row's bytes.
+        await body.close();
+      }
+    } finally {
+      await this.close();
+    }
+  }
+
+  async keys(): Promise<string[]> {
+    const keys: string[] = [];
+    for await (const { key } of this) keys.push(key);
+    return keys;
+  }
+
+  async forEach(visit: (row: QueryRow) => void | Promise<void>): Promise<void> {
+    for await (const row of this) await visit(row);
+  }
+
+  close(): Promise<void> {
+    return this.#documents.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

@@ -1,0 +1,263 @@
+import { hostname } from "node:os";
+import { LockdConfigError } from "../../api/errors.ts";
+import { withinGrace } from "../../platform/pause.ts";
+import { callOptions } from "../call-options.ts";
+import { type InsideClient, insideOf } from "../client-base.ts";
+import { checkArguments, checkOptions } from "../guard/argument-checks.ts";
+import { atCaller } from "../guard/guard.ts";
+import { call, consumerOptions } from "../guard/signatures.ts";
+import type { Call, LockdClient } from "../types.ts";
+import { Consumer } from "./consumer.ts";
+import type { Message } from "./message.ts";
+import type { ConsumerConfig, ConsumerEvent, ConsumerGroup, RestartPolicy } from "./queue-types.ts";
+import { isFatal, restartPauseMs, restartPolicy } from "./retry-pauses.ts";
+import {
+  handleMessage,
+  messages,
+  type SubscriptionTerms,
+  subscriptionTerms,
+} from "./subscription.ts";
+
+/**
+ * Starts consumers that run until they are stopped.
+ *
+ * @example
+ *   await using group = startConsumers(client, [
+ *     { queue: "jobs", workers: 4, handler: ({ message }) => work(message) },
+ *   ]);
+ *   await group.done;
+ * @throws LockdConfigError when nothing, or something impossible, is to be consumed
+ */
+export function startConsumers(
+  client: LockdClient,
+  configs: readonly ConsumerConfig[],
+  o?: Call<object>,
+): ConsumerGroup {
+  try {
+    const inside = insideOf(client, "startConsumers");
+    const signature = { client: "any", consumers: "list", "options?": call } as const;
+    checkArguments("startConsumers", Object.entries(signature), [client, configs, o]);
+    return started(inside, configs, o);
+  } catch (error) {
+    throw atCaller(error, startConsumers);
+  }
+}
+
+function started(
+  inside: InsideClient,
+  configs: readonly ConsumerConfig[],
+  o: Call<object> | undefined,
+): ConsumerGroup {
+  const { signal } = callOptions(o);
+  const abort = new AbortController();
+  const consumers = checked(configs).flatMap((config) =>
+    Array.from(
+      { length: config.workers ?? 1 },
+      () => new ConfiguredConsumer(inside, config, abort.signal),
+    ),
+  );
+  const halt = (): void => abort.abort(signal?.reason ?? new Error("consumers stopped"));
+  if (signal?.aborted === true) halt();
+  signal?.addEventListener("abort", halt, { once: true });
+  // The first consumer that gives up stops the others, and `done` rejects with its error.
+  let first: { readonly error: unknown } | undefined;
+  const running = consumers.map((consumer) =>
+    consumer.run().catch((error: unknown) => {
+      first ??= { error };
+      abort.abort(error);
+    }),
+  );
+  const done = Promise.all(running).then(() => {
+    forget();
+    signal?.removeEventListener("abort", halt);
+    if (first !== undefined) throw first.error;
+  });
+  // No unhandled rejection for callers that never await `done`.
+  done.catch(() => {});
+  const stop = async (): Promise<void> => {
+    halt();
+    await done.catch(() => {});
+  };
+  const forget = inside.atClose(stop);
+  return { done, stop, [Symbol.asyncDispose]: stop };
+}
+
+/** As {@link startConsumers}; resolves when all have stopped. */
+export async function runConsumers(
+  client: LockdClient,
+  configs: readonly ConsumerConfig[],
+  o?: Call<object>,
+): Promise<void> {
+  try {
+    await startConsumers(client, configs, o).done;
+  } catch (error) {
+    throw atCaller(error, runConsumers);
+  }
+}
+
+function checked(configs: readonly ConsumerConfig[]): readonly ConsumerConfig[] {
+  const wrong = (message: string) => new LockdConfigError("invalid_option", message);
+  if (configs.length === 0) throw wrong("name at least one queue to consume");
+  for (const config of configs) {
+    const { queue, handler, workers = 1, settle = "auto" } = config ?? {};
+    if (typeof config === "object") checkOptions("a consumer", consumerOptions, { ...config });
+    if (typeof queue !== "string" || queue.trim() === "") throw wrong("a consumer needs a queue");
+    if (typeof handler !== "function") throw wrong(`the consumer of "${queue}" needs a handler`);
+    if (!Number.isInteger(workers) || workers < 1) {
+      throw wrong(`the consumer of "${queue}" needs 1 or more workers`);
+    }
+    if (settle !== "auto" && settle !== "manual") {
+      throw wrong(`settle of the consumer of "${queue}" must be "auto" or "manual"`);
+    }
+  }
+  return configs;
+}
+
+/** An `onError` hook threw or returned an error: the consumer gives up with that as the cause. */
+class StoppedByHook extends Error {
+  override readonly name = "StoppedByHook";
+}
+
+/** One worker of a consumer: a subscription whose messages the handler gets one at a time. */
+class ConfiguredConsumer {
+  /** Workers created in this process; makes each owner name unique. */
+  static #count = 0;
+  readonly #client: InsideClient;
+  readonly #config: ConsumerConfig;
+  readonly #signal: AbortSignal;
+  readonly #terms: SubscriptionTerms;
+  readonly #policy: RestartPolicy;
+  /** Subscriptions so far. */
+  #attempt = 0;
+
+  /** @throws LockdConfigError */
+  constructor(client: InsideClient, config: ConsumerConfig, signal: AbortSignal) {
+    this.#client = client;
+    this.#config = config;
+    // Its own, since adding a listener takes the longer the more a signal has.
+    this.#signal = AbortSignal.any([signal]);
+    this.#policy = restartPolicy(config.restart);
+    const { namespace, withState } = config;
+    const owner = config.subscribe?.owner ?? this.#owner();
+    const options = { ...config.subscribe, namespace, withState, owner };
+    this.#terms = subscriptionTerms(client, config.queue, options);
+  }
+
+  /** Resolves once stopped. @throws the error that made the worker give up */
+  run(): Promise<void> {
+    const consumer = new Consumer({
+      clock: this.#client.options.clock,
+      signal: this.#signal,
+      messages: (waiting) => this.#subscribe(waiting),
+      work: (message) => this.#handle(message),
+      failed: (error, failures) => this.#recover(error, failures),
+    });
+    return consumer.run();
+  }
+
+  async *#subscribe(signal: AbortSignal): AsyncGenerator<Message> {
+    this.#attempt += 1;
+    await this.#config.onStart?.(this.#event());
+    let failed = false;
+    try {
+      yield* messages(this.#client, { ...this.#terms, call: { signal } });
+    } catch (error) {
+      failed = !signal.aborted;
+      if (failed) throw error;
+    } finally {
+      if (!failed) await this.#config.onStop?.(this.#event());
+    }
+  }
+
+  async #handle(message: Message): Promise<void> {
+    const client = this.#client;
+    const { closeTimeoutMs, logger } = client.options;
+    const { handler, settle } = this.#config;
+    const manual = settle === "manual";
+    const { state, attempts: attempt } = message;
+    const handled = await handleMessage(client, message, this.#signal, (signal) => {
+      const context = {
+        get signal() {
+          return signal();
+        },
+        message,
+        client,
+        logger,
+        name: this.#name,
+        attempt,
+        ...(state && { state }),
+      };
+      return this.#withinLimit((async () => handler(context))());
+    });
+    let failure = handled.kind === "done" ? undefined : { error: handled.error };
+    try {
+      if (handled.kind === "done" && !manual && !message.settled) {
+        await message.ackSurely(this.#signal.aborted ? closeTimeoutMs : undefined);
+      }
+      const isStopped = handled.kind === "stopped" || this.#signal.aborted;
+      await message.giveBack({ failed: !isStopped, ...failure });
+    } catch (error) {
+      const { queue, messageId } = message;
+      const fields = { queue, messageId, error: String(error) };
+      logger.warn("client.consumer.settle_failed", fields);
+      failure ??= { error };
+    }
+    if (failure === undefined || failure.error === this.#signal.reason) return;
+    if (manual && handled.kind === "failed") throw failure.error;
+    // A handler's failure concerns its own message only: the stream goes on.
+    await this.#report(0, failure.error, 0);
+  }
+
+  /** Once the consumer is to stop, a handler has closeTimeoutMs to end. */
+  async #withinLimit(work: Promise<void>): Promise<void> {
+    const { clock, closeTimeoutMs } = this.#client.options;
+    const ended = work.then(() => true);
+    if (await withinGrace(clock, ended, this.#signal, closeTimeoutMs)) return;
+    throw new Error(`the handler did not end within ${closeTimeoutMs} ms`);
+  }
+
+  /** Returns the pause before the next subscription. @throws to give up */
+  async #recover(error: unknown, failures: number): Promise<number> {
+    if (error instanceof StoppedByHook) throw error.cause;
+    const { maxFailures } = this.#policy;
+    const last = isFatal(error) || (maxFailures > 0 && failures > maxFailures);
+    const { random } = this.#client.options;
+    const pauseMs = last ? 0 : restartPauseMs(this.#policy, random, { failures, error });
+    await this.#report(this.#attempt, error, pauseMs).catch(({ cause }: StoppedByHook) => {
+      throw cause;
+    });
+    if (last) throw error;
+    return pauseMs;
+  }
+
+  /** @throws StoppedByHook */
+  async #report(attempt: number, error: unknown, restartInMs: number): Promise<void> {
+    try {
+      const failure = { ...this.#event(), attempt, error, restartInMs };
+      const verdict: unknown = await this.#config.onError?.(failure);
+      if (verdict instanceof Error) throw verdict;
+    } catch (cause) {
+      throw new StoppedByHook("onError said stop", { cause });
+    }
+  }
+
+  get #name(): string {
+    return this.#config.name ?? this.#config.queue;
+  }
+
+  /** Letters, digits, dots, dashes and underscores; other characters become dashes. */
+  #owner(): string {
+    ConfiguredConsumer.#count += 1;
+    const name = this.#name.slice(0, nameLengthMax);
+    const parts = ["consumer", name, hostname(), process.pid, ConfiguredConsumer.#count];
+    return parts.map((part) => String(part).replace(/[^A-Za-z0-9._-]+/g, "-")).join("-");
+  }
+
+  #event(): ConsumerEvent {
+    const { queue, withState = false } = this.#config;
+    return { name: this.#name, queue, withState, attempt: this.#attempt };
+  }
+}
+
+/** Characters of a consumer's name that go into its owner name, whose length servers limit. */
+const nameLengthMax = 200;

@@ -1,0 +1,125 @@
+import { BusySet } from "../../platform/bytes/busy-map.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { pause } from "../../platform/pause.ts";
+
+/** Milliseconds before a consumer that does not wait polls an empty queue again. */
+export const idlePauseMs = 50;
+
+/** A message, with whatever has to be given back along with it. */
+interface Taken {
+  giveBack(why: { readonly failed: boolean }): Promise<void>;
+}
+
+/** Where a consumer's messages come from, and what is done with them. */
+export interface Consuming<M extends Taken> {
+  readonly clock: ClientClock;
+  /** Once it aborts, no more messages are taken; those in progress are awaited. */
+  readonly signal: AbortSignal;
+  /** Messages in progress at once. Default: 1. */
+  readonly parallel?: number;
+  /** Opens a stream of messages. `waiting` aborts only while the next message is awaited. */
+  readonly messages: (waiting: AbortSignal) => AsyncIterable<M>;
+  /** Resolves when the message is settled; a rejection ends the stream. */
+  readonly work: (message: M) => Promise<void>;
+  /**
+   * Called with the error that ended a stream and the number of consecutive failures. Returns the
+   * milliseconds to wait before the next stream, or rejects to give up.
+   */
+  readonly failed: (error: unknown, failures: number) => Promise<number>;
+}
+
+/**
+ * The loop behind `startConsumers` and `lockd work`: takes messages and works on them until it is
+ * stopped. Stopping never aborts the stream while it waits for work to finish: a payload may still
+ * be arriving, and its handler may yet succeed.
+ */
+export class Consumer<M extends Taken> {
+  readonly #given: Consuming<M>;
+  readonly #inHand = new BusySet<Promise<void>>();
+  /** Streams that failed since the last message. */
+  #failures = 0;
+  #workFailed: { readonly error: unknown } | undefined;
+
+  constructor(given: Consuming<M>) {
+    this.#given = given;
+  }
+
+  /** Resolves once stopped and all work has ended. @throws what `failed` rejects with */
+  async run(): Promise<void> {
+    const { signal, clock } = this.#given;
+    try {
+      while (!signal.aborted) {
+        const pauseMs = await this.#pauseAfterStream();
+        if (pauseMs > 0) await pause(clock, pauseMs, signal).catch(() => signal.aborted);
+      }
+    } finally {
+      await Promise.all(this.#inHand);
+    }
+  }
+
+  /** Runs one stream to its end and returns the pause before the next. */
+  async #pauseAfterStream(): Promise<number> {
+    try {
+      const brought = await this.#stream();
+      this.#failures = 0;
+      // Pause after an empty stream, to avoid a busy loop.
+      return brought ? 0 : idlePauseMs;
+    } catch (error) {
+      if (this.#given.signal.aborted) return 0;
+      this.#failures += 1;
+      return await this.#given.failed(error, this.#failures);
+    }
+  }
+
+  /** @returns whether the stream delivered any message */
+  async #stream(): Promise<boolean> {
+    const { signal, parallel = 1 } = this.#given;
+    const waiting = new AbortController();
+    const stream = this.#given.messages(waiting.signal)[Symbol.asyncIterator]();
+    try {
+      for (let brought = false; ; brought = true) {
+        const next = await this.#next(stream, waiting);
+        if (next.done === true) return brought;
+        if (signal.aborted) {
+          await next.value.giveBack({ failed: false });
+          return true;
+        }
+        const failures = this.#failures;
+        this.#failures = 0;
+        this.#begin(next.value);
+        while (this.#inHand.size >= parallel) await Promise.race(this.#inHand);
+        if (this.#workFailed !== undefined) {
+          const { error } = this.#workFailed;
+          this.#workFailed = undefined;
+          this.#failures = failures;
+          throw error;
+        }
+        if (signal.aborted) return true;
+      }
+    } finally {
+      await stream.return?.();
+    }
+  }
+
+  async #next(stream: AsyncIterator<M>, waiting: AbortController): Promise<IteratorResult<M>> {
+    const { signal } = this.#given;
+    const stop = (): void => waiting.abort(signal.reason);
+    signal.addEventListener("abort", stop);
+    if (signal.aborted) stop();
+    try {
+      return await stream.next();
+    } finally {
+      signal.removeEventListener("abort", stop);
+    }
+  }
+
+  #begin(message: M): void {
+    const working = this.#given
+      .work(message)
+      .catch((error: unknown) => {
+        this.#workFailed ??= { error };
+      })
+      .finally(() => this.#inHand.delete(working));
+    this.#inHand.add(working);
+  }
+}

@@ -1,0 +1,363 @@
+import { LockdApiError, MessageSettledError } from "../../api/errors.ts";
+import { plainJson } from "../../api/json-text.ts";
+import { errorFacts } from "../../api/last-error.ts";
+import type {
+  Delivery,
+  DequeueRequest,
+  ExtendResult,
+  MessageAddress,
+  NackRequest,
+  Queues,
+} from "../../api/queues.ts";
+import type { TxnState } from "../../api/transactions.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import { pause } from "../../platform/pause.ts";
+import { callOptions, secondsOf } from "../call-options.ts";
+import type { ClientBase } from "../client-base.ts";
+import type { ResolvedSessionOptions } from "../client-options.ts";
+import { isRetryable } from "../error-tests.ts";
+import { guard } from "../guard/guard.ts";
+import { messageSignatures } from "../guard/signatures.ts";
+import { isOutcomeUnknown } from "../held-lease.ts";
+import { type Hold, heldSince } from "../lease-keeper.ts";
+import { ReadOnceBody } from "../once-body.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
+import { updatePauseMs } from "../retry/backoff.ts";
+import { SerialQueue } from "../serial-queue.ts";
+import { deliveryShortenedTo, warnOfShort } from "../short-lease.ts";
+import type { Call } from "../types.ts";
+import { QueueState } from "./queue-state.ts";
+import { addressOf, isNotOurs, isOldTag, visibilityOf, withNewestTag } from "./queue-terms.ts";
+import type { QueueMessage } from "./queue-types.ts";
+import { redeliveryPauseMs } from "./retry-pauses.ts";
+
+type Settling = "ack" | "nack" | "defer";
+
+/** Extends a message's lease in the background; stopped while other calls change the message. */
+export interface Extender {
+  start(): void;
+  /** Resolves when no extension is under way any more. */
+  stop(): Promise<void>;
+}
+
+/** Assumed visibility timeout when the server reports none. */
+const visibilityMsUnknown = 30_000;
+
+/** The parts of a client that a message uses; `lockd work` provides its own. */
+interface MessageHost {
+  readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
+  readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs">;
+  readonly carrierCall: (given: Call<object> | undefined) => CarrierCall;
+}
+
+interface MessageParts {
+  readonly delivery: Delivery;
+  readonly endpoint: string;
+  readonly onCloseDelayMs?: number | undefined;
+  /** By the client's clock, from before the message was asked for. */
+  readonly sentAt?: number;
+  /** Of a delivery in the caller's transaction: asks for the state of that. */
+  readonly txnState?: ((call: CarrierCall) => Promise<TxnState>) | undefined;
+}
+
+/** Wraps a delivery for library users, with its state if that was requested. */
+export function receivedMessage(
+  client: ClientBase,
+  given: MessageParts,
+  { txnId, visibilityTimeoutSeconds: asked }: DequeueRequest,
+): Message {
+  const { delivery, endpoint } = given;
+  const granted = deliveryShortenedTo(delivery, asked);
+  warnOfShort(client.options, "a message", { granted, asked });
+  const { state } = delivery;
+  const txnState = async (call: CarrierCall): Promise<TxnState> =>
+    (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;
+  const parts = txnId === undefined ? given : { ...given, txnState };
+  if (state === undefined) return new Message(client, parts);
+  return new Message(client, parts, new QueueState(client, delivery, state, endpoint));
+}
+
+/** One delivery in the hands of a consumer. Its calls run one at a time. */
+export class Message implements QueueMessage {
+  readonly namespace: string;
+  readonly queue: string;
+  readonly messageId: string;
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  readonly failureAttempts: number;
+  readonly payloadBytes: number;
+  readonly leaseId: string;
+  readonly fencingToken: number;
+  readonly contentType: string;
+  readonly payload: ReadOnceBody;
+  readonly state?: QueueState;
+  readonly attributes: Record<string, unknown>;
+  readonly txnId?: string;
+  readonly correlationId?: string;
+  metaEtag: string;
+  visibilityMs: number;
+  leaseExpiresAt: Date;
+  /** How long it is surely ours. */
+  hold: Hold;
+  /** Extends the lease in the background; set by whoever runs a handler. */
+  extender: Extender | undefined;
+  readonly #host: MessageHost;
+  readonly #parts: MessageParts;
+  readonly #calls = new SerialQueue();
+  #settled: Settling | undefined;
+  /** The calls that failed, but may have taken effect. */
+  #inDoubt: readonly Settling[] = [];
+  #closing: Promise<void> | undefined;
+
+  static {
+    guard(Message.prototype, messageSignatures);
+  }
+
+  constructor(host: MessageHost, parts: MessageParts, state?: QueueState) {
+    this.#host = host;
+    this.#parts = parts;
+    const { delivery } = parts;
+    this.namespace = delivery.namespace;
+    this.queue = delivery.queue;
+    this.messageId = delivery.messageId;
+    this.attempts = delivery.attempts;
+    this.maxAttempts = delivery.maxAttempts;
+    this.failureAttempts = delivery.failureAttempts;
+    this.payloadBytes = delivery.payloadBytes;
+    this.leaseId = delivery.leaseId;
+    this.fencingToken = delivery.fencingToken;
+    this.contentType = delivery.payloadContentType;
+    this.metaEtag = delivery.metaEtag;
+    const { visibilityMs, leaseExpiresAt } = visibilityOf(delivery);
+    this.visibilityMs = visibilityMs;
+    this.leaseExpiresAt = leaseExpiresAt;
+    this.hold = this.#holdOnArrival();
+    this.attributes = plainJson(delivery.attributes) as Record<string, unknown>;
+    this.payload = new ReadOnceBody(delivery.payload, delivery.payloadBytes);
+    if (delivery.txnId !== "") this.txnId = delivery.txnId;
+    if (delivery.correlationId !== "") this.correlationId = delivery.correlationId;
+    if (state !== undefined) this.state = state;
+  }
+
+  get notVisibleUntil(): Date {
+    return this.leaseExpiresAt;
+  }
+
+  get settled(): boolean {
+    return this.#settled !== undefined;
+  }
+
+  get mayBeAcked(): boolean {
+    return this.#settled === "ack" || this.#inDoubt.includes("ack");
+  }
+
+  get isAcked(): boolean {
+    return this.#settled === "ack";
+  }
+
+  ack(o?: Call): Promise<void> {
+    return this.#settle("ack", o, async (call) => {
+      const { queues } = this.#host.lockd;
+      const stateEtag = this.#parts.delivery.state?.etag || undefined;
+      const request = { ...this.address(), stateEtag };
+      try {
+        await queues.ack(request, call).catch(async (error: unknown) => {
+          if (!isOldTag(error)) throw error;
+          // The lease is proof enough; our etag is stale if an extension's answer was lost.
+          await queues.ack({ ...request, metaEtag: undefined }, call);
+        });
+      } catch (error) {
+        if (!(await this.#isAckedDespite(error, call))) throw error;
+      }
+    });
+  }
+
+  /**
+   * A message that is gone after an ack of unknown outcome was removed by that ack, unless another
+   * consumer can have had it: after its lease, after a nack, or after a rollback.
+   */
+  async #isAckedDespite(error: unknown, call: CarrierCall): Promise<boolean> {
+    if (statedOutcome(error) === "commit") return true;
+    if (!(error instanceof LockdApiError) || error.code !== "not_found") return false;
+    if (!error.outcomeUnknown && !this.mayBeAcked) return false;
+    const { txnState } = this.#parts;
+    if (txnState !== undefined) return (await txnState(call).catch(() => undefined)) === "commit";
+    const isHeld = this.#host.options.clock.monotonicMs() < this.hold.sureUntil;
+    return isHeld && this.#inDoubt.every((how) => how === "ack");
+  }
+
+  /**
+   * As `ack`, but retried while the lease surely lasts, since a redelivery would repeat finished
+   * work. @throws the error of the last attempt
+   */
+  async ackSurely(withinMs = Number.POSITIVE_INFINITY): Promise<void> {
+    const { clock, closeTimeoutMs } = this.#host.options;
+    const until = Math.min(this.hold.sureUntil, clock.monotonicMs() + withinMs);
+    for (let tries = 1; ; tries += 1) {
+      try {
+        await this.ack({ timeoutMs: Math.min(closeTimeoutMs, withinMs) });
+        return;
+      } catch (error) {
+        const pauseMs = updatePauseMs(tries);
+        const isLate = clock.monotonicMs() + pauseMs >= until;
+        if (isLate || isNotOurs(error) || !isRetryable(error)) throw error;
+        await pause(clock, pauseMs, undefined);
+      }
+    }
+  }
+
+  nack(o?: Call<{ delayMs?: number | undefined; error?: unknown }>): Promise<void> {
+    const { error: lastError, delayMs } = callOptions(o);
+    const { random } = this.#host.options;
+    const pauseMs = delayMs ?? redeliveryPauseMs(this.failureAttempts + 1, random);
+    return this.#putBack("nack", o, pauseMs, { lastError });
+  }
+
+  defer(o?: Call<{ delayMs?: number | undefined }>): Promise<void> {
+    return this.#putBack("defer", o, callOptions(o).delayMs, { intent: "defer" });
+  }
+
+  #putBack(
+    how: Settling,
+    o: Call<object> | undefined,
+    delayMs: number | undefined,
+    why: Pick<NackRequest, "lastError" | "intent">,
+  ): Promise<void> {
+    return this.#settle(how, o, async (call) => {
+      const delaySeconds = secondsOf("delayMs", delayMs);
+      const { queues } = this.#host.lockd;
+      const given = { ...this.address(), delaySeconds, exact: true, ...why };
+      await withNewestTag(given, (request) => queues.nack(request, call));
+    });
+  }
+
+  async extend(o?: Call<{ byMs?: number | undefined }>): Promise<Date> {
+    return await this.#withoutExtender(() => this.extendNow(o));
+  }
+
+  /** As `extend`, without stopping the extender: for the extender's own use. */
+  extendNow(o?: Call<{ byMs?: number | undefined }>): Promise<Date> {
+    const { byMs, signal } = callOptions(o);
+    return this.#calls.run(async () => {
+      this.#assertUnsettled("extend");
+      const { queues } = this.#host.lockd;
+      // The server remembers a lease time in whole seconds only.
+      const ownMs = this.#parts.delivery.visibilityMs === undefined ? 0 : this.visibilityMs;
+      const extendBySeconds = secondsOf("byMs", byMs) ?? secondsOf("visibilityMs", ownMs);
+      const given = { ...this.address(), extendBySeconds, exact: true };
+      const sentAt = this.#host.options.clock.monotonicMs();
+      const call = this.#carrierCall(o);
+      this.adopt(await withNewestTag(given, (request) => queues.extend(request, call)), sentAt);
+      return this.leaseExpiresAt;
+    }, signal);
+  }
+
+  /** Resolves when no call is in flight; an aborted extension may still have been running. */
+  idle(): Promise<void> {
+    return this.#calls.run(async () => {}, undefined);
+  }
+
+  /** Adopts the result of an extension, ignoring members that the server left empty. */
+  adopt(result: ExtendResult, sentAt: number): void {
+    if (result.metaEtag !== "") this.metaEtag = result.metaEtag;
+    const { visibilityMs, leaseExpiresAt } = visibilityOf(result);
+    if (visibilityMs > 0) this.visibilityMs = visibilityMs;
+    if (leaseExpiresAt.getTime() > 0) this.leaseExpiresAt = leaseExpiresAt;
+    this.hold = heldSince(sentAt, this.visibilityMs || visibilityMsUnknown);
+  }
+
+  /**
+   * The delivery may have been buffered for a while. Its age can only be estimated from wall
+   * clocks, which may disagree, so it is capped at half the lease time: enough to extend at once.
+   */
+  #holdOnArrival(): Hold {
+    const { clock } = this.#host.options;
+    const ttlMs = this.visibilityMs || visibilityMsUnknown;
+    const { sentAt } = this.#parts;
+    if (sentAt !== undefined) return heldSince(sentAt, ttlMs);
+    const leftMs = this.leaseExpiresAt.getTime() - clock.wallMs();
+    const waitedMs = Math.min(ttlMs / 2, Math.max(0, ttlMs - leftMs));
+    return heldSince(clock.monotonicMs() - waitedMs, ttlMs);
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.giveBack({ failed: true });
+    return this.#closing;
+  }
+
+  /**
+   * Discards the rest of the payload and returns an unsettled message to the queue: by a nack if it
+   * `failed`, otherwise at once and uncounted. Does nothing if the lease is already lost.
+   */
+  async giveBack(why: { readonly failed: boolean; readonly error?: unknown }): Promise<void> {
+    await this.payload.close();
+    if (this.settled) return;
+    const { closeTimeoutMs: timeoutMs } = this.#host.options;
+    try {
+      if (!why.failed) await this.defer({ timeoutMs });
+      else {
+        const error = "error" in why ? errorFacts(why.error) : undefined;
+        await this.nack({ delayMs: this.#parts.onCloseDelayMs, timeoutMs, error });
+      }
+    } catch (error) {
+      if (!(error instanceof MessageSettledError) && !isNotOurs(error)) throw error;
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** The ids that prove the right to settle or extend this delivery. */
+  address(): MessageAddress {
+    const first = addressOf(this.#parts.delivery);
+    const stateFencingToken = this.state?.fencingToken ?? first.stateFencingToken;
+    return { ...first, metaEtag: this.metaEtag, stateFencingToken };
+  }
+
+  async #settle(
+    how: Settling,
+    o: Call<object> | undefined,
+    work: (call: CarrierCall) => Promise<void>,
+  ): Promise<void> {
+    await this.#withoutExtender(() =>
+      this.#calls.run(async () => {
+        if (this.#settled === how) return;
+        this.#assertUnsettled(how);
+        try {
+          await work(this.#carrierCall(o));
+        } catch (error) {
+          const isInDoubt = this.#inDoubt.includes(how);
+          const isOpen = how === "ack" ? mayHaveTakenEffect(error) : isOutcomeUnknown(error);
+          if (!isInDoubt && !isOpen) throw error;
+          if (!isInDoubt) this.#inDoubt = [...this.#inDoubt, how];
+          throw asUnknown(error);
+        }
+        this.#settled = how;
+        this.state?.lease.end();
+      }, callOptions(o).signal),
+    );
+  }
+
+  /** Stops the extender during `work`, and restarts it if the message is still unsettled. */
+  async #withoutExtender<T>(work: () => Promise<T>): Promise<T> {
+    await this.extender?.stop();
+    try {
+      return await work();
+    } finally {
+      if (this.#settled === undefined) this.extender?.start();
+    }
+  }
+
+  #carrierCall(o: Call<object> | undefined): CarrierCall {
+    const { correlationId = this.correlationId } = callOptions(o);
+    const { endpoint: preferEndpoint } = this.#parts;
+    return { ...this.#host.carrierCall(o), correlationId, preferEndpoint };
+  }
+
+  #assertUnsettled(what: string): void {
+    if (this.#settled === undefined) return;
+    const message = `message ${this.messageId} was settled (${this.#settled}) before ${what}`;
+    throw new MessageSettledError("message_settled", message, { operation: what });
+  }
+}

@@ -1,0 +1,102 @@
+import { pagesOf } from "../../api/pages.ts";
+import type { DamagedLetter, MessageAddress } from "../../api/queues.ts";
+import { callOptions, secondsOf } from "../call-options.ts";
+import type { ClientBase } from "../client-base.ts";
+import { ReadOnceBody } from "../once-body.ts";
+import * as answers from "../results.ts";
+import type { InNamespace } from "../types.ts";
+import { damagedLetters, visibilityOf } from "./queue-terms.ts";
+import type { MessageIds, QueueAdmin } from "./queue-types.ts";
+
+/** Whole queues, dead letters, and deliveries known only by their ids. */
+export function queueAdmin(client: ClientBase): QueueAdmin {
+  const queues = () => client.lockd.queues;
+  return {
+    async *list(o) {
+      const { namespace } = callOptions(o);
+      const read = (cursor?: string) => queues().list({ namespace, cursor }, client.carrierCall(o));
+      for await (const page of pagesOf(read)) yield* page.queues.map(answers.queueSummary);
+    },
+
+    async *deadLetters(queue, o) {
+      const address = addressOf(client, queue, o);
+      const damaged: DamagedLetter[] = [];
+      const read = (cursor?: string) =>
+        queues().deadLetters({ ...address, cursor }, client.carrierCall(o));
+      for await (const page of pagesOf(read)) {
+        yield* page.letters.map(answers.deadLetter);
+        damaged.push(...page.damaged);
+      }
+      throwIfAny(queue, damaged);
+    },
+
+    async deadLetter(queue, messageId, o) {
+      const request = { ...addressOf(client, queue, o), messageId };
+      const { letter, payload } = await queues().deadLetter(request, client.carrierCall(o));
+      const body = new ReadOnceBody(payload, letter.payloadBytes);
+      return { ...answers.deadLetter(letter), payload: body };
+    },
+
+    redrive: changeAll(client, "redrive"),
+    purge: changeAll(client, "purge"),
+
+    async ack(ids, o) {
+      const { stateEtag } = callOptions(o);
+      await queues().ack({ ...messageOf(client, ids), stateEtag }, client.carrierCall(o));
+    },
+
+    async nack(ids, o) {
+      const { delayMs, error: lastError, intent } = callOptions(o);
+      const delaySeconds = secondsOf("delayMs", delayMs);
+      const request = { ...messageOf(client, ids), delaySeconds, exact: true, lastError, intent };
+      const { metaEtag } = await queues().nack(request, client.carrierCall(o));
+      return { metaEtag };
+    },
+
+    async extend(ids, o) {
+      const extendBySeconds = secondsOf("byMs", callOptions(o).byMs);
+      const request = { ...messageOf(client, ids), extendBySeconds, exact: true };
+      const result = await queues().extend(request, client.carrierCall(o));
+      return { ...visibilityOf(result), metaEtag: result.metaEtag };
+    },
+  };
+}
+
+function addressOf(client: ClientBase, queue: string, o: InNamespace | undefined) {
+  const { namespace = client.namespace } = callOptions(o);
+  return { namespace, queue };
+}
+
+/** Copies member by member: `ids` may be a message, with other and inherited members. */
+function messageOf(client: ClientBase, ids: MessageIds): MessageAddress {
+  const { namespace = client.namespace, queue, messageId, leaseId, fencingToken } = ids;
+  const { txnId, metaEtag, stateLeaseId, stateFencingToken } = ids;
+  const state = { stateLeaseId, stateFencingToken };
+  return { namespace, queue, messageId, leaseId, fencingToken, txnId, metaEtag, ...state };
+}
+
+/** A call that changes dead letters step by step until there are no more. */
+function changeAll(client: ClientBase, verb: "redrive" | "purge"): QueueAdmin["redrive"] {
+  return async (queue, choice, o) => {
+    const all = { ...addressOf(client, queue, o), ...choice };
+    const damaged: DamagedLetter[] = [];
+    let changed = 0;
+    let cursor: string | undefined;
+    for (;;) {
+      const step = await client.lockd.queues[verb]({ ...all, cursor }, client.carrierCall(o));
+      changed += step.changed;
+      damaged.push(...step.damaged);
+      cursor = step.cursor;
+      // Older servers send no cursor; stop when a step changes nothing, or this would never end.
+      if (!step.more || (cursor === undefined && step.changed === 0)) break;
+    }
+    throwIfAny(queue, damaged);
+    return changed;
+  };
+}
+
+/** Reports damaged letters after all others were handled. @throws store_corrupt */
+function throwIfAny(queue: string, damaged: readonly DamagedLetter[]): void {
+  const error = damagedLetters(queue, damaged);
+  if (error !== undefined) throw error;
+}

@@ -1,0 +1,133 @@
+import { randomUUID } from "node:crypto";
+import { isReplayable } from "../../api/bodies.ts";
+import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import type { EnqueueRequest } from "../../api/queues.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import { pause } from "../../platform/pause.ts";
+import { streamedBody } from "../body-input.ts";
+import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
+import { ClientBase } from "../client-base.ts";
+import * as answers from "../results.ts";
+import type { CallOptions, InNamespace } from "../types.ts";
+import { type Message, receivedMessage } from "./message.ts";
+import { queueAdmin } from "./queue-admin.ts";
+import { consumerTerms, maxDeliveriesDefault } from "./queue-terms.ts";
+import type {
+  DequeueOptions,
+  EnqueueOptions,
+  QueueClient,
+  QueueMessage,
+  QueueWatchEvent,
+  StatefulMessage,
+  SubscribeOptions,
+} from "./queue-types.ts";
+import { handleAll, messages, subscriptionTerms } from "./subscription.ts";
+
+/** Milliseconds before a watch connects again. */
+const watchPauseMs = 100;
+
+type Handler = (m: QueueMessage, signal: AbortSignal) => Promise<void>;
+
+export class QueueCalls extends ClientBase implements QueueClient {
+  readonly queues = queueAdmin(this);
+
+  readonly enqueue: QueueClient["enqueue"] = async (queue, payload, o) => {
+    const call = this.carrierCall(o);
+    const options = callOptions(o);
+    const { namespace = this.namespace, dedupeKey } = options;
+    const request = enqueueRequest(queue, { ...options, namespace });
+    // Never spooled, as payloads have no size limit: a one-shot stream cannot be resent.
+    const body = payload === null ? new Uint8Array(0) : streamedBody(payload);
+    const isRepeatable = dedupeKey === undefined && isReplayable(body);
+    const repeatKey = isRepeatable ? randomUUID() : undefined;
+    const keyed: CarrierCall = { ...call, repeatKey };
+    return answers.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
+  };
+
+  readonly dequeue: QueueClient["dequeue"] = async (queue, o) => {
+    const [message = null] = await this.#dequeue(queue, { ...o, pageSize: 1 }, false);
+    return message;
+  };
+
+  readonly dequeueWithState: QueueClient["dequeueWithState"] = async (queue, o) => {
+    const [message] = await this.#dequeue(queue, { ...o, pageSize: 1 }, true);
+    if (message === undefined) return null;
+    if (message.state !== undefined) return message as StatefulMessage;
+    throw new LockdConfigError("protocol", "a message came without the state that was asked for");
+  };
+
+  readonly dequeueBatch: QueueClient["dequeueBatch"] = (queue, o) => this.#dequeue(queue, o, false);
+
+  subscribe(queue: string, o: SubscribeOptions & CallOptions): AsyncIterable<QueueMessage>;
+  subscribe(queue: string, o: SubscribeOptions & CallOptions, handler: Handler): Promise<void>;
+  subscribe(
+    queue: string,
+    o: SubscribeOptions & CallOptions,
+    handler?: Handler,
+  ): AsyncIterable<QueueMessage> | Promise<void> {
+    if (handler === undefined) return messages(this, subscriptionTerms(this, queue, o));
+    return (async () => handleAll(this, subscriptionTerms(this, queue, o), handler))();
+  }
+
+  async *watch(queue: string, o?: InNamespace): AsyncGenerator<QueueWatchEvent> {
+    const { namespace = this.namespace, signal } = callOptions(o);
+    for (;;) {
+      try {
+        const events = await this.lockd.queues.watch({ namespace, queue }, this.carrierCall(o));
+        for await (const event of events) yield answers.queueEvent(event);
+      } catch (error) {
+        if (!this.options.mayFailOver || !isStreamLost(error)) throw error;
+      }
+      signal?.throwIfAborted();
+      await pause(this.options.clock, watchPauseMs, signal);
+    }
+  }
+
+  readonly queueStats: QueueClient["queueStats"] = async (queue, o) => {
+    const { namespace = this.namespace } = callOptions(o);
+    const call = this.carrierCall(o);
+    return answers.queueStats(await this.lockd.queues.stats({ namespace, queue }, call));
+  };
+
+  async #dequeue(
+    queue: string,
+    o: DequeueOptions & CallOptions,
+    withState: boolean,
+  ): Promise<Message[]> {
+    const call = this.notingCall(o);
+    const { namespace = this.namespace, pageSize, onCloseDelayMs } = o;
+    const request = { ...consumerTerms(queue, o), pageSize, withState, namespace };
+    try {
+      const deliveries = await this.lockd.queues.dequeue(request, call);
+      const { endpoint } = call;
+      return deliveries.map((delivery) =>
+        receivedMessage(this, { delivery, endpoint, onCloseDelayMs }, request),
+      );
+    } catch (error) {
+      if (error instanceof LockdApiError && error.code === "waiting") return [];
+      throw error;
+    }
+  }
+}
+
+function enqueueRequest(queue: string, o: EnqueueOptions): EnqueueRequest {
+  const { dedupeKey, maxDeliveries = maxDeliveriesDefault } = o;
+  return {
+    namespace: o.namespace,
+    queue,
+    maxAttempts: o.maxAttempts,
+    attributes: o.attributes,
+    priority: o.priority,
+    group: o.group,
+    txnId: o.txnId,
+    txnLocal: o.txnLocal,
+    delaySeconds: secondsOf("delayMs", o.delayMs),
+    visibilityTimeoutSeconds: secondsOf("visibilityMs", o.visibilityMs),
+    ttlSeconds: secondsOf("ttlMs", o.ttlMs),
+    payloadContentType: o.contentType,
+    maxDeliveries: maxDeliveries === 0 ? undefined : maxDeliveries,
+    dedupeKey: dedupeKey === false ? undefined : dedupeKey,
+    dedupeWindowSeconds: secondsOf("dedupeWindowMs", o.dedupeWindowMs),
+    exact: true,
+  };
+}

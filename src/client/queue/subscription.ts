@@ -1,0 +1,184 @@
+import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
+import { normalizeQueue } from "../../api/names.ts";
+import type { DeliveryStream, DequeueRequest } from "../../api/queues.ts";
+import { closedError } from "../../api/transport-call.ts";
+import { pause } from "../../platform/pause.ts";
+import { anySignal, isStreamLost, secondsOf } from "../call-options.ts";
+import type { ClientBase } from "../client-base.ts";
+import { checkedNamespace } from "../client-options.ts";
+import type { CallOptions } from "../types.ts";
+import { Consumer, idlePauseMs } from "./consumer.ts";
+import { loopExtender } from "./extending-thread.ts";
+import { type Message, receivedMessage } from "./message.ts";
+import { consumerTerms } from "./queue-terms.ts";
+import type { QueueMessage, SubscribeOptions } from "./queue-types.ts";
+
+/** Milliseconds before a subscription is reopened: just enough to avoid a busy loop. */
+const subscribePauseMs = 1;
+
+/** The same after its server has gone. */
+const movingPauseMs = 100;
+
+export interface SubscriptionTerms {
+  readonly request: DequeueRequest;
+  readonly call: CallOptions;
+  readonly onCloseDelayMs: number | undefined;
+}
+
+/** @throws LockdConfigError */
+export function subscriptionTerms(
+  client: ClientBase,
+  queue: string,
+  o: SubscribeOptions & CallOptions,
+): SubscriptionTerms {
+  const { signal, timeoutMs, correlationId, onCloseDelayMs, prefetch, withState = false } = o;
+  try {
+    normalizeQueue(queue);
+  } catch (error) {
+    if (!(error instanceof LockdApiError)) throw error;
+    throw new LockdConfigError("invalid_queue", error.detail);
+  }
+  const { namespace = client.namespace } = o;
+  checkedNamespace(namespace);
+  // Validate now, not when the first message fails.
+  secondsOf("onCloseDelayMs", onCloseDelayMs);
+  if (prefetch !== undefined && !Number.isInteger(prefetch)) {
+    throw new LockdConfigError("invalid_option", "prefetch must be a whole number");
+  }
+  const request = { ...consumerTerms(queue, o), namespace, pageSize: prefetch, withState };
+  return { request, call: { signal, timeoutMs, correlationId }, onCloseDelayMs };
+}
+
+/**
+ * Yields messages until the server ends the stream; resubscribes after `waiting` and
+ * `cas_mismatch`, and at the next server if there are several. Leaving the loop gives back
+ * prefetched messages.
+ */
+export async function* messages(
+  client: ClientBase,
+  { request, call, onCloseDelayMs }: SubscriptionTerms,
+): AsyncGenerator<Message> {
+  const waits = (request.waitSeconds ?? 0) >= 0;
+  const movesOn = waits && client.options.mayFailOver;
+  for (let delivered = false; ; delivered = false) {
+    const asking = client.notingCall(call);
+    let stream: DeliveryStream | undefined;
+    let pauseMs = movingPauseMs;
+    try {
+      stream = await client.lockd.queues.subscribe(request, asking);
+      for await (const delivery of stream) {
+        delivered = true;
+        const parts = { delivery, endpoint: asking.endpoint, onCloseDelayMs };
+        yield receivedMessage(client, parts, request);
+      }
+      call.signal?.throwIfAborted();
+      if (!movesOn) return;
+    } catch (error) {
+      const code = error instanceof LockdApiError ? error.code : "";
+      if (code === "waiting" || code === "cas_mismatch") {
+        pauseMs = waits || delivered ? subscribePauseMs : idlePauseMs;
+      } else if (!movesOn || !isStreamLost(error)) throw error;
+    } finally {
+      await stream?.close();
+    }
+    await pause(client.options.clock, pauseMs, call.signal);
+  }
+}
+
+/**
+ * One message at a time; ends with the stream, or with the first failure. When the client closes
+ * or the call is aborted, the handler under way is awaited.
+ */
+export async function handleAll(
+  client: ClientBase,
+  terms: SubscriptionTerms,
+  handler: (m: QueueMessage, signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const ended = new AbortController();
+  const closing = new AbortController();
+  const stopped = anySignal(terms.call.signal, closing.signal);
+  const { clock, logger } = client.options;
+  const consumer = new Consumer<Message>({
+    clock,
+    signal: AbortSignal.any([stopped, ended.signal]),
+    messages: async function* (signal) {
+      yield* messages(client, { ...terms, call: { ...terms.call, signal } });
+      ended.abort();
+    },
+    work: async (message) => {
+      const handled = await handleMessage(client, message, stopped, (signal) =>
+        handler(message, signal()),
+      );
+      const failure = handled.kind === "done" ? undefined : { error: handled.error };
+      const failed = handled.kind !== "stopped" && !stopped.aborted;
+      await message.giveBack({ failed, ...failure }).catch((error: unknown) => {
+        // The handler's error matters more than a failed nack.
+        if (failure === undefined) throw error;
+        logger.warn("client.queue.nack_failed", { error: String(error) });
+      });
+      if (failure !== undefined) throw failure.error;
+    },
+    failed: async (error) => {
+      throw error;
+    },
+  });
+  const running = consumer.run();
+  const forget = client.atClose(async () => {
+    closing.abort(closedError());
+    await running.catch(() => {});
+  });
+  await running.finally(forget);
+  stopped.throwIfAborted();
+}
+
+type Handled =
+  | { readonly kind: "done" }
+  | { readonly kind: "failed"; readonly error: unknown }
+  /** Its lease was lost, or its consumer stopped: no fault of the message. */
+  | { readonly kind: "stopped"; readonly error: unknown };
+
+/**
+ * Runs a handler for a message while the message's lease is extended. `stopped` aborts when the
+ * consumer is to stop. A lost lease aborts the handler's signal, too; the handler is still awaited.
+ * Never rejects.
+ */
+export async function handleMessage(
+  client: ClientBase,
+  message: Message,
+  stopped: AbortSignal,
+  run: (signal: () => AbortSignal) => Promise<void>,
+): Promise<Handled> {
+  let lost: { readonly error: unknown } | undefined;
+  let abort: AbortController | undefined;
+  let either: AbortSignal | undefined;
+  // Made when it is first asked for: it costs more than the rest of a short handler's run.
+  const signal = (): AbortSignal => {
+    abort ??= new AbortController();
+    if (lost !== undefined) abort.abort(lost.error);
+    either ??= AbortSignal.any([stopped, abort.signal]);
+    return either;
+  };
+  const onLost = (error: unknown): void => {
+    lost = { error };
+    abort?.abort(error);
+  };
+  const { clock } = client.options;
+  const { extending } = client.shared;
+  const extender =
+    extending?.extender(message, clock, onLost) ?? loopExtender(message, clock, onLost);
+  message.extender = extender;
+  extender.start();
+  if (extending?.isMissing === true) {
+    const effect = "a handler that keeps the event loop busy for too long loses its message";
+    client.warnOnce("consumer.thread_missing", { reason: "lockd was bundled", effect });
+  }
+  let outcome: Handled = { kind: "done" };
+  try {
+    await run(signal);
+  } catch (error) {
+    outcome = { kind: stopped.aborted ? "stopped" : "failed", error };
+  }
+  await extender.stop();
+  message.extender = undefined;
+  return lost === undefined ? outcome : { kind: "stopped", error: lost.error };
+}

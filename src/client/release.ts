@@ -1,0 +1,147 @@
+/** Releases a lease so that its holder knows whether the staged changes were committed. */
+
+import {
+  ForbiddenError,
+  LeaseLostError,
+  LockdApiError,
+  LockdTransportError,
+} from "../api/errors.ts";
+import type { CarrierCall } from "../api/transport-call.ts";
+import { pause } from "../platform/pause.ts";
+import { isTransient } from "./call-options.ts";
+import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "./outcome.ts";
+import { CallLimit } from "./retry/call-limit.ts";
+
+/** Retries of a release whose answer was lost, and the first pause, which doubles each time. */
+export const lostReleaseRetries = 3;
+const lostReleasePauseMs = 50;
+
+interface ReleaseTry {
+  readonly limit: CallLimit;
+  readonly rollback: boolean;
+  /** True when an earlier try had an unknown outcome. */
+  readonly triedBefore: boolean;
+}
+
+/**
+ * Resolves only if the staged changes are committed, or were to be discarded, or none exist.
+ * @throws LeaseLostError with `staged` when staged work was lost; errors with `outcomeUnknown`
+ */
+export async function releaseLease(
+  lease: HeldLease,
+  call: CarrierCall,
+  { rollback = false, triedBefore = false } = {},
+): Promise<void> {
+  const { clock } = lease.options;
+  const limit = new CallLimit(clock, call);
+  for (let retry = 0; ; retry += 1) {
+    const isRepeated = triedBefore || retry > 0;
+    try {
+      return await releaseOnce(lease, { limit, rollback, triedBefore: isRepeated });
+    } catch (cause) {
+      // A retry that gets no verdict leaves the earlier try as uncertain as it was.
+      const error = isRepeated && isTransient(cause) ? stillUnknown(lease, cause) : cause;
+      const isLost = error instanceof LockdTransportError && error.outcomeUnknown && !error.fatal;
+      const pauseMs = lostReleasePauseMs * 2 ** retry;
+      if (!isLost || retry === lostReleaseRetries || !limit.outlasts(pauseMs)) throw error;
+      // Releasing is idempotent, and a retry spares others the wait for the lease to expire.
+      await pause(clock, pauseMs, call.signal);
+    }
+  }
+}
+
+async function releaseOnce(
+  lease: HeldLease,
+  { limit, rollback, triedBefore }: ReleaseTry,
+): Promise<void> {
+  let isLost: boolean | undefined;
+  try {
+    const request = { ...lease.address(), rollback: rollback || undefined };
+    isLost = (await lease.lockd.release(request, limit.left)).lost;
+  } catch (error) {
+    const isInDoubt = triedBefore || mayHaveTakenEffect(error);
+    if (error instanceof LockdApiError && error.code === "lease_required") {
+      // The lease is gone. That is harmless unless staged changes were lost with it.
+      const isHarmless = rollback || !lease.dirty;
+      const committed = isHarmless || (isInDoubt && (await wasCommitted(lease, limit, true)));
+      lease.end();
+      if (committed === true) return;
+      throw committed === false ? stagedLost(lease, error) : maybeLost(lease, error);
+    }
+    if (rollback) throw error;
+    // The transaction is committed, although one of its islands has not followed yet.
+    if (statedOutcome(error) !== "commit") throw isInDoubt ? asUnknown(error) : error;
+  }
+  lease.end();
+  const isGone = isLost === true || (!rollback && (await ranOut(lease, limit)));
+  if (isGone) throw stagedLost(lease, undefined);
+}
+
+/**
+ * Older servers report success for the release of an expired lease, although its staged changes are
+ * gone. So if the lease may have expired, check what was committed.
+ */
+async function ranOut(lease: HeldLease, limit: CallLimit): Promise<boolean> {
+  const { hold, staged, dirty, facts, options } = lease;
+  if (!dirty || facts.joined || staged === undefined) return false;
+  if (hold === undefined || options.clock.monotonicMs() < hold.sureUntil) return false;
+  return (await wasCommitted(lease, limit)) === false;
+}
+
+/**
+ * Whether the last staged change is in the committed state. Undefined if none is known, if later
+ * commits hide it, or if our certificate may write but not read. `isGone`: the lease has ended, and
+ * not by a rollback of ours.
+ */
+export function wasCommitted(
+  lease: HeldLease,
+  limit: CallLimit,
+  isGone = false,
+): Promise<boolean | undefined> {
+  // A lease that cannot have expired yet was ended by our commit.
+  const isEndedByUs = isGone && lease.options.clock.monotonicMs() < (lease.hold?.sureUntil ?? 0);
+  return isInCommittedState(lease, limit, isEndedByUs).catch((error: unknown) => {
+    if (error instanceof ForbiddenError) return undefined;
+    throw error;
+  });
+}
+
+async function isInCommittedState(
+  { lockd, facts, staged, knowsState, attached }: HeldLease,
+  limit: CallLimit,
+  isEndedByUs: boolean,
+): Promise<boolean | undefined> {
+  const { namespace, key } = facts;
+  if (staged === undefined) return undefined;
+  const { version, stateEtag = "" } = await lockd.describe({ namespace, key }, limit.left);
+  if (version < staged.version) return false;
+  // Later holders reach a higher version with or without our change.
+  if (version > staged.version) return isEndedByUs || undefined;
+  // The same version with another content was committed by somebody else.
+  if (stateEtag !== staged.etag && knowsState) return false;
+  if (attached.size === 0) return true;
+  // Attachments that somebody else committed have other ids or other bytes.
+  const all = { namespace, key, public: true };
+  const { attachments } = await lockd.attachments.list(all, limit.left);
+  const found = new Map(attachments.map((info) => [info.id, info.sha256]));
+  return [...attached.values()].every(({ id, sha256 }) => found.get(id) === sha256);
+}
+
+function stillUnknown({ facts }: HeldLease, cause: unknown): unknown {
+  if (isOutcomeUnknown(cause)) return cause;
+  const details = { operation: "release", outcomeUnknown: true, cause };
+  return new LockdTransportError("transport", `"${facts.key}" may have been released`, details);
+}
+
+function maybeLost({ facts }: HeldLease, cause: LockdApiError): LeaseLostError {
+  const detail = `the lease of "${facts.key}" is gone; an earlier release may have committed`;
+  const details = { operation: "release", staged: true, outcomeUnknown: true, cause };
+  return new LeaseLostError("lease_required", detail, details);
+}
+
+function stagedLost({ facts }: HeldLease, cause: LockdApiError | undefined): LeaseLostError {
+  const gone = `the lease of "${facts.key}" was gone before the release`;
+  const details = { operation: "release", staged: true, cause };
+  return new LeaseLostError("lease_required", `${gone}; its staged changes are lost`, details);
+}

@@ -1,0 +1,35 @@
+import type { AcquireBackoff } from "../../api/transport-call.ts";
+import type { ClientRandom } from "../../platform/client-ports.ts";
+
+/** Pauses of a waiting acquire: growing, jittered, and never below what the server asks for. */
+export class AcquirePauses {
+  readonly #backoff: AcquireBackoff;
+  readonly #random: ClientRandom;
+  #nextMs: number;
+
+  constructor(backoff: AcquireBackoff, random: ClientRandom) {
+    this.#backoff = backoff;
+    this.#random = random;
+    this.#nextMs = backoff.baseMs;
+  }
+
+  next(hintMs: number | undefined): number {
+    const { multiplier, maxMs, jitterMs } = this.#backoff;
+    const jitter = (this.#random.fraction() * 2 - 1) * jitterMs;
+    const pauseMs = Math.max(0, Math.min(this.#nextMs, maxMs) + jitter);
+    this.#nextMs = Math.min(this.#nextMs * multiplier, maxMs);
+    return Math.max(pauseMs, Math.min(hintMs ?? 0, retryHintMsMax));
+  }
+}
+
+/** Pauses that double with each retry (from 1) up to `maxMs`, which caps a server's hint too. */
+export function doublingPauses(firstMs: number, maxMs: number) {
+  return (retry: number, hintMs = 0): number =>
+    Math.min(maxMs, Math.max(hintMs, firstMs * 2 ** (retry - 1)));
+}
+
+/** Milliseconds before a short call, such as an update or a renewal, is sent again. */
+export const updatePauseMs = doublingPauses(10, 500);
+
+/** Cap on a server's retry hint, so that a server with a wrong clock cannot stall the client. */
+export const retryHintMsMax = 600_000;

@@ -1,0 +1,267 @@
+import { LockdConfigError, StateNotFoundError } from "../api/errors.ts";
+import type {
+  BodyIn,
+  CasConditions,
+  StateResult,
+  UpdateResult as Updated,
+  UpdateRequest,
+} from "../api/lockd.ts";
+import type { CarrierCall } from "../api/transport-call.ts";
+import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
+import { callOptions } from "./call-options.ts";
+import { guard } from "./guard/guard.ts";
+import { stateSignatures } from "./guard/signatures.ts";
+import { type HeldLease, isOwnConflict } from "./held-lease.ts";
+import { mutateLocal, mutationInput, openLocalFile, withAbsoluteFiles } from "./mutate-local.ts";
+import { Snapshot } from "./once-body.ts";
+import { asUnknown, mayHaveTakenEffect } from "./outcome.ts";
+import { releaseLease } from "./release.ts";
+import type {
+  BodyInput,
+  Call,
+  CasOptions,
+  MutateLocalOptions,
+  MutateOptions,
+  StateAccess,
+  StateSnapshot,
+  UpdateOptions,
+  UpdateResult,
+} from "./types.ts";
+
+/** Reads and changes the state under a lease. Changes are conditional on the last seen state. */
+export class StateCalls implements StateAccess {
+  readonly lease: HeldLease;
+
+  static {
+    guard(StateCalls.prototype, stateSignatures);
+  }
+
+  constructor(lease: HeldLease) {
+    this.lease = lease;
+  }
+
+  get(o?: Call): Promise<StateSnapshot> {
+    const { lease } = this;
+    return lease.guarded("get", async () => {
+      const state = await lease.lockd.get(lease.address(), lease.carrierCall(o));
+      lease.sawToken(state.fencingToken);
+      if (state.exists) lease.sawState(state);
+      return new Snapshot(lease.watchBody(state));
+    });
+  }
+
+  async getBytes(o?: Call): Promise<Uint8Array | null> {
+    const state = await this.get(o);
+    return state.exists ? await state.bytes() : null;
+  }
+
+  async load<T = unknown>(o?: Call): Promise<T> {
+    return await documentOf<T>(await this.get(o), this.lease.facts.key);
+  }
+
+  async loadOr<T>(fallback: T, o?: Call): Promise<T> {
+    const state = await this.get(o);
+    return state.exists ? await state.json<T>() : fallback;
+  }
+
+  async update(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withKept(body, o, (kept) => this.updateBytes(kept, o));
+  }
+
+  updateBytes(body: BodyIn, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    const { lease } = this;
+    return lease.change("update", o, async () => {
+      const [request, call] = [this.#request(o), lease.carrierCall(o)];
+      try {
+        return staged(lease, await lease.lockd.update(request, body, call));
+      } catch (error) {
+        const own = isOwnConflict(error) && (await this.#landed(request, body, call));
+        if (!own) throw error;
+        return staged(lease, own);
+      }
+    });
+  }
+
+  /** The lost answer of an update, if the state under the lease is exactly these bytes. */
+  async #landed(request: UpdateRequest, body: BodyIn, call: CarrierCall) {
+    const { lease } = this;
+    const { ifVersion, ifStateEtag, queryHidden } = request;
+    // Conditions of the caller's own may have failed at the first attempt, too.
+    const wasMet = ifVersion === lease.version && ifStateEtag === (lease.etag || undefined);
+    if (!wasMet || queryHidden !== undefined || !(body instanceof Uint8Array)) return undefined;
+    const state = await lease.lockd.get(lease.address(), call).catch(() => undefined);
+    if (state === undefined) return undefined;
+    if (!(state.body instanceof Uint8Array)) await state.body.close();
+    const etag = process.getBuiltinModule("node:crypto").hash("sha256", body);
+    if (state.etag !== etag) return undefined;
+    const found = { newVersion: state.version, newStateEtag: etag, bytes: state.size };
+    return { ...found, metadata: {}, fencingToken: lease.fencingToken, released: false };
+  }
+
+  async updateStream(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await this.updateBytes(await oneShotBody(body), o);
+  }
+
+  save(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.updateBytes(jsonBody(value), o);
+  }
+
+  async updateAndRelease(body: BodyInput, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return await withKept(body, o, (kept) => this.#sendAndRelease(kept, o));
+  }
+
+  saveAndRelease(value: unknown, o?: Call<UpdateOptions>): Promise<UpdateResult> {
+    return this.#sendAndRelease(jsonBody(value), o);
+  }
+
+  async mutate(lql: string | readonly string[], o?: Call<MutateOptions>): Promise<UpdateResult> {
+    const { lease } = this;
+    const { expressions: mutations } = mutationInput(lql, "refuse");
+    return await lease.change("mutate", o, async () => {
+      const { queryHidden, ...cas } = callOptions(o);
+      const request = { ...lease.address(), ...conditions(cas, lease), mutations, queryHidden };
+      return staged(lease, await lease.lockd.mutate(request, lease.carrierCall(o)));
+    });
+  }
+
+  async mutateLocal(
+    lql: string | readonly string[],
+    o?: Call<MutateLocalOptions>,
+  ): Promise<UpdateResult> {
+    const { lease } = this;
+    const { baseDir, openFile, useFetchedCas = true, queryHidden, ...cas } = callOptions(o);
+    const given = mutationInput(lql, "allow").mutations;
+    const mutations = openFile === undefined ? withAbsoluteFiles(given, baseDir) : given;
+    return await lease.change("mutate", o, async () => {
+      const local = {
+        lease: lease.address(),
+        mutations,
+        queryHidden,
+        openFile: openFile ?? openLocalFile,
+        conditions: (fetched: StateResult) => {
+          lease.sawToken(fetched.fencingToken);
+          if (fetched.exists) lease.sawState(fetched);
+          return conditions(cas, useFetchedCas ? fetched : {});
+        },
+      };
+      return staged(lease, await mutateLocal(lease.lockd, local, lease.carrierCall(o)));
+    });
+  }
+
+  updateMetadata(
+    m: { queryHidden: boolean },
+    o?: Call<{ ifVersion?: number | null | undefined }>,
+  ): Promise<{ version: number; queryHidden?: boolean }> {
+    const { lease } = this;
+    return lease.change("metadata", o, async () => {
+      if (typeof m.queryHidden !== "boolean") {
+        throw new LockdConfigError("invalid_option", "set queryHidden to true or false");
+      }
+      const { ifVersion } = conditions(callOptions(o), lease);
+      const request = { ...lease.address(), ...m, ifVersion };
+      const result = await lease.lockd.updateMetadata(request, lease.carrierCall(o));
+      lease.sawToken(result.fencingToken);
+      lease.dirty = true;
+      lease.version = result.version;
+      return { version: result.version, ...result.metadata };
+    });
+  }
+
+  remove(o?: Call<CasOptions>): Promise<{ removed: boolean; newVersion?: number }> {
+    const { lease } = this;
+    return lease.change("remove", o, async () => {
+      const request = { ...lease.address(), ...conditions(callOptions(o), lease) };
+      const result = await lease.lockd.remove(request, lease.carrierCall(o));
+      const { removed, newVersion } = result;
+      lease.sawToken(result.fencingToken);
+      const gone = { version: newVersion > 0 ? newVersion : lease.version, etag: "" };
+      if (removed) lease.stagedState(gone);
+      else lease.sawState(gone);
+      return { removed, ...(newVersion > 0 ? { newVersion } : {}) };
+    });
+  }
+
+  /**
+   * Update and commit in one durable write where the server can, else one after the other. The
+   * carrier may repeat the fused call: the engine remembers the last commit of a key.
+   */
+  #sendAndRelease(body: BodyIn, o: Call<UpdateOptions> | undefined): Promise<UpdateResult> {
+    const { lease } = this;
+    const call = lease.carrierCall(o);
+    const committing = lease.change("update", o, async () => {
+      const request = this.#request(o, "commit");
+      try {
+        const result = await lease.lockd.update(request, body, call);
+        const answer = staged(lease, result);
+        if (result.released) lease.end();
+        else await releaseLease(lease, call);
+        return answer;
+      } catch (error) {
+        lease.commitUnknown ||= mayHaveTakenEffect(error) || call.signal?.aborted === true;
+        lease.dirty ||= lease.commitUnknown;
+        throw lease.commitUnknown ? asUnknown(error) : error;
+      }
+    });
+    // The lease is renewed meanwhile, as the upload may be long; after a failure it is not.
+    lease.committing = committing.catch(() => lease.over || lease.keeper?.letEnd());
+    return committing;
+  }
+
+  #request(o: Call<UpdateOptions> | undefined, release?: "commit"): UpdateRequest {
+    const options = callOptions(o);
+    const { expectedSha256, expectedBytes, queryHidden } = options;
+    const { ifVersion, ifStateEtag } = conditions(options, this.lease);
+    const address = this.lease.address();
+    return {
+      ...address,
+      ifVersion,
+      ifStateEtag,
+      expectedSha256,
+      expectedBytes,
+      queryHidden,
+      release,
+    };
+  }
+}
+
+/** @throws StateNotFoundError when there is no state */
+export async function documentOf<T>(state: StateSnapshot, key: string): Promise<T> {
+  if (state.exists) return await state.json<T>();
+  const message = `"${key}" has no state; save one first or use loadOr`;
+  throw new StateNotFoundError("state_not_found", message, { operation: "load" });
+}
+
+async function withKept<T>(
+  body: BodyInput,
+  o: Call<UpdateOptions> | undefined,
+  send: (kept: BodyIn) => Promise<T>,
+): Promise<T> {
+  const kept = await replayableBody(body);
+  try {
+    // An announced size or hash is that of the bytes as they were given.
+    const { expectedBytes, expectedSha256 } = callOptions(o);
+    const isAnnounced = expectedBytes !== undefined || expectedSha256 !== undefined;
+    const bytes = kept.body;
+    return await send(bytes instanceof Uint8Array && !isAnnounced ? plainJsonBytes(bytes) : bytes);
+  } finally {
+    await kept.dispose();
+  }
+}
+
+/** Explicit conditions win over the known version and etag; null means no condition. */
+function conditions(
+  { ifVersion, ifEtag }: CasOptions,
+  { version, etag }: { readonly version?: number; readonly etag?: string },
+): CasConditions {
+  return {
+    ifVersion: ifVersion === undefined ? version || undefined : (ifVersion ?? undefined),
+    ifStateEtag: ifEtag === undefined ? etag || undefined : (ifEtag ?? undefined),
+  };
+}
+
+function staged(lease: HeldLease, result: Updated): UpdateResult {
+  const { newVersion, newStateEtag, bytes, metadata } = result;
+  lease.sawToken(result.fencingToken);
+  lease.stagedState({ version: newVersion, etag: newStateEtag });
+  return { newVersion, newStateEtag, bytes, ...metadata };
+}

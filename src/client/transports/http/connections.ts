@@ -1,0 +1,235 @@
+import { setMaxListeners } from "node:events";
+import type { Socket } from "node:net";
+import type { SecureContext, TLSSocket } from "node:tls";
+import type { buildConnector, Pool } from "undici";
+import type { Credentials } from "../../../api/credentials.ts";
+import { LockdConfigError } from "../../../api/errors.ts";
+import { ownerPath } from "../../../api/owner-path.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { wirePath } from "../../../api/websocket/protocol.ts";
+import { pause, untilAborted } from "../../../platform/pause.ts";
+import { WireLink } from "../websocket/websocket-link.ts";
+import { addressOf, type Endpoint } from "./endpoints.ts";
+import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
+import type { ResolvedHttpOptions } from "./http-options.ts";
+import type { MutualTls } from "./mutual-tls.ts";
+import { type TlsRefusal, tlsRefusal } from "./tls-refusal.ts";
+
+/** Connect timeout; after it the next endpoint is tried. */
+const connectTimeoutMsMax = 10_000;
+
+/**
+ * Both behave alike. `undici` needs half the CPU per request, which suits programs; `node` saves a
+ * command, which makes only one or two requests, a quarter of its startup time.
+ */
+export type HttpLibrary = "undici" | "node";
+
+/** An idle connection is closed after this time, or after the server's keep-alive hint. */
+const idleMsDefault = 4_000;
+const idleMsMax = 300_000;
+
+/** How long a failed call waits to learn whether its connection broke because we are refused. */
+const explainMsMax = 2_000;
+
+const hangUpCodes = new Set(["ECONNRESET", "EPIPE"]);
+
+/** Connections to the endpoints, made when first needed and kept while they are used. */
+export class Connections {
+  readonly #options: ResolvedHttpOptions;
+  readonly #connectTimeoutMs: number;
+  readonly #secureContext: SecureContext | undefined;
+  readonly #opened = new Map<string, Promise<RequestDispatcher>>();
+  readonly #tls = new Map<string, MutualTls>();
+  readonly #links = new Map<Endpoint, WireLink>();
+  /** The connections that undici is still making; to destroy its pool does not end them. */
+  readonly #connecting = new Set<Socket>();
+  /** Ends the probes. */
+  readonly #destroyed = new AbortController();
+  #isDestroyed = false;
+
+  /** @throws LockdConfigError */
+  constructor(options: ResolvedHttpOptions) {
+    this.#options = options;
+    this.#connectTimeoutMs = Math.min(options.httpTimeoutMs, connectTimeoutMsMax);
+    this.#secureContext = options.credentials && secureContextOf(options.credentials);
+    setMaxListeners(0, this.#destroyed.signal);
+  }
+
+  /** The connections to an endpoint; loads the HTTP library on its first use. */
+  to(endpoint: Endpoint): Promise<RequestDispatcher> {
+    if (this.#isDestroyed) return Promise.reject(closedError());
+    let opened = this.#opened.get(endpoint.url);
+    if (opened === undefined) {
+      opened = this.#options.httpLibrary === "node" ? this.#node(endpoint) : this.#pool(endpoint);
+      this.#opened.set(endpoint.url, opened);
+      // If the library failed to load, there is nothing to close later.
+      opened.catch(() => this.#opened.delete(endpoint.url));
+    }
+    return opened;
+  }
+
+  /** What stands before the path of every request. */
+  prefixAt({ basePath }: Endpoint): string {
+    const { owner } = this.#options;
+    return owner === undefined ? basePath : basePath + ownerPath(owner.writer);
+  }
+
+  /** The wire to an endpoint; undefined if this client uses only HTTP. */
+  wireTo(endpoint: Endpoint): WireLink | undefined {
+    let link = this.#links.get(endpoint);
+    const { wire, clock } = this.#options;
+    if (link !== undefined || wire === "never") return link;
+    link = new WireLink({
+      clock,
+      isExpected: wire === "first",
+      host: new URL(endpoint.origin).host,
+      path: this.prefixAt(endpoint) + wirePath,
+      connector: async () => {
+        const tls = await this.#tlsTo(endpoint);
+        return () => tls?.connect() ?? plainSocket(endpoint);
+      },
+      refusalIn: async (failure) => {
+        const isHangUp = "code" in failure && hangUpCodes.has(String(failure.code));
+        const tls = isHangUp ? this.#tls.get(endpoint.url) : undefined;
+        return this.#statedRefusal(failure) ?? (await tls?.diagnose());
+      },
+    });
+    this.#links.set(endpoint, link);
+    return link;
+  }
+
+  /** The fault with a `TlsRefusal` as its cause, if that is what lies behind it. */
+  async explained(
+    endpoint: Endpoint,
+    fault: ExchangeFault,
+    { clock, signal, limitMs = Infinity }: Pick<ExchangeLimits, "clock" | "signal" | "limitMs">,
+  ): Promise<ExchangeFault> {
+    const tls = this.#tls.get(endpoint.url);
+    const stated = this.#statedRefusal(fault.cause);
+    // A handshake that failed has carried no request.
+    if (stated !== undefined) return { ...fault, sent: false, cause: stated };
+    if (tls === undefined || !fault.sent || fault.reason !== "connection") return fault;
+    const over = new AbortController();
+    const late = pause(clock, Math.min(explainMsMax, limitMs), over.signal).catch(() => {});
+    const found = untilAborted(Promise.race([tls.diagnose(), late]), signal);
+    const cause = await found.finally(() => over.abort());
+    return cause === undefined ? fault : { ...fault, sent: tls.wasAccepted, cause };
+  }
+
+  /** Lets running requests finish and closes everything. */
+  async drain(): Promise<void> {
+    await Promise.all([...this.#links.values()].map((link) => link.close()));
+    // The calls that the wire has not taken go on over HTTP.
+    await new Promise((resolve) => setImmediate(resolve));
+    if (this.#isDestroyed) return;
+    await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).close()));
+  }
+
+  async destroy(): Promise<void> {
+    this.#isDestroyed = true;
+    for (const link of this.#links.values()) link.destroy();
+    await Promise.all([...this.#opened.values()].map(async (opened) => (await opened).destroy()));
+    for (const socket of this.#connecting) socket.destroy(closedError());
+    this.#destroyed.abort();
+  }
+
+  #statedRefusal(failure: unknown): TlsRefusal | undefined {
+    const { credentials, bundleAdvice } = this.#options;
+    return tlsRefusal(failure, credentials ?? bundleAdvice);
+  }
+
+  /** Undefined unless the endpoint is reached with mutual TLS. */
+  async #tlsTo(endpoint: Endpoint): Promise<MutualTls | undefined> {
+    const { credentials, clock } = this.#options;
+    const secureContext = this.#secureContext;
+    if (!credentials || !secureContext || !endpoint.origin.startsWith("https:")) return undefined;
+    const { MutualTls } = await import("./mutual-tls.ts");
+    const closed = this.#destroyed.signal;
+    const limits = { clock, closed, connectTimeoutMs: this.#connectTimeoutMs };
+    const tls =
+      this.#tls.get(endpoint.url) ??
+      new MutualTls({ endpoint, credentials, secureContext, ...limits });
+    this.#tls.set(endpoint.url, tls);
+    return tls;
+  }
+
+  async #node(endpoint: Endpoint): Promise<RequestDispatcher> {
+    const { NodeDispatcher } = await import("./node-dispatcher.ts");
+    const connectTimeoutMs = this.#connectTimeoutMs;
+    const tls = await this.#tlsTo(endpoint);
+    return NodeDispatcher.make({ endpoint, tls, connectTimeoutMs, idleMs: idleMsDefault });
+  }
+
+  async #pool(endpoint: Endpoint): Promise<RequestDispatcher> {
+    const undici = await loadUndici();
+    const tls = await this.#tlsTo(endpoint);
+    const connect = undici.buildConnector({
+      ...tls?.options,
+      socketPath: endpoint.socketPath ?? null,
+      allowH2: false,
+      timeout: this.#connectTimeoutMs,
+    } as buildConnector.BuildOptions);
+    const pool: Pool = new undici.Pool(endpoint.origin, {
+      connect: this.#watched(connect, tls),
+      // A waiting acquire keeps its connection busy for as long as it waits: never cap them.
+      connections: null,
+      pipelining: 1,
+      allowH2: false,
+      // lockd applies its own timeouts; undici's are too coarse.
+      headersTimeout: 0,
+      bodyTimeout: 0,
+      keepAliveTimeout: idleMsDefault,
+      keepAliveMaxTimeout: idleMsMax,
+    });
+    // undici accepts an async iterable as a body, although its types do not say so.
+    return pool as RequestDispatcher;
+  }
+
+  #watched(
+    connect: buildConnector.connector,
+    tls: MutualTls | undefined,
+  ): buildConnector.connector {
+    return (target, done) => {
+      const refusal = tls?.knownRefusal();
+      if (refusal !== undefined) return queueMicrotask(() => done(refusal, null));
+      // undici documents that it returns the socket, although its types do not say so.
+      const socket = connect(target, (...outcome) => {
+        this.#connecting.delete(socket);
+        done(...outcome);
+      }) as unknown as Socket;
+      this.#connecting.add(socket);
+      tls?.watch(socket as TLSSocket);
+    };
+  }
+}
+
+/** A connection without a certificate of our own, which may still be connecting. */
+function plainSocket(endpoint: Endpoint): Socket {
+  const net = process.getBuiltinModule("node:net");
+  if (endpoint.socketPath !== undefined) return net.connect(endpoint.socketPath);
+  if (endpoint.origin.startsWith("http:")) return net.connect(addressOf(endpoint));
+  return process.getBuiltinModule("node:tls").connect(addressOf(endpoint));
+}
+
+/** Its `ca` replaces the system's CAs. @throws LockdConfigError, as for a key that is too weak */
+function secureContextOf({ tls, source }: Credentials): SecureContext {
+  const { createSecureContext } = process.getBuiltinModule("node:tls");
+  try {
+    return createSecureContext({ ...tls, minVersion: "TLSv1.2" });
+  } catch (cause) {
+    const message = `bundle ${source} cannot be used: ${(cause as Error).message}`;
+    throw new LockdConfigError("invalid_bundle", message, { cause });
+  }
+}
+
+/**
+ * Loading undici replaces the dispatcher behind the global `fetch` of Node.js 22 and 24. That would
+ * take the program's own requests past its proxy, so the former one is put back.
+ */
+async function loadUndici(): Promise<typeof import("undici")> {
+  const key = Symbol.for("undici.globalDispatcher.1");
+  const programs: unknown = Reflect.get(globalThis, key);
+  const undici = await import("undici");
+  if (programs !== undefined) Reflect.set(globalThis, key, programs);
+  return undici;
+}

@@ -1,0 +1,97 @@
+import { LockdTransportError } from "../../../api/errors.ts";
+import type { BodyOut } from "../../../api/lockd.ts";
+import {
+  type ChangeEvent,
+  type ChangeStream,
+  changeKinds,
+  type Observation,
+} from "../../../api/observation.ts";
+import { observationCalls } from "../../../api/operations/observation.ts";
+import { carried } from "../../../api/operations/operation.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import type { FrameStream } from "../websocket/frame-stream.ts";
+import { EventDecoder } from "./event-decoder.ts";
+import type { HttpCarrier } from "./http-transport.ts";
+import { type Json, jsonObject, readMembers } from "./read-response.ts";
+
+/** A change stream that is silent for this long, keepalives included, counts as broken. */
+const changeSilenceMsMax = 60_000;
+
+/**
+ * Servers without the monitoring endpoints answer `not_found`. A request for all namespaces, which
+ * few certificates allow, asks for those that ours may read.
+ */
+export function httpObservation(carrier: HttpCarrier): Observation {
+  const readable = carrier.options.credentials?.readable;
+  return {
+    ...carried(observationCalls, carrier.carry),
+    overview: (request, call) => {
+      const asked = request.namespaces;
+      const namespaces = asked?.length ? asked : (readable ?? asked);
+      return carrier.call(observationCalls.overview, { ...request, namespaces }, call);
+    },
+    changes: async (asked, call) => {
+      // A stream covers one namespace or all; a key, prefix or queue is in the default one.
+      const isOpen = (asked.namespace ?? asked.key ?? asked.prefix ?? asked.queue) === undefined;
+      const request =
+        isOpen && readable?.length === 1 ? { ...asked, namespace: readable[0] } : asked;
+      const signal = call?.signal;
+      return await carrier.send(observationCalls.changes, request, {
+        progress: carrier.begin(call, carrier.closing),
+        mayStream: true,
+        read: ({ body }) =>
+          changeStream(eventsIn(body, carrier.options.clock), signal, async () => {
+            if (!(body instanceof Uint8Array)) await body.close();
+          }),
+        framed: (items: FrameStream) => changeStream(items, signal, async () => items.close()),
+      });
+    },
+  };
+}
+
+/** Ends normally on abort or server drain. Kinds that only a newer server knows are skipped. */
+function changeStream(
+  items: AsyncIterable<Json>,
+  signal: AbortSignal | undefined,
+  close: () => Promise<void>,
+): ChangeStream {
+  const kinds: readonly unknown[] = changeKinds;
+  async function* changes(): AsyncGenerator<ChangeEvent> {
+    try {
+      for await (const json of items) {
+        if (typeof json.kind === "string" && !kinds.includes(json.kind)) continue;
+        yield { id: json.id as string, ...readMembers(observationCalls.changes.answer, json) };
+      }
+    } catch (error) {
+      if (signal?.aborted !== true) throw error;
+    }
+  }
+  const events = changes();
+  return { close, [Symbol.asyncIterator]: () => events };
+}
+
+/** The JSON of server-sent events, each with its id; throws if the connection falls silent. */
+async function* eventsIn(body: BodyOut, clock: ClientClock): AsyncGenerator<Json> {
+  if (body instanceof Uint8Array) return;
+  const events = new EventDecoder();
+  let silent = false;
+  const watchSilence = () =>
+    clock.schedule(changeSilenceMsMax, () => {
+      silent = true;
+      void body.close();
+    });
+  let timer = watchSilence();
+  try {
+    for await (const chunk of body) {
+      timer.cancel();
+      for (const { id, data } of events.push(chunk)) yield { ...jsonObject(Buffer.from(data)), id };
+      timer = watchSilence();
+    }
+  } finally {
+    timer.cancel();
+    await body.close();
+  }
+  if (!silent) return;
+  const message = `no sign of life on the stream of changes for ${changeSilenceMsMax} ms`;
+  throw new LockdTransportError("truncated", message, { operation: "changes" });
+}

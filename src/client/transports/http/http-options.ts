@@ -1,0 +1,100 @@
+import type { Credentials } from "../../../api/credentials.ts";
+import { LockdConfigError } from "../../../api/errors.ts";
+import type { AcquireBackoff } from "../../../api/transport-call.ts";
+import {
+  type CommonOptions,
+  type Complete,
+  type ServerOptions,
+  wireUses,
+} from "../../../platform/client-ports.ts";
+import {
+  type ResolvedCommonOptions,
+  resolveCommonOptions,
+  timeLimit,
+} from "../../common-options.ts";
+import type { HttpLibrary } from "./connections.ts";
+import { type Endpoint, parseEndpoints, socketEndpoint } from "./endpoints.ts";
+
+/** Timeout of one attempt of an ordinary request when there is only one endpoint. */
+const httpTimeoutMsDefault = 15_000;
+
+/** The same with several endpoints: the next one may answer sooner than a slow one. */
+const httpTimeoutMsSeveral = 3_000;
+
+/** The one server process that calls are meant for: the owner that a shared log names. */
+export interface NamedOwner {
+  readonly writer: string;
+  /** Asked while it is silent; true ends the open calls. Never rejects. */
+  readonly isReplaced: () => Promise<boolean>;
+}
+
+/** Asks for the retries of `insist.ts`. */
+interface Insistence {
+  /** A person chose `failureRetries`: timeouts are retried too, and a waiting acquire counts. */
+  readonly isAsked: boolean;
+  readonly onRetry?: ((error: unknown, retry: number, pauseMs: number) => void) | undefined;
+}
+
+/** Everything but the endpoints has a default. */
+export interface HttpLockdOptions extends CommonOptions, ServerOptions {
+  /** Path of a unix socket, taken as it is, in place of endpoints. */
+  readonly socketPath?: string | undefined;
+  /** For mutual TLS with `https://` endpoints; without them the system's CAs are trusted. */
+  readonly credentials?: Credentials | undefined;
+  /** What to tell a user without credentials when the server turns out to need them. */
+  readonly bundleAdvice?: string | undefined;
+  /** The HTTP library; default `undici`. Both behave alike and differ only in cost. */
+  readonly httpLibrary?: HttpLibrary | undefined;
+  /** Pauses of a waiting acquire. */
+  readonly backoff?: Partial<AcquireBackoff> | undefined;
+  /** Called with an endpoint whose answer announces its shutdown. */
+  readonly onDraining?: ((endpoint: string) => void) | undefined;
+  /** Any other server at the endpoint, and this one once it is passive, counts as unreachable. */
+  readonly owner?: NamedOwner | undefined;
+  readonly insistence?: Insistence | undefined;
+}
+
+/** The options, validated and with defaults applied. */
+export interface ResolvedHttpOptions
+  extends ResolvedCommonOptions,
+    Complete<
+      Pick<HttpLockdOptions, "shuffle" | "wire" | "httpLibrary" | "httpTimeoutMs" | "bundleAdvice">
+    >,
+    Pick<HttpLockdOptions, "onDraining" | "traceContext" | "credentials" | "owner" | "insistence"> {
+  readonly endpoints: readonly Endpoint[];
+  /** The server was found through its store; after a failure the caller asks the store again. */
+  readonly isStoresOwn: boolean;
+}
+
+/** @throws LockdConfigError for values that make no sense */
+export function resolveHttpOptions(options: HttpLockdOptions): ResolvedHttpOptions {
+  const endpoints =
+    options.socketPath === undefined
+      ? parseEndpoints(options.endpoints ?? "", options)
+      : [socketEndpoint(options.socketPath)];
+  const several = endpoints.length > 1 ? httpTimeoutMsSeveral : httpTimeoutMsDefault;
+  const common = resolveCommonOptions(options);
+  if (!Number.isInteger(common.failureRetries)) {
+    throw new LockdConfigError("invalid_option", "failureRetries must be an integer");
+  }
+  const { wire = "announced" } = options;
+  if (!wireUses.includes(wire)) {
+    throw new LockdConfigError("invalid_option", `wire must be one of ${wireUses.join(", ")}`);
+  }
+  return {
+    ...common,
+    endpoints,
+    isStoresOwn: options.socketPath !== undefined || options.owner !== undefined,
+    credentials: options.credentials,
+    bundleAdvice: options.bundleAdvice ?? "a server with mutual TLS needs bundlePath or bundlePem",
+    shuffle: options.shuffle ?? true,
+    httpLibrary: options.httpLibrary ?? "undici",
+    wire,
+    httpTimeoutMs: timeLimit(options, "httpTimeoutMs") ?? several,
+    backoff: { ...common.backoff, ...options.backoff },
+    onDraining: options.onDraining,
+    owner: options.owner,
+    insistence: options.insistence,
+    traceContext: options.traceContext,
+  };
+}

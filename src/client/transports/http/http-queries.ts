@@ -1,0 +1,153 @@
+import { chunksOf } from "../../../api/bodies.ts";
+import { LockdProtocolError, LockdTransportError } from "../../../api/errors.ts";
+import type { BodyOut } from "../../../api/lockd.ts";
+import { carried } from "../../../api/operations/operation.ts";
+import { queryCalls, queryEndHeader } from "../../../api/operations/queries.ts";
+import type {
+  DocumentRow,
+  Queries,
+  QueryDocuments,
+  QueryEnd,
+  QueryKeys,
+} from "../../../api/queries.ts";
+import type { HttpAnswer } from "./exchange.ts";
+import type { HttpCarrier } from "./http-transport.ts";
+import {
+  type AnswerHeaders,
+  headerDecimal,
+  headerText,
+  jsonObject,
+  readMembers,
+  smallBody,
+} from "./read-response.ts";
+import { AnswerStream } from "./response-stream.ts";
+import { RowReader } from "./row-reader.ts";
+
+export function httpQueries(carrier: HttpCarrier): Queries {
+  const keys: Queries["keys"] = async (request, call) => {
+    const asked = { ...request, returnMode: request.returnMode ?? "keys" };
+    return await carrier.call(queryCalls.keys, asked, call, { read: keysResult });
+  };
+  const documents: Queries["documents"] = async (request, call) => {
+    const asked = { ...request, returnMode: request.returnMode ?? "documents" };
+    const sameKeys = () => keys({ ...request, returnMode: "keys" }, call);
+    return await carrier.call(queryCalls.keys, asked, call, {
+      mayStream: "always",
+      // Proxies drop trailers, and may pass a page that broke off for a whole one.
+      headers: [queryEndHeader, "line"],
+      read: (answer) => new HttpDocuments(answer, request.namespace ?? "", sameKeys),
+    });
+  };
+  return { ...carried(queryCalls, carrier.carry), keys, documents };
+}
+
+/** Checks the return mode, by its header or else the content type. @throws LockdProtocolError */
+function checkMode(headers: AnswerHeaders, asked: "keys" | "documents"): void {
+  const mode = headerText(headers, "x-lockd-query-return")?.trim().toLowerCase();
+  const type = headerText(headers, "content-type") ?? "";
+  const isNamed = mode === "keys" || mode === "documents";
+  const found = isNamed ? mode : type.includes("ndjson") ? "documents" : "keys";
+  if (found === asked) return;
+  const message = `the answer has ${found} where ${asked} were asked for`;
+  throw new LockdProtocolError("protocol", message);
+}
+
+function keysResult(answer: HttpAnswer): QueryKeys {
+  checkMode(answer.headers, "keys");
+  const json = jsonObject(smallBody(answer));
+  const end = queryEnd(answer.headers);
+  const { cursor, indexSeq, metadata, ...found } = readMembers(queryCalls.keys.answer, json);
+  return {
+    ...found,
+    cursor: cursor ?? end.cursor,
+    indexSeq: (indexSeq ?? end.indexSeq) || undefined,
+    metadata: { ...end.metadata, ...texts(metadata) },
+  };
+}
+
+/** Reads the end of a page from the headers (keys) or the trailers (documents) of a response. */
+function queryEnd(fields: AnswerHeaders): QueryEnd {
+  const cursor = headerText(fields, "x-lockd-query-cursor")?.trim() || undefined;
+  const indexSeq = headerDecimal(fields, "x-lockd-query-index-seq") || undefined;
+  const metadata = headerText(fields, "x-lockd-query-metadata");
+  const given = metadata === undefined ? {} : jsonObject(Buffer.from(metadata));
+  return { cursor, indexSeq, metadata: texts(given) };
+}
+
+/** @throws LockdTransportError without the line, LockdProtocolError */
+function endIn(line: Uint8Array | undefined): QueryEnd {
+  if (line !== undefined) return queryEnd(texts({ ...(jsonObject(line).end as object) }));
+  throw new LockdTransportError("truncated", "the answer ended before the end of its page");
+}
+
+function texts(members: Readonly<Record<string, unknown>>): Readonly<Record<string, string>> {
+  const known = Object.entries(members).filter(
+    (member): member is [string, string] => typeof member[1] === "string",
+  );
+  return Object.fromEntries(known);
+}
+
+/** The rows of a response as they arrive. Stopping early closes the connection. */
+class HttpDocuments implements QueryDocuments {
+  readonly namespace: string;
+  readonly #body: BodyOut;
+  readonly #isEndComing: boolean;
+  readonly #hasEndLine: boolean;
+  readonly #keys: () => Promise<QueryKeys>;
+  #end: QueryEnd | undefined;
+  #closed = false;
+
+  /** `namespace` is the one asked for; `keys` asks for the keys of the same page. */
+  constructor({ headers, body }: HttpAnswer, namespace: string, keys: () => Promise<QueryKeys>) {
+    this.namespace = namespace;
+    this.#body = body;
+    this.#keys = keys;
+    this.#isEndComing = headerText(headers, "trailer") !== undefined;
+    this.#hasEndLine = queryEndHeader in headers;
+    try {
+      checkMode(headers, "documents");
+    } catch (error) {
+      void this.close();
+      throw error;
+    }
+  }
+
+  get end(): QueryEnd | undefined {
+    return this.#end;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<DocumentRow> {
+    if (this.#closed) return;
+    const rows = new RowReader(chunksOf(this.#body));
+    let lastKey: string | undefined;
+    try {
+      for (let row = await rows.next(); row !== undefined; row = await rows.next()) {
+        lastKey = row.key;
+        yield row;
+      }
+      this.#end = this.#hasEndLine ? endIn(rows.endLine) : await this.#trailedEnd(lastKey);
+    } finally {
+      await this.close();
+    }
+  }
+
+  /**
+   * An older server has the cursor only in a trailer. If a proxy has dropped that, the same page is
+   * fetched as keys, where the cursor is a header.
+   * @throws LockdProtocolError if the page has changed meanwhile
+   */
+  async #trailedEnd(lastKey: string | undefined): Promise<QueryEnd> {
+    const trailers = (this.#body instanceof AnswerStream && this.#body.trailers) || {};
+    const isLost = !this.#isEndComing && Object.keys(trailers).length === 0;
+    if (!isLost || lastKey === undefined) return queryEnd(trailers);
+    const { keys, cursor, indexSeq, metadata } = await this.#keys();
+    if (cursor === undefined || keys.at(-1) === lastKey) return { cursor, indexSeq, metadata };
+    const message = "a proxy dropped the end of the answer, and the page has changed since";
+    throw new LockdProtocolError("protocol", message);
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    if (!(this.#body instanceof Uint8Array)) await this.#body.close();
+  }
+}

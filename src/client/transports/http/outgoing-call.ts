@@ -1,0 +1,219 @@
+/** Calls as they leave the client, written as the operation table describes them. */
+import { exactHeader, splitExact } from "../../../api/exact-seconds.ts";
+import { headerValue } from "../../../api/header-value.ts";
+import { printJson } from "../../../api/json-text.ts";
+import {
+  type Json,
+  type Row,
+  rowsOf,
+  writeMembers,
+  written,
+} from "../../../api/operations/fields.ts";
+import type { Operation } from "../../../api/operations/operation.ts";
+import { frameBytes } from "../../../api/websocket/frame-bytes.ts";
+import { type FrameForm, frameFormOf, isWellTyped } from "../../../api/websocket/frame-forms.ts";
+import {
+  frameBodyBytesMax,
+  frameLengthMax,
+  windowDefault,
+} from "../../../api/websocket/protocol.ts";
+import type { FrameOutcome, OutgoingFrame } from "../websocket/frame-exchange.ts";
+import type { ExchangeLimits, OutgoingRequest } from "./exchange.ts";
+import type { Envelope, OutgoingBody } from "./outgoing-body.ts";
+
+/** Additions to, and overrides of, the operation table for one call. */
+export interface CallDetails
+  extends Partial<Pick<ExchangeLimits, "collectBytesMax" | "mayStream">> {
+  /** Added to the headers of the request. */
+  readonly headers?: string[];
+  /** Bytes in place of the request's JSON; in a frame, beside it. */
+  readonly body?: OutgoingBody | undefined;
+  /** The type of `body`, if the table does not give it. */
+  readonly contentType?: string;
+  /** Called only if `body` goes by HTTP. */
+  readonly envelope?: () => Envelope;
+  readonly onlyByHttp?: boolean;
+  readonly repeatable?: boolean;
+  /** Retry after all endpoints have failed; default: as in the operation table. */
+  readonly persistent?: boolean;
+  readonly tryLimitMs?: number | undefined;
+  /** Items of a stream on the wire that may come ahead of their reader. */
+  readonly window?: number | undefined;
+  readonly unwanted?: OutgoingFrame["unwanted"];
+}
+
+/** A try over the wire that has brought no result. */
+interface FirstTry {
+  readonly startedAt: number;
+  readonly limitMs: number | undefined;
+  readonly outcome: FrameOutcome;
+}
+
+/** States up to this size are read whole; longer ones are streamed. */
+export const collectedStateBytesMax = 64 * 1024;
+
+/** Default limit of a JSON response; ordinary ones are far below it. */
+export const jsonAnswerBytesMax = 1024 * 1024;
+
+const jsonType = "application/json";
+
+/** An operation of the table with its types erased. */
+type Entry = Operation<Json, unknown>;
+
+/**
+ * A call, whichever endpoint takes it. It is written for HTTP or as a frame only once that is
+ * known; its members are not validated.
+ */
+export class OutgoingCall {
+  /** The verb, for messages. */
+  readonly operation: string;
+  /** Undefined if the request is all there is to send. */
+  readonly body: OutgoingBody | undefined;
+  /** True when the same request may simply be sent again after an unknown outcome. */
+  readonly repeatable: boolean;
+  readonly persistent: boolean;
+  /** True when it can change something, so that a lost answer leaves the outcome unknown. */
+  readonly changes: boolean;
+  /** Milliseconds for one try; undefined for no limit. */
+  readonly tryLimitMs: number | undefined;
+  readonly collectBytesMax: number;
+  readonly mayStream: ExchangeLimits["mayStream"];
+  /** Undefined if only HTTP carries this kind of call. */
+  readonly form: FrameForm | undefined;
+  /** Headers of the trace that it belongs to: a flat list of names and values. */
+  trace: readonly string[] = [];
+  /** Made before the retries began; they take it in place of their first one. */
+  firstTry: FirstTry | undefined;
+  readonly #entry: Entry;
+  #request: Json;
+  readonly #details: CallDetails;
+
+  constructor(operation: object, request: unknown, details: CallDetails, limitMs?: number) {
+    const entry = operation as Entry;
+    this.#entry = entry;
+    this.#request = request as Json;
+    this.#details = details;
+    this.operation = entry.verb ?? entry.name;
+    this.body = details.body;
+    this.repeatable = details.repeatable ?? entry.repeatable?.(this.#request) ?? true;
+    this.persistent = details.persistent ?? entry.persistent ?? false;
+    this.changes = entry.changes;
+    this.tryLimitMs = "tryLimitMs" in details ? details.tryLimitMs : limitMs;
+    this.collectBytesMax = details.collectBytesMax ?? entry.answerBytesMax ?? jsonAnswerBytesMax;
+    this.mayStream = details.mayStream ?? false;
+    this.form = details.onlyByHttp === true ? undefined : frameFormOf(entry);
+  }
+
+  /** False for a change that also commits, which may be refused after it was staged. */
+  get onlyStages(): boolean {
+    return this.#entry.stages === true && this.#request.release === undefined;
+  }
+
+  /** Takes what was waited already off a limited wait for messages. */
+  shortenWait(waitedMs: number): void {
+    const { waitSeconds } = this.#request;
+    if (typeof waitSeconds !== "number" || waitSeconds <= 0) return;
+    const left = Math.max(Math.min(1, waitSeconds), waitSeconds - Math.floor(waitedMs / 1_000));
+    this.#request = { ...this.#request, waitSeconds: left };
+  }
+
+  /** Begins to read the body. `prefix` stands before the path. @throws LockdConfigError */
+  asHttp(prefix: string, correlationId: string | undefined): OutgoingRequest {
+    const { method = "POST", path, sends = jsonType } = this.#entry;
+    const around = this.#details.envelope?.();
+    const { contentType = around?.contentType ?? sends, headers: more = [] } = this.#details;
+    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    const { headers, query, json } = spread(this.#entry, whole);
+    if (exact !== undefined) headers.push(exactHeader, exact);
+    const body = this.body?.open(around) ?? (json && Buffer.from(printJson(json))) ?? null;
+    if (body !== null) {
+      if (contentType === jsonType) headers.unshift("content-type", jsonType);
+      else headers.push("content-type", contentType);
+      const size = this.body === undefined ? (body as Uint8Array).length : this.body.size;
+      const added = around === undefined ? 0 : around.head.length + around.tail.length;
+      if (size !== undefined) headers.push("content-length", String(size + added));
+    }
+    headers.push(...more);
+    if (correlationId !== undefined) headers.push("x-correlation-id", correlationId);
+    headers.push(...this.trace);
+    return { method, path: prefix + path + query, headers, body };
+  }
+
+  /** Undefined if a frame cannot hold it. @throws LockdConfigError */
+  asFrame(correlationId: string | undefined): OutgoingFrame | undefined {
+    const { form, body, trace } = this;
+    const bytes = body?.whole;
+    const { whole, exact } = splitExact(this.#entry.request, this.#request);
+    if (form === undefined || !isWellTyped(form, whole)) return undefined;
+    if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
+      return undefined;
+    const args = writeMembers(form.request, whole);
+    args.body = bytes && frameBytes(bytes);
+    const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
+    let text = `"${form.name}",${printJson(args)}`;
+    if ((correlationId ?? window ?? exact) !== undefined || trace.length > 0) {
+      const context: Record<string, unknown> = { correlation_id: correlationId, window };
+      context.exact_seconds = exact;
+      for (let at = 0; at < trace.length; at += 2) context[trace[at] ?? ""] = trace[at + 1];
+      text += `,${JSON.stringify(context)}`;
+    }
+    if (text.length > frameLengthMax) return undefined;
+    const { changes, neverShed: isUrgent = false } = this.#entry;
+    return { text, changes, isUrgent, window, unwanted: this.#details.unwanted };
+  }
+}
+
+/** Distributes the members of a request over headers, query string and JSON body. */
+function spread<Request>(
+  { method, request: fields }: Pick<Operation<Request, never>, "method" | "request">,
+  request: Request,
+) {
+  const headers: string[] = [];
+  let query = "";
+  let json: Record<string, unknown> | undefined;
+  for (const row of rowsOf(fields)) {
+    const { name, wire, header, field } = row;
+    const value = (request as Record<string, unknown>)[name];
+    if (header !== undefined) {
+      addHeader(headers, header, flagOrValue(row, value));
+      continue;
+    }
+    const member = written(field, value);
+    if (method !== undefined || field.inQuery) {
+      query += parameter(query, wire, member ?? field.absent);
+      continue;
+    }
+    json ??= {};
+    // A flag that is given as text can be sent only in a header, not in the JSON.
+    const inHeader = typeof member === "string" || field.headerOnly === true;
+    if (field.orHeader !== undefined && inHeader) addHeader(headers, field.orHeader, member);
+    json[wire] = field.kind === "boolean" && inHeader ? undefined : member;
+  }
+  return { headers, query, json };
+}
+
+/** A flag with `words` is sent as its first word if true, and omitted otherwise. */
+function flagOrValue({ field: { kind, words } }: Row, value: unknown): unknown {
+  if (kind !== "boolean" || words === undefined) return value;
+  return value === true ? words[0] : undefined;
+}
+
+/** Adds a header unless its value is absent or blank; servers treat both alike. */
+function addHeader(headers: string[], name: string, value: unknown): void {
+  if (value === undefined) return;
+  const text = headerValue(name, value);
+  if (text !== "") headers.push(name.toLowerCase(), text);
+}
+
+/** Characters that need no escaping in a query; nearly every key consists of these. */
+const plainText = /^[A-Za-z0-9._/-]*$/;
+
+/** `?name=value` or `&name=value`; empty if the value is absent or false. */
+function parameter(before: string, name: string, value: unknown): string {
+  if (value === undefined || value === false) return "";
+  const text = value === true ? "1" : String(value);
+  const escaped = plainText.test(text)
+    ? text
+    : new URLSearchParams([["", text]]).toString().slice(1);
+  return `${before === "" ? "?" : "&"}${name}=${escaped}`;
+}

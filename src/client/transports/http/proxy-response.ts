@@ -1,0 +1,67 @@
+/** Answers that a proxy gives in lockd's place, or has changed on their way. */
+import { LockdApiError } from "../../../api/errors.ts";
+import { type AnswerHeaders, headerText } from "./read-response.ts";
+
+interface Head {
+  readonly status: number;
+  readonly headers: AnswerHeaders;
+}
+
+const cannotLogIn = "it wants a login, which lockd's clients do not have";
+const cannotReach = "it cannot reach lockd, or lost the connection";
+
+/** What a status means when it comes from a proxy. */
+const meanings: Readonly<Record<number, string>> = {
+  200: "if that is a login page, exempt lockd's paths from the login",
+  401: cannotLogIn,
+  403: "its rules forbid the request",
+  404: "check the path in the server's address",
+  407: cannotLogIn,
+  413: "raise its limit on request bodies (nginx: client_max_body_size)",
+  502: cannotReach,
+  503: "it cannot reach lockd, or limits requests",
+  504: "it stopped waiting for lockd (nginx: proxy_read_timeout)",
+};
+
+/** One line on an answer that is not lockd's: who gave it, and what to do about it. */
+export function describeForeign({ status, headers }: Head, body: string): string {
+  const name = headerText(headers, "server");
+  const who = name === undefined ? "a proxy or web server" : `a proxy (${shortened(name)})`;
+  const title = /<(?:title|h1)[^>]*>([^<]+)/i.exec(body)?.[1] ?? body.replaceAll(/<[^<>]*>/g, " ");
+  const said = shortened(title).replace(`${status} `, "");
+  const what = status === 200 ? "a web page" : status;
+  const location = status >= 300 && status < 400 ? headerText(headers, "location") : undefined;
+  const advice = location
+    ? `it redirects to ${shortened(location.split("?", 1)[0] ?? "")}, and clients do not follow`
+    : meanings[status];
+  const answered = `${who} answered in lockd's place with ${what}${said && ` "${said}"`}`;
+  return advice === undefined ? answered : `${answered}; ${advice}`;
+}
+
+function shortened(text: string): string {
+  return text.replaceAll(/\s+/g, " ").trim().slice(0, 120);
+}
+
+/** Why a successful answer must not be read; undefined if it may. */
+export function unreadable(head: Head, body: unknown): string | undefined {
+  const { headers } = head;
+  const coding = headerText(headers, "content-encoding")?.trim().toLowerCase();
+  if (coding && coding !== "identity") {
+    return `a proxy has compressed the answer with ${shortened(coding)}, which was not asked for`;
+  }
+  // An attachment may be a web page too, but lockd's answers all have a correlation id.
+  if (headers["x-correlation-id"] !== undefined) return undefined;
+  if (!/^text\/html/i.test(headerText(headers, "content-type") ?? "")) return undefined;
+  return describeForeign(head, body instanceof Buffer ? body.toString("utf8", 0, 4_096) : "");
+}
+
+/**
+ * True if a proxy says that it got no answer from lockd. As after a broken connection, the request
+ * may have been carried out.
+ */
+export function isGatewayFailure(
+  error: unknown,
+): error is LockdApiError & { code: `http_${number}` } {
+  if (!(error instanceof LockdApiError) || !error.code.startsWith("http_")) return false;
+  return error.status >= 500 && error.status !== 501;
+}

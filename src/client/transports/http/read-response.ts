@@ -1,0 +1,185 @@
+/** Parses responses as the operation table describes them; unknown members are ignored. */
+import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
+import { LockdProtocolError } from "../../../api/errors.ts";
+import { isJsonObject, JsonText, parseJson } from "../../../api/json-text.ts";
+import { type Field, type Fields, rowsOf } from "../../../api/operations/fields.ts";
+import { bytesOf, type FrameBytes, isFrameBytes } from "../../../api/websocket/frame-bytes.ts";
+import type { FrameForm } from "../../../api/websocket/frame-forms.ts";
+import { callersMembers } from "../../../api/websocket/protocol.ts";
+import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
+import { FrameStream } from "../websocket/frame-stream.ts";
+import type { HttpAnswer } from "./exchange.ts";
+
+/** Headers of an answer, names in lower case. */
+export type AnswerHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
+
+/** A header's first value. */
+export function headerText(headers: AnswerHeaders, name: string): string | undefined {
+  const value = headers[name];
+  return typeof value === "string" ? value : value?.[0];
+}
+
+/** A header that must be a decimal integer when it is there. @throws LockdProtocolError */
+export function headerDecimal(headers: AnswerHeaders, name: string): number | undefined {
+  const text = headerText(headers, name);
+  if (text === undefined) return undefined;
+  const value = /^\d{1,19}$/.test(text) ? Number(text) : Number.NaN;
+  if (Number.isSafeInteger(value)) return value;
+  throw new LockdProtocolError(
+    "protocol",
+    `the answer's header ${name} is not an integer this client can hold: "${text.slice(0, 40)}"`,
+  );
+}
+
+export type Json = Readonly<Record<string, unknown>>;
+
+/** The body of a response that must not be a stream. @throws LockdProtocolError */
+export function smallBody({ body }: HttpAnswer): Uint8Array {
+  if (body instanceof Uint8Array) return body;
+  throw new LockdProtocolError("protocol", "the answer is a stream where a document was expected");
+}
+
+/** Parses the bytes as one JSON object. @throws LockdProtocolError */
+export function jsonObject(bytes: Uint8Array): Json {
+  let value: unknown;
+  try {
+    value = parseJson(utf8Text(bytes), callersMembers);
+  } catch (cause) {
+    throw new LockdProtocolError("protocol", "the answer is not JSON", { cause });
+  }
+  if (isJsonObject(value)) return value;
+  throw new LockdProtocolError("protocol", "the answer is not a JSON object");
+}
+
+/** The result in a frame; of a stream, its items. @throws LockdProtocolError */
+export function readFrame({ answer, streams }: FrameForm, frame: unknown): unknown {
+  if (frame instanceof FrameStream) return frame;
+  if (isJsonObject(frame) && !streams) return readMembers(answer, frame);
+  throw new LockdProtocolError("protocol", "the answer is not a JSON object");
+}
+
+/** Parses body and headers; a missing numeric header defaults to the request's value. */
+export function readAnswer<Answer>(
+  fields: Fields<Answer>,
+  answer: HttpAnswer,
+  request: unknown = {},
+): Answer {
+  const value = readMembers(fields, jsonObject(smallBody(answer))) as Record<string, unknown>;
+  for (const { name, header, field } of rowsOf(fields)) {
+    if (header === undefined) continue;
+    const said = inHeader(answer.headers, header, field, (request as Json)[name]);
+    if (said !== undefined || !field.optional) value[name] = said;
+  }
+  if ("correlationId" in fields) {
+    // Fall back to the header if the body has no correlation id.
+    const header = acceptedCorrelationId(headerText(answer.headers, "x-correlation-id"));
+    value.correlationId ||= header ?? "";
+  }
+  return value as Answer;
+}
+
+function inHeader(
+  headers: AnswerHeaders,
+  header: string,
+  { kind, words, absent }: Field<unknown>,
+  sent: unknown,
+): unknown {
+  if (kind === "integer") {
+    const own = Number(sent ?? 0);
+    return headerDecimal(headers, header) ?? (Number.isSafeInteger(own) ? own : 0);
+  }
+  const text = headerText(headers, header);
+  if (kind === "string") return text?.replace(/^"|"$/g, "");
+  const isSo = words?.includes(text?.trim().toLowerCase() ?? "") === true;
+  return kind === "true" ? isSo || absent : isSo;
+}
+
+/** The members of `fields` in a JSON object. @throws LockdProtocolError */
+export function readMembers<Type>(fields: Fields<Type>, json: Json): Type {
+  const value: Record<string, unknown> = {};
+  for (const { name, wire, header, field } of rowsOf(fields)) {
+    if (header !== undefined) continue;
+    const { within, omitEmpty, absent, optional } = field;
+    const place = within === undefined ? json : (member(json, within, anyObject) as Json);
+    const read = member(place, wire, field);
+    const known = omitEmpty && read === 0 ? absent : read;
+    if (known !== undefined || !optional) value[name] = known;
+  }
+  return value as Type;
+}
+
+const anyObject: Field<unknown> = { kind: "object" };
+
+const isInteger = { wanted: "an integer up to 2^53 - 1", is: Number.isSafeInteger };
+const isFlag = { wanted: "true or false", is: (value: unknown) => typeof value === "boolean" };
+
+/** The type check for each kind of member. */
+const forms: Readonly<
+  Record<Field<unknown>["kind"], { readonly wanted: string; is(value: unknown): boolean }>
+> = {
+  string: { wanted: "a text", is: (value) => typeof value === "string" },
+  strings: {
+    wanted: "a list of texts",
+    is: (value) => Array.isArray(value) && value.every((item) => typeof item === "string"),
+  },
+  integer: isInteger,
+  seconds: isInteger,
+  decimal: isInteger,
+  milliseconds: { wanted: "a number of milliseconds", is: Number.isFinite },
+  boolean: isFlag,
+  true: isFlag,
+  object: {
+    wanted: "an object",
+    is: (value) => (value instanceof JsonText ? value.text.startsWith("{") : isJsonObject(value)),
+  },
+  any: { wanted: "anything", is: () => true },
+  bytes: { wanted: "bytes", is: isFrameBytes },
+  list: { wanted: "a list", is: Array.isArray },
+};
+
+function member(json: Json, wire: string, field: Field<unknown>): unknown {
+  const { kind, must, absent, words, of } = field;
+  const value = json[wire];
+  const isAbsent = value === undefined || value === null || (value === "" && kind === "string");
+  if (isAbsent && !must) {
+    if (kind === "object" && !field.optional) return of === undefined ? {} : readMembers(of, {});
+    return kind === "list" && !field.optional ? [] : absent;
+  }
+  const { wanted, is } = forms[kind];
+  if (!is(value)) throw wrong(wire, wanted, value);
+  switch (kind) {
+    case "string":
+      return words === undefined ? value : oneOf(value as string, wire, field);
+    case "strings": {
+      const texts = (value as string[]).filter((one) => words?.includes(one) ?? true);
+      return texts.length === 0 ? absent : texts;
+    }
+    case "bytes":
+      return bytesOf(value as FrameBytes);
+    case "milliseconds":
+      return Math.round(value as number);
+    case "true":
+      return value === true || absent;
+    case "object":
+      return of === undefined ? value : readMembers(of, value as Json);
+    case "list":
+      return (value as unknown[]).map((item) => {
+        if (isJsonObject(item)) return readMembers(of ?? {}, item);
+        throw wrong(wire, "a list of objects", item);
+      });
+    default:
+      return value;
+  }
+}
+
+/** An unknown word is read as `absent` if there is one, and is a protocol error otherwise. */
+function oneOf(text: string, wire: string, { words, absent }: Field<unknown>): unknown {
+  if (words?.includes(text)) return text;
+  if (absent !== undefined) return absent;
+  throw new LockdProtocolError("protocol", `the answer names an unknown ${wire}: ${text}`);
+}
+
+function wrong(name: string, wanted: string, value: unknown): LockdProtocolError {
+  const found = value === undefined ? "nothing" : typeof value;
+  return new LockdProtocolError("protocol", `the answer's ${name} is not ${wanted} but ${found}`);
+}

@@ -1,0 +1,99 @@
+import { acceptedCorrelationId } from "../../../api/correlation-id.ts";
+import { apiErrorOf, type LockdApiError, type LockdErrorDetails } from "../../../api/errors.ts";
+import { isJsonObject } from "../../../api/json-text.ts";
+import { utf8Text } from "../../../platform/bytes/utf8-text.ts";
+import { describeForeign } from "./proxy-response.ts";
+import { type AnswerHeaders, headerText } from "./read-response.ts";
+
+/** Bytes of a non-JSON error answer kept for the caller. */
+const errorBodyBytesMax = 64 * 1024;
+
+interface FailedAnswer {
+  readonly status: number;
+  readonly headers: AnswerHeaders;
+  readonly body: Uint8Array;
+}
+
+/** The error envelope; undefined when the body is something else. */
+function errorEnvelope(body: Uint8Array): Readonly<Record<string, unknown>> | undefined {
+  if (body.byteLength === 0 || body.byteLength > errorBodyBytesMax) return undefined;
+  try {
+    const value: unknown = JSON.parse(utf8Text(body));
+    // Gateways have JSON errors too, such as {"error":"Bad Gateway"}, but no such codes.
+    const code = isJsonObject(value) ? value.error : undefined;
+    if (typeof code === "string" && /^[a-z0-9_]*$/.test(code)) return value as { error: string };
+  } catch {
+    // Not JSON: a proxy's page or a broken server. The caller gets the raw text.
+  }
+  return undefined;
+}
+
+/** True if the node is passive: a 503 with an empty body or with the code `node_passive`. */
+export function isPassiveAnswer(answer: FailedAnswer): boolean {
+  if (answer.status !== 503) return false;
+  return answer.body.byteLength === 0 || errorEnvelope(answer.body)?.error === "node_passive";
+}
+
+export function errorOfAnswer(answer: FailedAnswer, details: LockdErrorDetails): LockdApiError {
+  const { status, headers, body: bytes } = answer;
+  const envelope = errorEnvelope(bytes);
+  const answeredId = acceptedCorrelationId(headerText(headers, "x-correlation-id"));
+  const common = {
+    ...details,
+    status,
+    correlationId: answeredId ?? details.correlationId,
+    qrfState: headerText(headers, "x-lockd-qrf-state")?.toLowerCase(),
+    retryAfterMs: retryAfterOf(headers, envelope?.retry_after_seconds),
+  };
+  if (envelope === undefined) {
+    // A page that a proxy has compressed is no text.
+    const isText = headerText(headers, "content-encoding") === undefined;
+    const body = isText ? utf8Text(bytes.subarray(0, errorBodyBytesMax)) : "";
+    const doubt = details.outcomeUnknown ? "; the request may have been carried out" : "";
+    const [code, detail] = isPassiveAnswer(answer)
+      ? ["node_passive", "the answer has no body"]
+      : [`http_${status}`, describeForeign(answer, body) + doubt];
+    return apiErrorOf(code, detail, { ...common, body });
+  }
+  return apiErrorOf(text(envelope.error) ?? "", text(envelope.detail) ?? "", {
+    ...common,
+    leaderEndpoint: text(envelope.leader_endpoint),
+    currentVersion: integer(envelope.current_version),
+    currentEtag: text(envelope.current_etag),
+  });
+}
+
+function retryAfterOf(headers: AnswerHeaders, inBody: unknown): number | undefined {
+  const inHeader = parseRetryAfter(headerText(headers, "retry-after"));
+  if (inHeader !== undefined) return inHeader;
+  if (typeof inBody !== "number" || !Number.isFinite(inBody)) return undefined;
+  return Math.max(0, Math.ceil(inBody * 1_000));
+}
+
+/**
+ * Milliseconds of a `Retry-After` header: decimal seconds (fractions allowed) or an HTTP date.
+ * Negative, past and unreadable values give 0; a missing header gives undefined, so that the
+ * caller can look into the body.
+ *
+ * @example parseRetryAfter("1.5") // 1500
+ */
+export function parseRetryAfter(
+  header: string | undefined,
+  nowMs: number = Date.now(),
+): number | undefined {
+  const text = header?.trim();
+  if (text === undefined || text === "") return undefined;
+  if (/^\d+(\.\d*)?$/.test(text)) return Math.ceil(Number(text) * 1_000);
+  // Only dates that name a month are HTTP dates; Date.parse alone would take "-3" for a year.
+  if (!/[A-Za-z]{3}/.test(text)) return 0;
+  const at = Date.parse(text);
+  return Number.isNaN(at) ? 0 : Math.max(0, at - nowMs);
+}
+
+function text(value: unknown): string | undefined {
+  return typeof value === "string" && value !== "" ? value : undefined;
+}
+
+function integer(value: unknown): number | undefined {
+  return Number.isSafeInteger(value) ? (value as number) : undefined;
+}

@@ -1,0 +1,148 @@
+import type { BodyOutStream } from "../../../api/lockd.ts";
+import type { AnswerController } from "./exchange.ts";
+import type { AnswerHeaders } from "./read-response.ts";
+
+/** Bytes buffered for a slow reader before the connection is paused. */
+const streamBufferBytesMax = 128 * 1024;
+
+/**
+ * A long answer body as it arrives. Holds at most {@link streamBufferBytesMax} (and one chunk)
+ * before it pauses the connection; closing early cuts the connection.
+ */
+export class AnswerStream implements BodyOutStream {
+  readonly #source: AnswerController;
+  readonly #finished: () => void;
+  readonly #chunks: Uint8Array[] = [];
+  #bytes = 0;
+  #paused = false;
+  #end: { readonly failure: unknown } | "complete" | undefined;
+  #wake: (() => void) | undefined;
+  #taken = false;
+  /** Headers that came after the body; undefined until it arrived whole. */
+  trailers: AnswerHeaders | undefined;
+
+  /** `finished` is called once when nothing more will come. */
+  constructor(source: AnswerController, finished: () => void) {
+    this.#source = source;
+    this.#finished = finished;
+  }
+
+  push(chunk: Uint8Array): void {
+    if (this.#end !== undefined) return;
+    this.#chunks.push(chunk);
+    this.#bytes += chunk.byteLength;
+    if (this.#bytes >= streamBufferBytesMax && !this.#paused) {
+      this.#paused = true;
+      this.#source.pause();
+    }
+    this.#wakeReader();
+  }
+
+  /** Removes and returns the chunks that are buffered but unread. */
+  takeArrived(): Uint8Array[] {
+    this.#bytes = 0;
+    return this.#chunks.splice(0);
+  }
+
+  complete(trailers: AnswerHeaders = {}): void {
+    this.trailers = trailers;
+    this.#settle("complete");
+  }
+
+  /** The reader gets the buffered chunks first, then `failure`. */
+  fail(failure: unknown): void {
+    this.#settle({ failure });
+  }
+
+  close(): Promise<void> {
+    this.#chunks.length = 0;
+    this.#bytes = 0;
+    if (this.#end === undefined) {
+      this.#settle("complete");
+      this.#source.abort(new Error("the answer was closed before its end"));
+    }
+    return Promise.resolve();
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
+    if (this.#taken) throw new TypeError("the body of this answer was read already");
+    this.#taken = true;
+    try {
+      for (;;) {
+        const chunk = this.#chunks.shift();
+        if (chunk !== undefined) {
+          this.#took(chunk.byteLength);
+          yield chunk;
+        } else if (this.#end === "complete") {
+          return;
+        } else if (this.#end !== undefined) {
+          throw this.#end.failure;
+        } else {
+          await new Promise<void>((resolve) => {
+            this.#wake = resolve;
+          });
+        }
+      }
+    } finally {
+      await this.close();
+    }
+  }
+
+  #took(bytes: number): void {
+    this.#bytes -= bytes;
+    if (this.#paused && this.#bytes < streamBufferBytesMax / 2) {
+      this.#paused = false;
+      this.#source.resume();
+    }
+  }
+
+  #settle(end: { readonly failure: unknown } | "complete"): void {
+    if (this.#end !== undefined) return;
+    this.#end = end;
+    this.#finished();
+    this.#wakeReader();
+  }
+
+  #wakeReader(): void {
+    const wake = this.#wake;
+    this.#wake = undefined;
+    wake?.();
+  }
+}
+
+/** A body embedded in a response. Call `finish` before reading what follows it. */
+export class PartStream implements BodyOutStream {
+  readonly #bytes: AsyncGenerator<Uint8Array>;
+  #isTaken = false;
+  #isPassed = false;
+
+  constructor(bytes: AsyncGenerator<Uint8Array>) {
+    this.#bytes = bytes;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
+    if (this.#isTaken) throw new TypeError("this body was read or closed already");
+    this.#isTaken = true;
+    for (;;) {
+      // Not `yield*`: an early exit must not close the source, because `finish` has to drain it.
+      const piece = await this.#bytes.next();
+      if (this.#isPassed) throw new TypeError("what follows this body was asked for meanwhile");
+      if (piece.done === true) return;
+      yield piece.value;
+    }
+  }
+
+  async finish(): Promise<void> {
+    this.#isTaken = true;
+    for (;;) {
+      const piece = await this.#bytes.next();
+      if (piece.done === true) return;
+      this.#isPassed = true;
+    }
+  }
+
+  close(): Promise<void> {
+    this.#isTaken = true;
+    return Promise.resolve();
+  }
+}

@@ -1,0 +1,119 @@
+/** Recognises the ways in which TLS is refused, and says for each what to do about it. */
+import type { Credentials } from "../../../api/credentials.ts";
+
+/** A refusal that neither a retry nor another endpoint can mend. */
+export class TlsRefusal extends Error {
+  override readonly name = "TlsRefusal";
+  /** The side that does not trust the other, if that is the reason. */
+  readonly by: "us" | "them" | undefined;
+
+  constructor(message: string, options: ErrorOptions & { by?: TlsRefusal["by"] } = {}) {
+    super(message, options);
+    this.by = options.by;
+  }
+}
+
+/** The server's certificate does not lead to a CA that we trust. */
+const untrustedCodes = new Set([
+  "CERT_SIGNATURE_FAILURE",
+  "CERT_UNTRUSTED",
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_GET_ISSUER_CERT",
+  "UNABLE_TO_GET_ISSUER_CERT_LOCALLY",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+]);
+
+/** Other faults of the server's certificate, and what to do where that is not obvious. */
+const serverFaults = new Map([
+  ["CERT_CHAIN_TOO_LONG", ""],
+  ["CERT_HAS_EXPIRED", "; it or its CA must be issued anew (lockd auth new server --force)"],
+  ["CERT_NOT_YET_VALID", "; check the clock of this machine"],
+  ["CERT_REJECTED", ""],
+  ["CERT_REVOKED", ""],
+  ["ERR_TLS_CERT_ALTNAME_INVALID", ""],
+  ["HOSTNAME_MISMATCH", ""],
+  ["INVALID_CA", ""],
+  ["INVALID_PURPOSE", "; the server needs a server bundle (lockd auth new server)"],
+  ["PATH_LENGTH_EXCEEDED", ""],
+]);
+
+/** The other side's alerts about our certificate. */
+const alertCode = /^ERR_SSL_.*ALERT_(.*(?:CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|HANDSHAKE_F).*)$/;
+
+/**
+ * The refusal that an error of a socket stands for, if it is one. `held` is what the client
+ * presented, or else the advice for a client without a bundle.
+ */
+export function tlsRefusal(error: unknown, held: Credentials | string): TlsRefusal | undefined {
+  if (error instanceof TlsRefusal) return error;
+  if (!(error instanceof Error)) return undefined;
+  const text = refusalText(error, held);
+  return text === undefined
+    ? tlsRefusal(error.cause, held)
+    : new TlsRefusal(text, { cause: error, by: distrustIn(error) });
+}
+
+function distrustIn(error: Error): TlsRefusal["by"] {
+  const code = "code" in error ? String(error.code) : "";
+  if (untrustedCodes.has(code)) return "us";
+  return alertCode.test(code) ? "them" : undefined;
+}
+
+function refusalText(error: Error, held: Credentials | string): string | undefined {
+  const code = "code" in error ? String(error.code) : "";
+  const advice = serverFaults.get(code);
+  if (advice !== undefined) return `the server's certificate is unfit (${error.message})${advice}`;
+  if (untrustedCodes.has(code)) {
+    return typeof held === "string"
+      ? `this system does not trust the server's certificate (${error.message}); ${held}`
+      : `the server's certificate is not from the CA in ${held.source}; ` +
+          `use a bundle made with that server's CA, or check the address${namesakeAdvice(error)}`;
+  }
+  const alert = alertCode.exec(code)?.[1]?.toLowerCase().replaceAll("_", " ");
+  if (alert === undefined) return undefined;
+  return typeof held === "string"
+    ? `the server wants a client certificate (${alert}); ${held}`
+    : `the server does not accept ${named(held)} (${alert}); ${askForAnother}`;
+}
+
+/** Among CAs of one name, OpenSSL tries only the first for a certificate that names no key. */
+export function namesakeAdvice(error: unknown): string {
+  const isMeant =
+    error instanceof Error && "code" in error && error.code === "CERT_SIGNATURE_FAILURE";
+  return isMeant
+    ? "; if two trusted CAs have one name, that certificate needs an authority key identifier"
+    : "";
+}
+
+const askForAnother = "`lockd auth verify client` on the server says why";
+
+function named({ identity, source }: Credentials): string {
+  return `the certificate ${identity} in ${source}`;
+}
+
+/** The server completes the handshake and then hangs up, without an alert. */
+export function closedOnUs(credentials: Credentials): TlsRefusal {
+  const why = "it is revoked, or not trusted there";
+  const message = `the server hangs up on ${named(credentials)}: ${why}; ${askForAnother}`;
+  return new TlsRefusal(message, { by: "them" });
+}
+
+/** Our own certificate is expired or not yet valid, which needs no server to find out. */
+export function outOfDate(credentials: Credentials, nowMs: number): TlsRefusal | undefined {
+  const { notBefore, notAfter } = credentials;
+  const text = (date: Date) => date.toISOString().replace(".000", "");
+  if (nowMs > notAfter.getTime()) {
+    const next = "have a new one made with `lockd auth new client`";
+    return new TlsRefusal(`${named(credentials)} expired at ${text(notAfter)}; ${next}`);
+  }
+  if (!(nowMs < notBefore.getTime())) return undefined;
+  const next = "check the clock of this machine";
+  return new TlsRefusal(`${named(credentials)} is not valid before ${text(notBefore)}; ${next}`);
+}
+
+/** Recognises what lockd servers answer to plain HTTP on a TLS port. */
+export function plainHttpRefusal(url: string, body: Uint8Array): TlsRefusal | undefined {
+  if (!Buffer.from(body).includes("an HTTP request to an HTTPS server")) return undefined;
+  return new TlsRefusal(`the server there uses TLS; write ${url.replace(/^http:/, "https:")}`);
+}

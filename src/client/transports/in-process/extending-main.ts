@@ -1,0 +1,74 @@
+/** The thread that extends the leases of messages while their handlers keep the loop busy. */
+
+import { parentPort, workerData } from "node:worker_threads";
+import { LockdApiError, LockdError } from "../../../api/errors.ts";
+import type { Lockd } from "../../../api/lockd.ts";
+import { SystemClock } from "../../../platform/clock.ts";
+import { heldSince, LeaseKeeper } from "../../lease-keeper.ts";
+import type {
+  ExtendingCarrier,
+  ExtendingData,
+  ExtendingNews,
+  ExtendingOrder,
+} from "../../queue/extending-thread.ts";
+import { OfferedRuns } from "../../queue/offered-runs.ts";
+import { isNotOurs, visibilityOf, withNewestTag } from "../../queue/queue-terms.ts";
+import { HttpLockd } from "../http/http-lockd.ts";
+import { LocalLockd } from "./local-lockd.ts";
+
+function carrierOf(data: ExtendingCarrier): Lockd {
+  if (data.kind === "http") return new HttpLockd(data);
+  // The thread that started this one has warned already.
+  return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });
+}
+
+const { carrier, offers } = workerData as ExtendingData;
+const lockd = carrierOf(carrier);
+const clock = new SystemClock();
+const keepers = new Map<number, LeaseKeeper>();
+
+function tell(news: ExtendingNews): void {
+  parentPort?.postMessage(news);
+}
+
+function start({ id, request, hold, correlationId }: ExtendingOrder & { kind: "start" }): void {
+  let { metaEtag } = request;
+  const keeper = new LeaseKeeper({
+    clock,
+    hold,
+    what: `the lease of message ${request.messageId}`,
+    renew: async (timeoutMs) => {
+      const sentAt = clock.monotonicMs();
+      const call = { timeoutMs, correlationId };
+      const result = await withNewestTag({ ...request, metaEtag }, (asked) =>
+        lockd.queues.extend(asked, call),
+      );
+      if (result.metaEtag !== "") metaEtag = result.metaEtag;
+      tell({ kind: "extended", id, sentAt, result });
+      return heldSince(sentAt, visibilityOf(result).visibilityMs || hold.ttlMs);
+    },
+    isLost: isNotOurs,
+    lost: (error) => {
+      keepers.delete(id);
+      const code = error instanceof LockdError ? error.code : "internal_error";
+      const isApi = error instanceof LockdApiError;
+      const message = isApi ? error.detail : String(error);
+      tell({ kind: "lost", id, code, message, status: isApi ? error.status : undefined });
+    },
+  });
+  keepers.set(id, keeper);
+  keeper.start();
+}
+
+async function stop(id: number): Promise<void> {
+  await keepers.get(id)?.stop();
+  keepers.delete(id);
+  tell({ kind: "stopped", id });
+}
+
+void new OfferedRuns(offers).takeAll((order) => start(JSON.parse(order)));
+
+parentPort?.on("message", (order: ExtendingOrder) => {
+  if (order.kind === "start") start(order);
+  else void stop(order.id);
+});

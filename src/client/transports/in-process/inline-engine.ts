@@ -1,0 +1,159 @@
+import { type LockdApiError, LockdError } from "../../../api/errors.ts";
+import type { Engine } from "../../../engine/engine.ts";
+import type { EngineOptions } from "../../../engine/options.ts";
+import type { Clock } from "../../../engine/ports/clock.ts";
+import type { SharedLog } from "../../../engine/ports/shared-log.ts";
+import type { Store, StoreFailure } from "../../../engine/ports/store.ts";
+import { silentTelemetry } from "../../../engine/ports/telemetry.ts";
+import { SystemClock } from "../../../platform/clock.ts";
+import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
+import type { LogOptions } from "../../../storage/lasting-store.ts";
+import type { StoreUrl } from "../../../storage/store-url.ts";
+
+/** Settings of an in-process engine; all have defaults. */
+export interface InlineOptions {
+  readonly jsonBytesMax?: number | undefined;
+  readonly defaultTtlSeconds?: number | undefined;
+  readonly maxTtlSeconds?: number | undefined;
+  readonly encryption?: EncryptionOptions | undefined;
+  /** For a store that is a shared log. */
+  readonly log?: Pick<LogOptions, "settings" | "ports" | "stopsAtOwner" | "isCrowded"> | undefined;
+  /** Called with what the user should know, as a sentence. */
+  readonly onNotice?: ((text: string, isWarning?: boolean) => void) | undefined;
+}
+
+export interface InlineEngine {
+  readonly lockd: Engine;
+  readonly log: SharedLog | undefined;
+  /** Reads to the end of a shared log; to be awaited before each call. @throws store errors */
+  catchUp(): Promise<void>;
+}
+
+/**
+ * Opens a store in shared mode and an engine over it. Engine and store code is loaded only here, so
+ * that a program that talks to a server never pays for it.
+ * @throws invalid_store, store_unusable, store_version_unknown
+ */
+export async function openInlineEngine(
+  store: string,
+  options: InlineOptions,
+): Promise<InlineEngine> {
+  const parts = await engineCode();
+  const { openStore, networkNotice } = parts.stores;
+  const { onNotice } = options;
+  const notice = await networkNotice(store);
+  if (notice !== undefined && onNotice !== undefined) onNotice(notice.message, notice.isUnsafe);
+  else if (notice?.isUnsafe === true) process.emitWarning(notice.message);
+  const opened = await openStore(store, {
+    gear: "shared",
+    encryption: options.encryption,
+    log: { ...options.log, catchesUp: true },
+    ...(onNotice && { onNotice: (_event, { message }) => message && onNotice(String(message)) }),
+  });
+  try {
+    const lockd = await engineOver({ store, opened }, options, parts);
+    const { log } = opened;
+    return { lockd, log, catchUp: () => parts.failures.callStore(async () => log?.catchUp()) };
+  } catch (error) {
+    await opened.close();
+    throw error;
+  }
+}
+
+/** Loaded before the store is opened: what was read of a shared log is fresh only briefly. */
+async function engineCode() {
+  const urls = await import("../../../storage/store-url.ts");
+  const [engine, clocks, limits, stores, random, indexing, marks, failures] = await Promise.all([
+    import("../../../engine/engine.ts"),
+    import("../../../engine/time/store-clock.ts"),
+    import("../../../engine/limits.ts"),
+    import("../../../storage/open.ts"),
+    import("../../../platform/random.ts"),
+    import("../../../storage/index/open-index.ts"),
+    import("../../../engine/backup/restore-mark.ts"),
+    import("../../../engine/store-failure.ts"),
+  ]);
+  return { engine, clocks, limits, stores, random, indexing, marks, failures, urls };
+}
+
+async function engineOver(
+  { store, opened }: { readonly store: string; readonly opened: Store },
+  options: InlineOptions,
+  code: Awaited<ReturnType<typeof engineCode>>,
+): Promise<Engine> {
+  const { engine, limits, indexing } = code;
+  const { onlyRestorable, readRestoreMark, unfinished } = code.marks;
+  const { encryption } = options;
+  const clock = await code.clocks.openClock({ store: opened, machine: new SystemClock() });
+  const random = code.random.systemRandom();
+  const isNew = (await opened.get(code.stores.backendIdName).catch(() => null)) === undefined;
+  const island = await code.stores.backendHash({ store: opened, storeUrl: store, random });
+  // The index is updated only on demand, as most inline processes are short-lived.
+  const index = {
+    store: opened,
+    storeUrl: store,
+    clock,
+    telemetry: silentTelemetry,
+    publishes: false,
+  };
+  const made = new engine.Engine({
+    store: opened,
+    clock,
+    random,
+    telemetry: silentTelemetry,
+    index: () => indexing.openIndex(index),
+    queryEngineDefault: indexing.queryEngineDefault(store),
+    transactions: { backendHash: island },
+    defaultNamespace: "default",
+    jsonBytesMax: options.jsonBytesMax ?? limits.jsonBytesMaxDefault,
+    defaultTtlSeconds: options.defaultTtlSeconds ?? limits.leaseTtlSecondsDefault,
+    maxTtlSeconds: options.maxTtlSeconds ?? limits.leaseTtlSecondsMaxDefault,
+    acquireBlockSeconds: limits.acquireBlockSecondsDefault,
+    waitBoard: boardOf(code.urls.parseStoreUrl(store), opened, clock),
+    async restore(source, call) {
+      const { restoreInline } = await import("./restore-inline.ts");
+      try {
+        const place = { storeUrl: store, encryption, log: options.log, isNew };
+        return await restoreInline(place, source, call);
+      } finally {
+        // If the restore has encrypted the store, this engine's next call gets it replaced.
+        mark = await readRestoreMark(opened).catch((error: unknown) => {
+          if (!isRekeyed(error)) throw error;
+          return undefined;
+        });
+      }
+    },
+  });
+  let mark = await readRestoreMark(opened);
+  return onlyRestorable(made, () =>
+    mark?.isWhole === false ? unfinished(opened.label, mark) : undefined,
+  );
+}
+
+/** Only a directory has one: in a bucket each post would cost a request. */
+function boardOf(url: StoreUrl, opened: Store, clock: Clock): EngineOptions["waitBoard"] {
+  if (url.kind !== "disk") return undefined;
+  const options = { root: url.directory, clock, hidesOwners: opened.encryption !== undefined };
+  return async () => new (await import("./wait-files.ts")).WaitFiles(options);
+}
+
+/**
+ * Replays the journal of an owner that died. Opening a store does that; an engine that is already
+ * open would miss those writes until its own next write.
+ */
+export async function finishForDeadOwner(store: string): Promise<void> {
+  const { openLastingStore } = await import("../../../storage/open.ts");
+  const opened = await openLastingStore(store, { gear: "shared" });
+  await opened.close();
+}
+
+/** The store was encrypted, or got other keys, after an engine had opened it. */
+export function isRekeyed(error: unknown): error is LockdApiError {
+  return storeFailureIn(error)?.kind === "rekeyed";
+}
+
+/** The failure of the store that an engine's error reports, if it does. */
+export function storeFailureIn(error: unknown): StoreFailure | undefined {
+  if (!(error instanceof LockdError) || !(error.cause instanceof Error)) return undefined;
+  return error.cause.name === "StoreFailure" ? (error.cause as StoreFailure) : undefined;
+}

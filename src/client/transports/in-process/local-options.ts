@@ -1,0 +1,67 @@
+/** What a store without a named server is opened with, and the way to its owner that follows. */
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import { type InlineEngine, type InlineOptions, openInlineEngine } from "./inline-engine.ts";
+import type { OwnerAccess } from "./owner-approach.ts";
+import type { OwnerLink, OwnerOptions } from "./owner-link.ts";
+import { OwnerSocket } from "./owner-socket.ts";
+
+export interface LocalLockdOptions extends InlineOptions {
+  /** Store URL: `disk:///var/lib/lockd`, `aws://bucket/prefix`, `mem://`. */
+  readonly store: string;
+  /** Called whenever calls switch between the in-process engine and the owner. */
+  readonly onCarrier?: ((carrier: "inline" | "owner") => void) | undefined;
+  /** Called with each step towards the owner or the store, for those who want details. */
+  readonly onRoute?: ((text: string) => void) | undefined;
+  /** How to talk to a server that owns the store. */
+  readonly owner?: OwnerOptions | undefined;
+  /** More of that, for the owner of a shared log. */
+  readonly ownerAccess?: OwnerAccess | undefined;
+  /** Queues with the other commands of this machine before a shared log is opened. */
+  readonly takesTurn?: boolean | undefined;
+  readonly clock?: ClientClock | undefined;
+}
+
+export interface OpenedLink {
+  /** Undefined for a store that no server can own. */
+  readonly link: OwnerLink | undefined;
+  readonly isLog: boolean;
+  openEngine(): Promise<InlineEngine>;
+}
+
+/** Sends no request. @throws invalid_store */
+export async function openLink(
+  options: LocalLockdOptions,
+  clock: ClientClock,
+  onDied: () => void,
+): Promise<OpenedLink> {
+  const { placeOf } = await import("../../../storage/store-place.ts");
+  const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
+  const place = await placeOf(store);
+  const owner = { ...options.owner, clock };
+  if (place.kind !== "log") {
+    const link =
+      place.kind === "sqlite" ? new OwnerSocket(place.directory, owner, onDied) : undefined;
+    return { link, isLog: false, openEngine: () => openInlineEngine(store, options) };
+  }
+  const { LogOwnerLink } = await import("./log-owner-link.ts");
+  const access: OwnerAccess = async (endpoint) => ({
+    ...owner,
+    ...(await options.ownerAccess?.(endpoint)),
+  });
+  const link = new LogOwnerLink({ store, url: place.url, log, clock, access, onRoute, onNotice });
+  let { takesTurn = false } = options;
+  const open = (isCrowded: boolean): Promise<InlineEngine> =>
+    openInlineEngine(store, {
+      ...options,
+      log: { ...log, isCrowded, stopsAtOwner: !link.wasFree },
+    });
+  const openEngine = async (): Promise<InlineEngine> => {
+    if (!takesTurn) return await open(false);
+    // A later opening may be for a renewal, which must not wait.
+    takesTurn = false;
+    const { openInTurn, queueOf } = await import("./command-turn.ts");
+    const queue = await queueOf(place.url, log.settings?.env ?? process.env);
+    return await openInTurn({ queue, clock, signal: link.closing }, open);
+  };
+  return { link, isLog: true, openEngine };
+}

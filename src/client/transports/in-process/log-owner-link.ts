@@ -1,0 +1,253 @@
+/**
+ * The way to the owner of a shared log. No call asks who that is: this process works by itself
+ * until the store refuses, and through the owner until that fails. Then it searches, once for all
+ * calls, until an owner answers, the log is free, or the owner is seen to live beyond reach.
+ */
+
+import {
+  failure,
+  LockdApiError,
+  type LockdError,
+  LockdTimeoutError,
+  LockdTransportError,
+} from "../../../api/errors.ts";
+import { closedError } from "../../../api/transport-call.ts";
+import { withDetails } from "../../../api/with-details.ts";
+import type { LogOwner } from "../../../engine/ports/shared-log.ts";
+import { LogOwned, type Store, StoreFailure } from "../../../engine/ports/store.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import { pause } from "../../../platform/pause.ts";
+import type { LogOptions } from "../../../storage/lasting-store.ts";
+import type { LogUrl } from "../../../storage/store-url.ts";
+import type { HttpLockd } from "../http/http-lockd.ts";
+import { storeFailureIn } from "./inline-engine.ts";
+import { type OwnerAccess, OwnerApproach } from "./owner-approach.ts";
+import type { OwnerFailure, OwnerLink } from "./owner-link.ts";
+
+/** Pause between two looks at the log, and the shorter one when it is about to be free. */
+const lookEveryMs = 500;
+const lookSoonMs = 150;
+const soonMs = 1_000;
+
+/** An owner that writes and cannot be reached may be stopping, for this long. */
+const stoppingMs = 3_000;
+
+/** One that writes and answers as passive may be starting, for this long. */
+const startingMs = 30_000;
+
+/** How long a process without the store's key waits for a claim: after a lost owner, or else. */
+const successorMs = 8_000;
+const standbyMs = 1_500;
+
+/** The user is told of a wait that may be longer than the usual lease. */
+const quietWaitMsMax = 15_000;
+
+const noServer = "no server runs on the store, through which a command would need no key";
+
+export interface LogLinkOptions {
+  readonly store: string;
+  readonly url: LogUrl;
+  readonly log: LogOptions;
+  readonly clock: ClientClock;
+  readonly access: OwnerAccess;
+  readonly onRoute: (text: string) => void;
+  readonly onNotice: (text: string) => void;
+}
+
+/** Since when an owner has not been reached, and its last frame then. */
+interface Missed {
+  readonly approach: OwnerApproach;
+  readonly sinceMs: number;
+  readonly frame: number | undefined;
+}
+
+export class LogOwnerLink implements OwnerLink {
+  search: Promise<void> | undefined;
+  /** True once the log was seen to be free: the owner that its checkpoint names is gone. */
+  wasFree = false;
+  readonly #options: LogLinkOptions;
+  readonly #closing = new AbortController();
+  #approach: OwnerApproach | undefined;
+  #hadOwner = false;
+  /** When the log was first and last seen free, since it last had an owner. */
+  #seenFree: { readonly sinceMs: number; readonly atMs: number } | undefined;
+
+  constructor(options: LogLinkOptions) {
+    this.#options = options;
+  }
+
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  get lockd(): HttpLockd | undefined {
+    return this.#approach?.reached?.lockd;
+  }
+
+  failed(error: unknown, at: HttpLockd): OwnerFailure | undefined {
+    if (!(error instanceof LockdTransportError || error instanceof LockdTimeoutError)) return;
+    if (at !== this.lockd) return "moved";
+    this.#begin(this.#approach?.owner);
+    return "broken";
+  }
+
+  refused(error: LockdError, elapsedMs: number): number | LockdError {
+    const lacksKey = error instanceof LockdApiError && error.code === "store_encrypted";
+    if (lacksKey) return this.#withoutKey(error, elapsedMs);
+    const owned = storeFailureIn(error);
+    if (!(owned instanceof LogOwned)) return error;
+    if (this.lockd === undefined) this.#begin(owned.owner);
+    return 0;
+  }
+
+  /** Only a server can help then, and a free log may be about to be claimed by a standby. */
+  #withoutKey(error: LockdApiError, elapsedMs: number): number | LockdError {
+    if (this.lockd !== undefined) return 0;
+    const { sinceMs = 0, atMs = -Infinity } = this.#seenFree ?? {};
+    const isRecent = this.#options.clock.monotonicMs() - atMs <= elapsedMs;
+    if (!isRecent || atMs - sinceMs < (this.#hadOwner ? successorMs : standbyMs)) {
+      this.#begin(undefined);
+      return lookSoonMs;
+    }
+    // As on a disk, a missing bundle is a mistake of usage: waiting does not mend it.
+    if (!this.#hadOwner) return withDetails(error, { detail: `${error.detail}; ${noServer}` });
+    const detail = "the store's server has gone and none has taken over; start one";
+    const message = `${detail}, or name a server bundle: ${error.message}`;
+    return failure("store_unavailable", message, { cause: error });
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(closedError());
+    await this.search?.catch(() => {});
+    await this.#approach?.close();
+  }
+
+  #begin(owner: LogOwner | undefined): void {
+    if (this.search !== undefined || this.#closing.signal.aborted) return;
+    this.#approach?.doubt();
+    this.search = this.#find(owner).finally(() => {
+      this.search = undefined;
+    });
+    // Its calls may all have given up by then.
+    this.search.catch(() => {});
+  }
+
+  /** @throws store_owned, store errors */
+  async #find(named: LogOwner | undefined): Promise<void> {
+    let log: Store | undefined;
+    let missed: Missed | undefined;
+    try {
+      if (named !== undefined) await this.#within(lookEveryMs, this.#approachTo(named).ask());
+      while (this.lockd === undefined) {
+        log = await this.#opened(log);
+        const owned = await ownerOf(log);
+        if (log.log?.ended.aborted === true) continue;
+        if (owned === undefined) return this.#free();
+        const approach = this.#approachTo(owned.owner);
+        const isSoon = (owned.seen?.freeInMs ?? 0) <= soonMs;
+        const reached = approach.ask().then(() => approach.reached ?? new Promise(() => {}));
+        await this.#within(isSoon ? lookSoonMs : lookEveryMs, reached);
+        if (this.lockd !== undefined || !approach.hasFailed) continue;
+        if (missed?.approach !== approach) missed = this.#missed(approach, owned);
+        else this.#refuseWhenAlive(missed, owned);
+      }
+      const { owner, endpoint } = this.#approach?.reached ?? {};
+      this.#options.onRoute(`through the owner ${owner?.node} at ${endpoint}`);
+    } catch (error) {
+      // An endpoint that answers later must not decide the route of the next call.
+      this.#leave();
+      throw (await import("../../../engine/store-failure.ts")).engineErrorOf(error);
+    } finally {
+      await log?.close();
+    }
+  }
+
+  #free(): void {
+    this.#leave();
+    this.wasFree = true;
+    const atMs = this.#options.clock.monotonicMs();
+    this.#seenFree = { sinceMs: this.#seenFree?.sinceMs ?? atMs, atMs };
+  }
+
+  #leave(): void {
+    this.#approach?.leave();
+    this.#approach = undefined;
+  }
+
+  #approachTo(owner: LogOwner): OwnerApproach {
+    if (this.#approach?.owner.writer === owner.writer) return this.#approach;
+    this.#leave();
+    const { url, log, access } = this.#options;
+    const approach: OwnerApproach = new OwnerApproach(owner, {
+      access,
+      isReplaced: async () => {
+        if (this.#approach === approach) this.#begin(owner);
+        await this.search?.catch(() => {});
+        return this.#approach !== approach;
+      },
+      async hasFrame(number, signal) {
+        const { logHasFrame } = await import("../../../storage/log/open-log.ts");
+        return await logHasFrame(url, log, { number, writer: owner.writer }, signal);
+      },
+    });
+    this.#approach = approach;
+    this.#hadOwner = true;
+    this.#seenFree = undefined;
+    return approach;
+  }
+
+  #missed(approach: OwnerApproach, { seen }: LogOwned): Missed {
+    const { clock, onNotice, onRoute } = this.#options;
+    const waitMs = seen?.freeInMs ?? 0;
+    const wait = `waiting up to ${Math.ceil(waitMs / 1_000) + 1} s for its lease to end`;
+    const tell = waitMs > quietWaitMsMax ? onNotice : onRoute;
+    tell(`the owner ${approach.owner.node} cannot be reached (${reasonsOf(approach)}); ${wait}`);
+    return { approach, sinceMs: clock.monotonicMs(), frame: seen?.frame };
+  }
+
+  #refuseWhenAlive({ approach, sinceMs, frame }: Missed, owned: LogOwned): void {
+    const patienceMs = approach.isPassive ? startingMs : stoppingMs;
+    const isOver = this.#options.clock.monotonicMs() - sinceMs >= patienceMs;
+    if (!isOver || owned.seen?.frame === frame) return;
+    const detail = `${owned.message}, which is running but cannot be reached`;
+    throw failure("store_owned", `${detail}: ${reasonsOf(approach)}`);
+  }
+
+  /** The log below its encryption: no key is needed to see who owns it. */
+  async #opened(known: Store | undefined): Promise<Store> {
+    this.#closing.signal.throwIfAborted();
+    if (known?.log?.ended.aborted === false) return known;
+    await known?.close();
+    const { store, log } = this.#options;
+    const { openLastingStore } = await import("../../../storage/open.ts");
+    const gone = new StoreFailure("corrupt", "the store was deleted while in use");
+    const foundingNote = () => Promise.reject(gone);
+    return await openLastingStore(store, { gear: "shared", log, foundingNote });
+  }
+
+  async #within(limitMs: number, work: Promise<unknown>): Promise<void> {
+    const done = new AbortController();
+    void work.then(() => done.abort());
+    const signal = AbortSignal.any([done.signal, this.#closing.signal]);
+    await pause(this.#options.clock, limitMs, signal).catch(() => {});
+  }
+}
+
+/** Undefined if the log is free, or if this reading of it has ended. @throws StoreFailure */
+async function ownerOf({ log }: Store): Promise<LogOwned | undefined> {
+  try {
+    await log?.catchUp();
+  } catch (error) {
+    if (error instanceof LogOwned) return error;
+    const { kind } = error as Partial<StoreFailure>;
+    if (kind !== "outdated" && kind !== "rekeyed") throw error;
+  }
+  return undefined;
+}
+
+function reasonsOf({ failures }: OwnerApproach): string {
+  const reasons = [...failures.values()].map((error) =>
+    (error as Error).message.replace(/^probe at /, ""),
+  );
+  return [...new Set(reasons)].join("; ") || "it has left no address";
+}

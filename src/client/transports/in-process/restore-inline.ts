@@ -1,0 +1,97 @@
+/** Restores into a store that no server owns, holding it exclusively so that others are refused. */
+
+import type { RestoreResult } from "../../../api/backups.ts";
+import { failure } from "../../../api/errors.ts";
+import type { LockdCall } from "../../../api/lockd.ts";
+import type { BackupHeader } from "../../../engine/backup/backup-format.ts";
+import type { Cipher, Store } from "../../../engine/ports/store.ts";
+import { SystemClock } from "../../../platform/clock.ts";
+import { systemRandom } from "../../../platform/random.ts";
+import type { EncryptionOptions } from "../../../storage/encryption/encryption-options.ts";
+import type { LogOptions } from "../../../storage/lasting-store.ts";
+
+interface RestorePlace {
+  readonly storeUrl: string;
+  readonly encryption: EncryptionOptions | undefined;
+  readonly log?: LogOptions | undefined;
+  /** True if the caller's own opening has made the store. */
+  readonly isNew?: boolean;
+}
+
+/** @throws invalid_store, store_owned, store_not_empty, backup_damaged, store_encrypted */
+export async function restoreInline(
+  place: RestorePlace,
+  source: AsyncIterable<Uint8Array>,
+  { signal }: LockdCall,
+): Promise<RestoreResult> {
+  const { storeUrl, encryption = {}, log } = place;
+  const [{ parseStoreUrl }, { openStore }, restore, format, { openClock }] = await Promise.all([
+    import("../../../storage/store-url.ts"),
+    import("../../../storage/open.ts"),
+    import("../../../engine/backup/restore-backup.ts"),
+    import("../../../engine/backup/backup-format.ts"),
+    import("../../../engine/time/store-clock.ts"),
+  ]);
+  if (parseStoreUrl(storeUrl).kind === "memory") {
+    const detail = "what is in memory ends with this process; restore into that of a server";
+    throw failure("invalid_store", detail);
+  }
+  const open = () => openStore(storeUrl, { gear: "exclusive", encryption, log });
+  let store = await open();
+  let frames: InstanceType<typeof format.FrameReader> | undefined;
+  try {
+    await restore.refuseFilled(store);
+    frames = new format.FrameReader(source);
+    const header = await format.readHeader(frames);
+    try {
+      if (header.keyId !== undefined) frames.cipher = await backupCipher(header.keyId, encryption);
+    } catch (error) {
+      if (place.isNew === true && store.encryption === undefined) await keepUnused(store, header);
+      throw error;
+    }
+    const staysPlain = header.keyId === undefined || encryption.decryptsBackups === true;
+    if (store.encryption === undefined && !staysPlain) {
+      // The store is empty, and was probably created by this very command.
+      await store.close();
+      await encryptEmpty(place);
+      store = await open();
+      await restore.refuseFilled(store);
+    }
+    const clock = await openClock({ store, machine: new SystemClock() });
+    const ports = { store, clock, random: systemRandom() };
+    return await restore.restoreParts(ports, { frames, header }, signal);
+  } finally {
+    await frames?.close();
+    await store.close();
+  }
+}
+
+/**
+ * A plaintext store that was made only for an encrypted backup would be served as it is: empty and
+ * in plaintext. Marked as unfinished, it accepts nothing but another restore.
+ */
+async function keepUnused(store: Store, { createdAtMs }: BackupHeader): Promise<void> {
+  const { markStep } = await import("../../../engine/backup/restore-mark.ts");
+  const mark = { isWhole: false, tokenFloor: 0, createdAtMs, restoredAtMs: Date.now() };
+  // The missing key is the error to report.
+  await store.apply([markStep(mark)]).catch(() => {});
+}
+
+/** @throws store_encrypted, also if encryption is turned off; invalid_bundle */
+export async function backupCipher(keyId: string, encryption: EncryptionOptions): Promise<Cipher> {
+  if (encryption.disabled === true && encryption.decryptsBackups !== true) {
+    const detail = "the backup was written with encryption, which the settings turn off";
+    const wayOut = "to restore it in plaintext, say --disable-storage-encryption";
+    throw failure("store_encrypted", `${detail}; ${wayOut}`);
+  }
+  const { keysFor } = await import("../../../storage/encryption/find-keys.ts");
+  const { ValueCipher } = await import("../../../storage/encryption/value-cipher.ts");
+  return new ValueCipher(keysFor("the backup", [keyId], encryption));
+}
+
+/** @throws store errors */
+async function encryptEmpty({ storeUrl, encryption = {}, log }: RestorePlace): Promise<void> {
+  const { encryptStore } = await import("../../../storage/encryption/encrypt-store.ts");
+  const { callStore } = await import("../../../engine/store-failure.ts");
+  await callStore(() => encryptStore(storeUrl, { encryption, log, isEmpty: true }));
+}

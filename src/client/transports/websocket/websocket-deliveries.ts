@@ -1,0 +1,89 @@
+import { LockdApiError, LockdTransportError } from "../../../api/errors.ts";
+import type { Delivery, DeliveryStream } from "../../../api/queues.ts";
+import { framedDelivery } from "../../../api/websocket/frame-forms.ts";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import { withinGrace } from "../../../platform/pause.ts";
+import type { GiveBack } from "../http/deliveries.ts";
+import { readMembers } from "../http/read-response.ts";
+import type { FrameStream } from "./frame-stream.ts";
+
+/** How long closing waits for the deliveries that the server sent before it heard of that. */
+const lastDeliveriesMsMax = 1_000;
+
+interface WirePorts {
+  readonly clock: ClientClock;
+  readonly giveBack: GiveBack;
+  /** Opens the same subscription over HTTP. */
+  readonly overHttp: (closed: AbortSignal) => Promise<DeliveryStream>;
+}
+
+/**
+ * The deliveries of a subscription on the wire. From the first message that is too long for a frame
+ * they come over HTTP. Closing returns the unread ones to the queue.
+ */
+export class WireDeliveries implements DeliveryStream {
+  readonly #frames: FrameStream;
+  readonly #ports: WirePorts;
+  readonly #closing = new AbortController();
+  #overHttp: Promise<DeliveryStream> | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(frames: FrameStream, ports: WirePorts) {
+    this.#frames = frames;
+    this.#ports = ports;
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Delivery> {
+    try {
+      for await (const item of this.#frames) yield deliveryIn(item);
+    } catch (error) {
+      const code = serversReason(error);
+      // After any other failure of the server, the stream just ends, as it does over HTTP.
+      if (code === "use_http") yield* this.#rest();
+      else if (code === undefined && this.#closed === undefined) throw error;
+    } finally {
+      await this.close();
+    }
+  }
+
+  async *#rest(): AsyncGenerator<Delivery> {
+    if (this.#closed !== undefined) return;
+    try {
+      this.#overHttp = this.#ports.overHttp(this.#closing.signal);
+      yield* await this.#overHttp;
+    } catch (error) {
+      // An empty queue or a drain would have ended the first subscription without an error.
+      if (this.#closed === undefined && !(error instanceof LockdApiError)) throw error;
+    }
+  }
+
+  async #close(): Promise<void> {
+    const { clock, giveBack } = this.#ports;
+    this.#frames.close();
+    // An open stream must give back its own unread messages before the signal cuts it.
+    const overHttp = this.#overHttp?.then((stream) => stream.close()).catch(() => {});
+    await withinGrace(clock, this.#frames.ended, AbortSignal.abort(), lastDeliveriesMsMax);
+    this.#closing.abort();
+    await Promise.all([overHttp, giveBack(this.#frames.unread().map(deliveryIn))]);
+  }
+}
+
+/** A frame leaves out the state of a message that was delivered without it. */
+export function withStateMember(delivery: Delivery): Delivery {
+  return "state" in delivery ? delivery : Object.assign(delivery, { state: undefined });
+}
+
+export function deliveryIn(item: Readonly<Record<string, unknown>>): Delivery {
+  return withStateMember(readMembers(framedDelivery, item));
+}
+
+/** The code of the error with which the server has ended a stream. */
+export function serversReason(error: unknown): unknown {
+  if (!(error instanceof LockdTransportError)) return undefined;
+  return (error.cause as { readonly error?: unknown } | undefined)?.error;
+}

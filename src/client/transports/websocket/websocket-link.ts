@@ -1,0 +1,115 @@
+/** The wire to one endpoint: when it is opened, and when HTTP is used without trying. */
+import type { Socket } from "node:net";
+import type { ClientClock } from "../../../platform/client-ports.ts";
+import { pause } from "../../../platform/pause.ts";
+import type { CallLimits } from "../http/call-limits.ts";
+import type { Ending, WireConnection } from "./websocket-connection.ts";
+
+/** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
+const openingMsMax = 1_000;
+
+/** How long HTTP is used after a connection has ended. */
+const restMs: Readonly<Record<Ending, number>> = { unneeded: 0, retired: 5_000, lost: 30_000 };
+
+interface LinkParts {
+  readonly clock: ClientClock;
+  readonly isExpected: boolean;
+  readonly host: string;
+  readonly path: string;
+  /** Loads what connecting needs. Its result begins a connection, or throws a refusal by TLS. */
+  readonly connector: () => Promise<() => Socket>;
+  /** The refusal by TLS that is behind a failure to connect, if any. */
+  readonly refusalIn: (failure: Error) => Promise<Error | undefined>;
+}
+
+interface Opening {
+  readonly over: AbortSignal;
+  readonly untilMs: number;
+  refusal?: Error | undefined;
+}
+
+export class WireLink {
+  /** True once the server is known, or expected, to have the wire. */
+  isAnnounced: boolean;
+  readonly #parts: LinkParts;
+  #connection: WireConnection | undefined;
+  /** While a connection is being opened. */
+  #opening: Opening | undefined;
+  /** From the first step of a connection to its end. */
+  #life: Promise<void> | undefined;
+  #restsUntilMs = -Infinity;
+  #isClosed = false;
+
+  constructor(parts: LinkParts) {
+    this.#parts = parts;
+    this.isAnnounced = parts.isExpected;
+  }
+
+  /** The connection, if it takes a call now. */
+  get ready(): WireConnection | undefined {
+    return this.#connection?.takesCalls === true ? this.#connection : undefined;
+  }
+
+  /**
+   * Opens a connection where one is worth trying, and waits a short time for it.
+   * @returns a refusal by TLS, which HTTP need not repeat
+   */
+  async open(isStream: boolean, limits: CallLimits): Promise<Error | undefined> {
+    const nowMs = this.#parts.clock.monotonicMs();
+    const isWorth = (this.isAnnounced || isStream) && nowMs >= this.#restsUntilMs;
+    if (isWorth && !this.#isClosed) this.#life ??= this.#live(nowMs);
+    const opening = this.#opening;
+    if (opening !== undefined) await this.#waitFor(opening, limits);
+    return opening?.refusal;
+  }
+
+  /** Resolves when the open calls are over and the connection has ended. */
+  async close(): Promise<void> {
+    // Older servers count a connection against us that ends before its first byte.
+    if (this.#opening !== undefined) await this.#waitFor(this.#opening, {});
+    this.#isClosed = true;
+    this.#connection?.close();
+    await this.#life;
+  }
+
+  destroy(): void {
+    this.#isClosed = true;
+    this.#connection?.destroy(new Error("the client was closed"));
+  }
+
+  async #waitFor({ over, untilMs }: Opening, limits: Partial<CallLimits>): Promise<void> {
+    const { clock } = this.#parts;
+    const { signal, limitMs = Infinity } = limits;
+    const waitMs = Math.min(untilMs - clock.monotonicMs(), limitMs / 4);
+    if (waitMs <= 0) return;
+    const either = signal === undefined ? over : AbortSignal.any([over, signal]);
+    await pause(clock, waitMs, either).catch(() => {});
+  }
+
+  async #live(nowMs: number): Promise<void> {
+    const over = new AbortController();
+    const opening: Opening = { over: over.signal, untilMs: nowMs + openingMsMax };
+    this.#opening = opening;
+    const failure = await this.#connect().catch((error: Error) => error);
+    opening.refusal = failure && (await this.#parts.refusalIn(failure));
+    this.#opening = undefined;
+    over.abort();
+    const ending = (await this.#connection?.ended) ?? "lost";
+    this.#connection = undefined;
+    this.#life = undefined;
+    this.#restsUntilMs = this.#parts.clock.monotonicMs() + restMs[ending];
+  }
+
+  /** Resolves as the connection's `greeted`. */
+  async #connect(): Promise<Error | undefined> {
+    const { WireConnection } = await import("./websocket-connection.ts");
+    const connect = await this.#parts.connector();
+    // `ws` gets the socket while it connects: Node.js drops one with unread bytes.
+    const socket = connect();
+    this.#connection = new WireConnection({ ...this.#parts, socket });
+    // Callers who wait for it keep the process alive themselves.
+    socket.unref();
+    if (this.#isClosed) this.#connection.close();
+    return await this.#connection.greeted;
+  }
+}

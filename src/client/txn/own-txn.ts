@@ -1,0 +1,202 @@
+/**
+ * Ids and decisions for transactions that this process coordinates. A recorded decision never
+ * changes, so it is safe to repeat: after a lost answer, while the server is unavailable, and while
+ * the decision is recorded but not yet applied everywhere.
+ */
+
+import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import type { KeyAddress } from "../../api/lockd.ts";
+import type { DecideRequest, Transactions, TxnState } from "../../api/transactions.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import { pause } from "../../platform/pause.ts";
+import { encodeXid } from "../../platform/xid.ts";
+import { isTransient } from "../call-options.ts";
+import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../outcome.ts";
+import { updatePauseMs } from "../retry/backoff.ts";
+import type { ClusterMember } from "./one-cluster.ts";
+
+/** Milliseconds for a commit over islands, which may have to wait for a new leader. */
+export const islandsCommitMsMax = 90_000;
+
+/** Milliseconds without an answer after which the other islands are asked too. */
+const askOthersMs = 2_000;
+
+export interface SureDecision {
+  readonly transactions: Transactions;
+  readonly clock: ClientClock;
+  readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
+  readonly call: CarrierCall;
+  /** Milliseconds for all tries together. */
+  readonly msMax: number;
+}
+
+/**
+ * Decides and returns the recorded state. Ignores aborts: the caller must learn the outcome.
+ * @throws errors with `outcomeUnknown` when no server answered in time, or one refused after an
+ * earlier try that may have decided
+ */
+export async function decideSurely(decision: SureDecision): Promise<TxnState> {
+  const { transactions, clock, request, call } = decision;
+  const endMs = clock.monotonicMs() + decision.msMax;
+  let isInDoubt = false;
+  for (let retry = 1; ; retry += 1) {
+    const leftMs = endMs - clock.monotonicMs();
+    try {
+      const limited = { ...call, signal: undefined, timeoutMs: Math.max(1, leftMs) };
+      const { state } = await transactions.decide(request, limited);
+      if (state !== "pending") return state;
+    } catch (error) {
+      const stated = statedOutcome(error);
+      if (stated !== undefined) return stated;
+      if (!mayPass(error)) throw isInDoubt ? asUnknown(error) : error;
+      isInDoubt ||= mayHaveTakenEffect(error);
+      const pauseMs = updatePauseMs(retry);
+      if (clock.monotonicMs() + pauseMs >= endMs) throw outcomeUnknownError(request, error);
+      await pause(clock, pauseMs, undefined);
+    }
+  }
+}
+
+/** What one island holds of a transaction. */
+export interface IslandPart {
+  readonly transactions: Pick<Transactions, "decide">;
+  /** From `OneCluster.admit`. */
+  readonly member: ClusterMember;
+  /** At least one of those that have something staged, and all keys that are to be released. */
+  readonly participants: readonly KeyAddress[];
+}
+
+export interface IslandsDecision extends Pick<SureDecision, "clock" | "call" | "msMax"> {
+  readonly txnId: string;
+  readonly state: Outcome;
+  /** The first one is asked first. */
+  readonly parts: readonly IslandPart[];
+}
+
+/**
+ * As `decideSurely`, for a transaction over islands. A request that has no answer yet is left open
+ * while other islands are asked: it may be waiting for a participant that is away.
+ * @throws LockdTransportError with `outcomeUnknown`; any other error means that all refused to ask
+ */
+export async function decideOverIslands(decision: IslandsDecision): Promise<Outcome> {
+  const { clock, parts, txnId, state } = decision;
+  const [over, first] = [new AbortController(), new AbortController()];
+  const asking: Asking = { ...decision, signal: over.signal, failures: [], first };
+  const timer = clock.schedule(decision.msMax, () => over.abort());
+  const turn = pause(clock, askOthersMs, AbortSignal.any([over.signal, first.signal]));
+  const othersTurn = turn.catch(() => {});
+  try {
+    return await Promise.any(
+      parts.map(async (part, index) => {
+        if (index > 0) await othersTurn;
+        return await askIsland(part, asking);
+      }),
+    );
+  } catch {
+    const { failures } = asking;
+    if (!over.signal.aborted && failures.every(isRefusal)) throw failures[0];
+    throw outcomeUnknownError({ txnId, state }, failures.at(-1));
+  } finally {
+    timer.cancel();
+    over.abort();
+  }
+}
+
+interface Asking extends IslandsDecision {
+  /** Aborts when the time is up, or another island has answered. */
+  readonly signal: AbortSignal;
+  /** Aborted by the first failure. */
+  readonly first: AbortController;
+  readonly failures: unknown[];
+}
+
+async function askIsland({ transactions, member }: IslandPart, asking: Asking): Promise<Outcome> {
+  const { txnId, state, parts, clock, call, signal, msMax } = asking;
+  // A new leader knows of no participant that the request does not name.
+  const participants = parts.flatMap(({ participants, member: { backendHash } }) =>
+    participants.map(({ namespace, key }) => ({ namespace, key, backendHash })),
+  );
+  // The cluster's id keeps a store that was emptied or replaced meanwhile from answering alone.
+  const request = { txnId, participants, txnLocal: false, clusterId: member.clusterId };
+  const limited = { ...call, signal, timeoutMs: msMax };
+  const ask = async (wanted: Outcome): Promise<TxnState> =>
+    (await transactions.decide({ ...request, state: wanted }, limited)).state;
+  for (let retry = 1; ; retry += 1) {
+    signal.throwIfAborted();
+    try {
+      const outcome = await ask(state).catch((error: unknown) => confirmedOutcome(error, ask));
+      if (outcome !== "pending") return outcome;
+    } catch (error) {
+      signal.throwIfAborted();
+      asking.failures.push(error);
+      asking.first.abort();
+      if (!mayPass(error)) throw error;
+    }
+    await pause(clock, updatePauseMs(retry), signal);
+  }
+}
+
+/**
+ * The outcome that a failed decision names. A conflict names the island's own record, which a
+ * restore or an operator may have set against the votes. Such an island refuses both outcomes, so
+ * the named one is asked for too. @throws if the island's answer does not tell the outcome
+ */
+async function confirmedOutcome(
+  error: unknown,
+  ask: (wanted: Outcome) => Promise<TxnState>,
+): Promise<TxnState> {
+  const stated = statedOutcome(error);
+  if (stated === undefined) throw error;
+  if (!isConflict(error)) return stated;
+  return await ask(stated).catch((second: unknown) => {
+    if (isRefusal(second) || isConflict(second)) throw error;
+    // A participant that cannot follow yet does not change the outcome.
+    const isOfParticipant = second instanceof LockdApiError && second.code === lostMessageCode;
+    if (isOfParticipant || statedOutcome(second) === stated) return stated;
+    throw second;
+  });
+}
+
+const lostMessageCode = "queue_message_lease_mismatch";
+
+function isConflict(error: unknown): boolean {
+  return error instanceof LockdApiError && error.code === "txn_conflict";
+}
+
+/** True if the request surely did not reach the voters. */
+export function isRefusal(error: unknown): boolean {
+  if (!(error instanceof LockdError) || error.outcomeUnknown) return false;
+  return error instanceof LockdApiError && [400, 401, 403].includes(error.status);
+}
+
+/** True for failures after which a decision is asked for again. */
+export function mayPass(error: unknown): boolean {
+  return isTransient(error) || (error instanceof LockdApiError && openCodes.has(error.code));
+}
+
+/** Codes that leave the outcome open, although their status is not 5xx. */
+const openCodes: ReadonlySet<string> = new Set(["txn_pending", "tc_not_leader", "cas_mismatch"]);
+
+function outcomeUnknownError(
+  { txnId, state }: Pick<SureDecision["request"], "txnId" | "state">,
+  cause: unknown,
+): LockdTransportError {
+  const message =
+    `it is not known whether the ${state} of transaction ${txnId} was recorded; ` +
+    "ask with txn.replay(id) or lockd txn replay";
+  return new LockdTransportError("transport", message, {
+    operation: state,
+    outcomeUnknown: true,
+    cause,
+  });
+}
+
+/** A new transaction id: an xid of this second whose other 8 bytes are random. */
+export function mintTxnId(nowMs: number): string {
+  const { randomFillSync } = process.getBuiltinModule("node:crypto");
+  const bytes = randomFillSync(Buffer.alloc(12));
+  bytes.writeUInt32BE(Math.floor(nowMs / 1_000) >>> 0, 0);
+  return encodeXid(bytes);
+}

@@ -1,0 +1,313 @@
+import {
+  ForbiddenError,
+  failure,
+  LockdApiError,
+  LockdConfigError,
+  type LockdError,
+  SessionClosedError,
+} from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import type { MessageAddress } from "../../api/queues.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
+import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
+import { loopExtender } from "../queue/extending-thread.ts";
+import { Message } from "../queue/message.ts";
+import type { QueueCalls } from "../queue/queue-calls.ts";
+import { withNewestTag } from "../queue/queue-terms.ts";
+import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
+import type { BodyInput, Call, CallOptions } from "../types.ts";
+import type { HolderStep } from "./holder-decision.ts";
+import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
+
+/** A delivery older than this fraction of its lease time is extended before a commit. */
+const staleShare = 0.5;
+
+interface MessageTerms {
+  readonly txnId: string;
+  readonly owner: string;
+  readonly signal: AbortSignal;
+  /** How far each renewal moves the transaction's deadline. */
+  readonly ttlMs: number;
+  /** True once the body has ended. */
+  readonly isOver: () => boolean;
+  /** Of a transaction over islands: refuses a store that is not of their cluster. */
+  readonly admit: ((call: CarrierCall) => Promise<void>) | undefined;
+}
+
+type DequeueTerms = DequeueOptions & CallOptions & { readonly signal: AbortSignal };
+
+/** The messages that a transaction dequeued and enqueued; they commit or roll back with it. */
+export class TransactionMessages {
+  readonly #client: QueueCalls;
+  readonly #terms: MessageTerms;
+  readonly #lost: (error: unknown) => void;
+  readonly #held: Message[] = [];
+  /** A failed dequeue that may have taken a message which the body never saw. */
+  #unheard: { readonly queue: string; readonly cause: unknown } | undefined;
+  /** Postpones the deadline from the first enqueue until the decision. */
+  #keptOpen: LeaseKeeper | undefined;
+  /** True from the decision on, or from the end of a transaction that needed none. */
+  #isOver = false;
+  /** Enqueues and dequeues in flight. */
+  readonly #sending = new Set<Promise<unknown>>();
+  readonly #taking = new Set<{ readonly queue: string; readonly cause: unknown }>();
+  #sent = 0;
+  /** Over islands: an enqueued message, by which the leader knows to wait for this island. */
+  #named: EnqueuedInTransaction | undefined;
+  /** A server refused to bind the transaction to a delivery. */
+  #isUnbound = false;
+
+  /** `lost` is called when a delivery, or the transaction itself, cannot be kept alive. */
+  constructor(client: QueueCalls, terms: MessageTerms, lost: (error: unknown) => void) {
+    this.#client = client;
+    this.#terms = terms;
+    this.#lost = lost;
+  }
+
+  /** True when messages take part, so that the transaction needs a decision. */
+  get any(): boolean {
+    return this.#held.length > 0 || this.#sent > 0 || this.#unheard !== undefined;
+  }
+
+  /** True if the body has sent an ack of its own, which commits the transaction. */
+  get mayBeAcked(): boolean {
+    return this.#held.some(({ mayBeAcked }) => mayBeAcked);
+  }
+
+  /** True if such an ack has succeeded. */
+  get isAcked(): boolean {
+    return this.#held.some(({ isAcked }) => isAcked);
+  }
+
+  dequeue(queue: string, o?: Call<TransactionDequeue>): Promise<QueueMessage | null> {
+    return this.#take(queue, o, (options) => this.#client.dequeue(queue, options));
+  }
+
+  dequeueWithState(queue: string, o?: Call<TransactionDequeue>): Promise<StatefulMessage | null> {
+    return this.#take(queue, o, (options) => this.#client.dequeueWithState(queue, options));
+  }
+
+  async enqueue(
+    queue: string,
+    payload: BodyInput | null,
+    o: Call<TransactionEnqueue> = {},
+  ): Promise<EnqueuedInTransaction> {
+    const { txnId, admit } = this.#terms;
+    const given = callOptions(o);
+    const signal = anySignal(given.signal, this.#terms.signal);
+    const options = { ...given, txnId, txnLocal: admit === undefined, signal };
+    const send = (): Promise<EnqueuedInTransaction> => {
+      // Count it first: an enqueue of unknown outcome needs a decision too.
+      this.#sent += 1;
+      return this.#client.enqueue(queue, payload, options);
+    };
+    const sending = admit ? this.#admitted("enqueue", options).then(send) : send();
+    this.#sending.add(sending);
+    try {
+      const sent = await sending;
+      if (admit && sent.txnId === txnId) this.#named ??= sent;
+      if (!sent.duplicate && !this.#isOver) this.#keepOpen();
+      return sent;
+    } finally {
+      this.#sending.delete(sending);
+    }
+  }
+
+  /**
+   * Prepares the commit. Waits for enqueues that the body did not await: arriving after the commit,
+   * they would open a new transaction that nobody commits.
+   * @throws the error of such an enqueue or of extending a lost delivery; txn_conflict when a
+   * dequeue may have taken a message that the body never saw
+   */
+  async assertHeld(): Promise<void> {
+    await Promise.all(this.#sending);
+    this.#unheard ??= [...this.#taking][0];
+    if (this.#unheard !== undefined) throw unheardError(this.#terms.txnId, this.#unheard);
+    const nowMs = this.#client.options.clock.monotonicMs();
+    for (const message of this.#held) {
+      await message.extender?.stop();
+      // The commit checks the lease itself only if the delivery is bound.
+      const isFresh = nowMs - message.hold.sentAt < message.visibilityMs * staleShare;
+      if (isFresh && !this.#isUnbound) continue;
+      await message.extendNow({ byMs: message.visibilityMs });
+    }
+  }
+
+  participants(): readonly { readonly namespace: string; readonly key: string }[] {
+    const sent = this.#named && {
+      namespace: this.#named.namespace,
+      key: messageKeyOf(this.#named),
+    };
+    const held = this.#held.flatMap((message) => {
+      const { namespace, state } = message;
+      return [
+        { namespace, key: messageKeyOf(message) },
+        ...(state === undefined ? [] : [{ namespace, key: stateKeyOf(message) }]),
+      ];
+    });
+    return sent === undefined ? held : [...held, sent];
+  }
+
+  /** The acks or nacks of the deliveries, any of which decides the transaction. */
+  settlings(state: Outcome): readonly HolderStep[] {
+    const { queues } = this.#client.lockd;
+    const settle = state === "commit" ? "ack" : "nack";
+    return this.#held.map(
+      (message) => (call) =>
+        withNewestTag<MessageAddress, unknown>(message.address(), (to) => queues[settle](to, call)),
+    );
+  }
+
+  /** Await this before deciding: a renewal after the decision would reopen the transaction. */
+  async beforeDecision(): Promise<void> {
+    this.#isOver = true;
+    await this.#keptOpen?.stop();
+  }
+
+  /** Stops all extensions, however the transaction ended. */
+  async end(): Promise<void> {
+    this.#isOver = true;
+    for (const message of this.#held) {
+      await message.extender?.stop();
+      message.extender = undefined;
+      await message.payload.close();
+    }
+  }
+
+  async #admitted(operation: string, options: CallOptions): Promise<void> {
+    await this.#terms.admit?.(this.#client.carrierCall(options));
+    if (this.#isOver) throw transactionOver(this.#terms.txnId, operation);
+  }
+
+  /**
+   * If the answer is lost, a message may have joined the transaction, and a commit would ack it
+   * unseen. So the transaction can no longer commit, even if the body catches the error.
+   */
+  async #take<M extends QueueMessage>(
+    queue: string,
+    given: Call<TransactionDequeue> | undefined,
+    dequeue: (options: DequeueTerms) => Promise<M | null>,
+  ): Promise<M | null> {
+    const { txnId, owner, signal: over, admit, isOver } = this.#terms;
+    const o = callOptions(given);
+    const signal = anySignal(o.signal, over);
+    if (admit) await this.#admitted("dequeue", { ...o, signal });
+    // A message that came after the checks of a commit would be acknowledged unseen.
+    if (isOver()) throw transactionOver(txnId, "dequeue");
+    const joining = { txnId, txnLocal: admit === undefined, signal };
+    const taking = { queue, cause: undefined };
+    this.#taking.add(taking);
+    let message: M | null;
+    try {
+      message = await this.#bound({ ...o, owner: o.owner ?? owner, ...joining }, dequeue);
+    } catch (cause) {
+      if (signal.aborted || !tookNothing(cause)) {
+        this.#unheard = { queue, cause };
+        this.#lost(unheardError(txnId, this.#unheard));
+      }
+      throw cause;
+    } finally {
+      this.#taking.delete(taking);
+    }
+    if (!(message instanceof Message)) return message;
+    const isAstray = (message.txnId ?? txnId) !== txnId;
+    if (this.#isOver || isAstray) {
+      // Nobody would settle it, or stop extending it. If this fails, its lease expires anyway.
+      await message.giveBack({ failed: false }).catch(() => {});
+      if (this.#isOver) throw transactionOver(txnId, "dequeue");
+      const detail = `transaction ${txnId} is over: a message of ${queue} cannot join it`;
+      throw failure("txn_conflict", detail, { operation: "dequeue" });
+    }
+    this.#held.push(message);
+    message.extender = loopExtender(message, this.#client.options.clock, this.#lost);
+    message.extender.start();
+    return message;
+  }
+
+  /**
+   * Dequeues with `txnBound`, so that the commit fails if the message's lease was lost
+   * (docs/decisions/0011-a-message-and-its-transaction.md). A server without this extension refuses
+   * the request before it takes anything, so it is safe to ask again without.
+   */
+  async #bound<T>(
+    options: DequeueTerms,
+    dequeue: (options: DequeueTerms) => Promise<T>,
+  ): Promise<T> {
+    if (this.#isUnbound) return dequeue(options);
+    try {
+      return await dequeue({ ...options, txnBound: true });
+    } catch (error) {
+      if (!(error instanceof LockdApiError) || error.code !== "invalid_body") throw error;
+      const taken = await dequeue(options);
+      this.#isUnbound = true;
+      this.#client.warnOnce("client.transaction.unbound", {
+        txn_id: this.#terms.txnId,
+        detail: "the server does not know txn_bound; a commit may stand without its message",
+      });
+      return taken;
+    }
+  }
+
+  /**
+   * Enqueued messages have no lease whose renewal would keep the transaction open, so its deadline
+   * is postponed here. Otherwise it would be rolled back while the body still runs.
+   */
+  #keepOpen(): void {
+    if (this.#keptOpen !== undefined) return;
+    const { clock } = this.#client.options;
+    const { txnId, ttlMs } = this.#terms;
+    // An enqueue opens the transaction for the server's default time, whatever `ttlMs` is.
+    const keptMs = Math.min(ttlMs, ttlMsDefault);
+    this.#keptOpen = new LeaseKeeper({
+      clock,
+      hold: heldSince(clock.monotonicMs(), keptMs),
+      what: `transaction ${txnId}`,
+      renew: (limitMs) => this.#postpone(keptMs, limitMs),
+      lost: this.#lost,
+      isLost: (error) => error instanceof LockdApiError && error.code === "txn_conflict",
+    });
+    this.#keptOpen.start();
+  }
+
+  /** Moves the deadline of the transaction. @throws txn_conflict when it is decided already */
+  async #postpone(keptMs: number, limitMs: number): Promise<Hold> {
+    const { lockd, options } = this.#client;
+    const { txnId, ttlMs, admit } = this.#terms;
+    const sentAt = options.clock.monotonicMs();
+    const expiresAtUnix = Math.ceil((options.clock.wallMs() + ttlMs) / 1_000);
+    const call = this.#client.carrierCall({
+      timeoutMs: Math.min(limitMs, options.keepAliveTimeoutMs),
+    });
+    const request = { txnId, state: "pending", expiresAtUnix, txnLocal: admit === undefined };
+    const { state } = await lockd.transactions.decide(request, call).catch((error: unknown) => {
+      // Without the right to coordinate, the transaction's leases keep it open on all islands.
+      if (admit && error instanceof ForbiddenError) return request;
+      throw error;
+    });
+    if (state === "pending") return heldSince(sentAt, keptMs);
+    throw failure("txn_conflict", `transaction ${txnId} is already decided: ${state}`);
+  }
+}
+
+export function transactionOver(txnId: string, operation: string): SessionClosedError {
+  const message = `transaction ${txnId} is over; nothing can join it any more`;
+  return new SessionClosedError("session_closed", message, { operation });
+}
+
+/** True when a failed dequeue surely took no message: it was refused, or never sent. */
+function tookNothing(error: unknown): boolean {
+  if (error instanceof LockdApiError) return !error.outcomeUnknown;
+  return error instanceof LockdConfigError;
+}
+
+function unheardError(
+  txnId: string,
+  { queue, cause }: { readonly queue: string; readonly cause: unknown },
+): LockdError {
+  const message =
+    `transaction ${txnId} was rolled back: the answer of a dequeue from ${queue} was lost, and ` +
+    "with it perhaps a message; run the transaction again";
+  return failure("txn_conflict", message, { operation: "commit", cause });
+}

@@ -1,0 +1,286 @@
+import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import type { KeyAddress } from "../../api/lockd.ts";
+import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import type { CarrierCall } from "../../api/transport-call.ts";
+import { acquireLease } from "../acquire.ts";
+import { anySignal, callOptions } from "../call-options.ts";
+import { checkOptions } from "../guard/argument-checks.ts";
+import { guard } from "../guard/guard.ts";
+import { leaseOptions, transactionSignatures } from "../guard/signatures.ts";
+import { type HeldLease, isOutcomeUnknown } from "../held-lease.ts";
+import type { QueueCalls } from "../queue/queue-calls.ts";
+import { Session } from "../session.ts";
+import type { Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
+import { checkNamespace } from "../with-lease.ts";
+import { HolderDecision } from "./holder-decision.ts";
+import type { ClusterMember, OneCluster } from "./one-cluster.ts";
+import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
+import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
+import type { WaitBudget } from "./wait-budget.ts";
+
+/** What all parts of one run of a transaction have in common. */
+export interface PartTerms {
+  readonly txnId: string;
+  readonly owner: string;
+  readonly ttlMs: number;
+  readonly correlationId: string | undefined;
+  readonly signal: AbortSignal;
+  readonly budget: WaitBudget;
+  /** Undefined if the transaction is local. */
+  readonly cluster: OneCluster | undefined;
+  /** True from the commit or rollback on; a key that is granted then is released at once. */
+  readonly isOver: () => boolean;
+  /** Called when a key or message cannot be kept. */
+  readonly lost: (error: unknown) => void;
+}
+
+type KeyRequest = TransactionAcquire & { readonly namespace: string };
+
+/** Milliseconds. A lease that may run out this soon is renewed before anything is committed. */
+const sureMarginMs = 1_000;
+
+/** What a transaction holds through one client. */
+export class TransactionPart implements TransactionCalls {
+  readonly client: QueueCalls;
+  readonly messages: TransactionMessages;
+  /** Over islands: set before anything is sent. */
+  member: ClusterMember | undefined;
+  readonly #terms: PartTerms;
+  readonly #taken = new Map<string, Promise<TransactionSession>>();
+  readonly #granted = new Map<string, TransactionSession>();
+  /** Keys whose acquire has an unknown outcome, so that they may be held. */
+  readonly #unheard = new Map<string, KeyRequest>();
+
+  constructor(client: QueueCalls, terms: PartTerms) {
+    this.client = client;
+    this.#terms = terms;
+    const admit = terms.cluster && ((call: CarrierCall) => this.#admit(call));
+    this.messages = new TransactionMessages(client, { ...terms, admit }, terms.lost);
+    guard<TransactionPart>(this, transactionSignatures);
+  }
+
+  /** A key whose lease ended while the body kept this process too busy to renew it. */
+  get starved(): HeldLease | undefined {
+    return [...this.#granted.values()].find(({ lease }) => lease.keeper?.starved === true)?.lease;
+  }
+
+  readonly acquire: TransactionCalls["acquire"] = async (key, o) =>
+    await this.#take(this.#requestOf(key, o), callOptions(o));
+
+  readonly acquireAll: TransactionCalls["acquireAll"] = async (keys, o) => {
+    const asked = keys.map((key) => this.#requestOf(key, o));
+    const byName = new Map(asked.map((request) => [nameOf(request), request]));
+    const sorted = [...byName].sort(([a], [b]) => (a < b ? -1 : 1));
+    const fresh: string[] = [];
+    const found = new Map<string, TransactionKey>();
+    try {
+      for (const [name, request] of sorted) {
+        if (!this.#taken.has(name)) fresh.push(name);
+        found.set(name, await this.#take(request, callOptions(o)));
+      }
+    } catch (error) {
+      await Promise.all(fresh.map((name) => this.#release(name)));
+      throw error;
+    }
+    return asked.flatMap((request) => found.get(nameOf(request)) ?? []);
+  };
+
+  readonly dequeue: TransactionCalls["dequeue"] = async (queue, o) =>
+    await this.#joining("dequeue").dequeue(queue, o);
+
+  readonly dequeueWithState: TransactionCalls["dequeueWithState"] = async (queue, o) =>
+    await this.#joining("dequeue").dequeueWithState(queue, o);
+
+  readonly enqueue: TransactionCalls["enqueue"] = async (queue, payload, o) =>
+    await this.#joining("enqueue").enqueue(queue, payload, o);
+
+  /** True if something may be staged or delivered, so that the transaction needs a decision. */
+  get isDirty(): boolean {
+    return this.messages.any || [...this.#granted.values()].some(({ lease }) => lease.dirty);
+  }
+
+  /** True if a key may be held that only a decision can release. */
+  get hasUnheard(): boolean {
+    return this.#unheard.size > 0;
+  }
+
+  participants(): readonly KeyAddress[] {
+    const keys = [...this.#granted.values(), ...this.#unheard.values()].map(participantOf);
+    return [...keys, ...this.messages.participants()];
+  }
+
+  /** How this island is asked for `state`, whatever our certificate may do there. */
+  decision(state: Outcome): HolderDecision {
+    const { lockd } = this.client;
+    const rollback = state === "rollback" || undefined;
+    const releases = [...this.#granted.values()]
+      .filter(({ lease }) => rollback || lease.dirty)
+      .map(({ lease }) => ({ ...lease.address(), rollback }))
+      .map((request) => (call: CarrierCall) => lockd.release(request, call));
+    const steps = [...this.messages.settlings(state), ...releases];
+    const participants = this.participants();
+    return new HolderDecision({ transactions: lockd.transactions, participants, steps });
+  }
+
+  /** As `#release`, for all keys. */
+  async releaseAll(rollback?: true): Promise<void> {
+    await Promise.all([...this.#granted.keys()].map((name) => this.#release(name, rollback)));
+  }
+
+  /** Waits for pending changes and checks that every key is still held. @throws LeaseLostError */
+  async assertHeld(): Promise<void> {
+    const granted = [...this.#granted.values()];
+    // Changes that the body did not await are part of the transaction too.
+    await Promise.all(granted.map(({ lease }) => lease.changes.run(async () => {}, undefined)));
+    for (const { signal } of granted) {
+      if (signal.reason instanceof LeaseLostError) throw signal.reason;
+    }
+    const { clock, keepAliveTimeoutMs } = this.client.options;
+    const unsure = granted.filter(
+      ({ lease }) => (lease.hold?.sureUntil ?? 0) < clock.monotonicMs() + sureMarginMs,
+    );
+    await Promise.all(
+      unsure.map((session) => session.keepAlive({ timeoutMs: keepAliveTimeoutMs })),
+    );
+    await this.messages.assertHeld();
+  }
+
+  async end(): Promise<void> {
+    for (const { lease } of this.#granted.values()) lease.end();
+    await this.messages.end();
+  }
+
+  /** Options of the lease count beside the key, and in the options of the call. */
+  #requestOf(key: string | TransactionAcquire, o: Call<LeaseOptions> | undefined): KeyRequest {
+    const named = typeof key === "string" ? { key } : key;
+    checkOptions("acquire", leaseOptions, { ...o, ...named });
+    const { namespace, owner, ttlMs, waitMs, ifNotExists, backoff } = callOptions(o);
+    const request: TransactionAcquire = { owner, ttlMs, waitMs, ifNotExists, backoff, ...named };
+    if (request.namespace === undefined)
+      checkNamespace("acquire", this.client.namespace, namespace);
+    if (typeof request.key !== "string" || request.key.trim() === "") {
+      throw new LockdConfigError("missing_key", "a transaction takes keys by their names");
+    }
+    return { ...request, namespace: request.namespace ?? this.client.namespace };
+  }
+
+  #take(request: KeyRequest, call: CallOptions): Promise<TransactionSession> {
+    const name = nameOf(request);
+    const known = this.#taken.get(name);
+    if (known !== undefined) return known;
+    const taking = this.#acquire(name, request, call);
+    this.#taken.set(name, taking);
+    taking.catch((error) => {
+      this.#taken.delete(name);
+      // An aborted acquire may have been granted too.
+      if (isOutcomeUnknown(error) || this.#terms.signal.aborted || call.signal?.aborted === true) {
+        this.#unheard.set(name, request);
+      }
+    });
+    return taking;
+  }
+
+  async #acquire(
+    name: string,
+    request: KeyRequest,
+    { signal, ...call }: CallOptions,
+  ): Promise<TransactionSession> {
+    this.#assertOpen("acquire");
+    const { owner, ttlMs, txnId, correlationId, budget, cluster } = this.#terms;
+    const { owner: by = owner, ttlMs: heldMs = ttlMs } = request;
+    const asked = { ...request, owner: by, ttlMs: heldMs, txnId, txnLocal: cluster === undefined };
+    const options = { correlationId, ...call, signal: anySignal(signal, this.#terms.signal) };
+    if (cluster !== undefined) {
+      await this.#admit(this.client.carrierCall(options));
+      this.#assertOpen("acquire");
+    }
+    const { lease } = await budget.spend(request.waitMs, (waitMs) =>
+      acquireLease(this.client, { ...asked, waitMs }, options),
+    );
+    const session = this.client.adopt(new TransactionSession(lease));
+    this.#granted.set(name, session);
+    if (this.#terms.isOver()) {
+      await this.#release(name);
+      this.#assertOpen("acquire");
+    }
+    session.startKeepAlive();
+    session.signal.addEventListener("abort", () => this.#terms.lost(session.signal.reason), {
+      once: true,
+    });
+    return session;
+  }
+
+  #joining(operation: string): TransactionMessages {
+    this.#assertOpen(operation);
+    return this.messages;
+  }
+
+  #assertOpen(operation: string): void {
+    if (this.#terms.isOver()) throw transactionOver(this.#terms.txnId, operation);
+  }
+
+  async #admit(call: CarrierCall): Promise<void> {
+    const { lockd } = this.client;
+    this.member = await this.#terms.cluster?.admit(lockd, call, "the store of one of its clients");
+  }
+
+  /** Releases an unchanged key without deciding the transaction, or rolls a changed one back. */
+  async #release(name: string, rollback?: true): Promise<void> {
+    const granted = this.#granted.get(name);
+    this.#granted.delete(name);
+    this.#taken.delete(name);
+    if (granted === undefined) return;
+    const { lease } = granted;
+    const { releaseTimeoutMs: timeoutMs, logger } = this.client.options;
+    lease.end();
+    try {
+      await lease.lockd.release({ ...lease.address(), rollback }, lease.carrierCall({ timeoutMs }));
+    } catch (error) {
+      const fields = { txn_id: this.#terms.txnId, error: String(error) };
+      logger.warn("client.transaction.release_failed", fields);
+    }
+  }
+}
+
+function participantOf(request: { readonly namespace: string; readonly key: string }) {
+  return {
+    namespace: normalizeNamespace(request.namespace, request.namespace),
+    key: normalizeKey(request.key),
+  };
+}
+
+/** The sort key of the global lock order; the separator sorts before any character of a name. */
+function nameOf(request: KeyRequest): string {
+  const { namespace, key } = participantOf(request);
+  return `${namespace}\n${key}`;
+}
+
+/** A key of a transaction; only the transaction can release it. */
+class TransactionSession extends Session {
+  constructor(lease: HeldLease) {
+    super(lease, "handler");
+  }
+
+  /** Rejects: the release of one key would decide all of them. */
+  override async release(): Promise<void> {
+    throw ofTransaction("released");
+  }
+
+  override async updateAndRelease(): Promise<UpdateResult> {
+    throw ofTransaction("committed");
+  }
+
+  override async saveAndRelease(): Promise<UpdateResult> {
+    throw ofTransaction("committed");
+  }
+
+  override async close(): Promise<void> {}
+
+  override async [Symbol.asyncDispose](): Promise<void> {}
+}
+
+function ofTransaction(what: string): LockdConfigError {
+  const message = `a key of a transaction is not ${what} by itself: return from its body, or throw`;
+  return new LockdConfigError("invalid_option", message);
+}

@@ -1,0 +1,220 @@
+/** The short ways to a lease: by its key alone, around a function, and without waiting. */
+
+import { LockdError } from "../api/errors.ts";
+import { acquiredKeyText, normalizeKey, normalizeNamespace } from "../api/names.ts";
+import { closedError } from "../api/transport-call.ts";
+import { withinGrace } from "../platform/pause.ts";
+import { acquireLease } from "./acquire.ts";
+import { callOptions, defaultOwner, ttlMsDefault } from "./call-options.ts";
+import type { ClientBase } from "./client-base.ts";
+import { isBusy, isLeaseLost } from "./error-tests.ts";
+import { checkOptions, isObject, mismatch, mistake } from "./guard/argument-checks.ts";
+import { leaseOptions } from "./guard/signatures.ts";
+import { Session } from "./session.ts";
+import type {
+  AcquireRequest,
+  Busy,
+  CallOptions,
+  Holder,
+  LeaseOptions,
+  LeaseSession,
+  LockdClient,
+} from "./types.ts";
+
+/** Tries for a key that is free again each time its holder is looked up. */
+const triesMax = 3;
+
+const leaseOptionNames = Object.keys(leaseOptions) as (keyof Given)[];
+
+/** The arguments of a call that takes a lease, whichever way they were written. */
+export interface LeaseCall<Work = never> {
+  readonly request: AcquireRequest;
+  readonly options: CallOptions & { readonly retryHandler?: boolean | undefined };
+  readonly work: Work | undefined;
+}
+
+/**
+ * Reads a key or a request, followed by options and a function in either order. An option counts in
+ * the request as well as in the options. @throws LockdConfigError
+ */
+export function leaseCall<Work>(
+  client: { readonly namespace: string },
+  method: string,
+  args: readonly unknown[],
+): LeaseCall<Work> {
+  const [first, second, third] = args;
+  const isSecond = typeof second === "function";
+  const work = (isSecond ? second : typeof third === "function" ? third : undefined) as Work;
+  const last = (isSecond ? third : second) || undefined;
+  const needsWork = method === "withLease" || method === "tryWithLease";
+  const usage = (): string => `${method}(key, ${needsWork ? "work, " : ""}options?)`;
+  if (typeof first !== "string" && !isObject(first)) throw mismatch(usage(), "key", "text", first);
+  if (needsWork && work === undefined) throw mismatch(usage(), "work", "function", second);
+  if (work !== undefined && !needsWork && method !== "acquireForUpdate") {
+    throw mistake(`${usage()} runs no function; withLease does`);
+  }
+  if (last !== undefined && !isObject(last)) throw mismatch(usage(), "options", {}, last);
+  const own: Given = callOptions(last);
+  const named: Given = typeof first === "string" ? { key: first } : first;
+  const all = last === undefined ? named : merged(own, named);
+  const isRequest = named.owner !== undefined && named.ttlMs !== undefined;
+  checkOptions(method, leaseOptions, all as Record<string, unknown>, {
+    isStrict: !isRequest || all.key === undefined,
+  });
+  if (isRequest) checkNamespace(method, named.namespace ?? client.namespace, all.namespace);
+  const { key, namespace = client.namespace } = all;
+  if (key?.trim()) normalizeKey(acquiredKeyText(key, normalizeNamespace(namespace, "default")));
+  const { signal = all.signal, timeoutMs = all.timeoutMs, correlationId = all.correlationId } = own;
+  const options = { signal, timeoutMs, correlationId, retryHandler: all.retryHandler };
+  // The request of an acquire is complete by contract, and without a key it gets a new one.
+  if (named === first && method.startsWith("acquire")) {
+    return { request: all as AcquireRequest, options, work };
+  }
+  if (!key?.trim() && ("key" in all || !isRequest)) {
+    throw mistake(`${usage()}: the key is missing or empty`);
+  }
+  const { owner = defaultOwner(), ttlMs = ttlMsDefault } = all;
+  return { request: { ...all, owner, ttlMs }, options, work };
+}
+
+type Given = LeaseOptions & { key?: string | undefined; retryHandler?: boolean | undefined };
+
+/** What `named` has counts first, also if it inherits it. */
+function merged(own: Given, named: Given): Given {
+  const all: Record<string, unknown> = { ...own, ...named };
+  for (const name of leaseOptionNames) {
+    const value = named[name] ?? own[name];
+    if (value !== undefined) all[name] = value;
+  }
+  return all;
+}
+
+/**
+ * Refuses a namespace in the options beside a whole request. Such a program has its state in the
+ * request's namespace, so heeding the option would silently give it another lease and state.
+ */
+export function checkNamespace(method: string, used: string, asked: string | undefined): void {
+  if (asked === undefined || asked === used) return;
+  throw mistake(`${method}: "namespace" belongs in the first argument, beside the key`);
+}
+
+export async function openSession(
+  client: ClientBase,
+  { request, options, work }: LeaseCall<unknown>,
+): Promise<Session> {
+  const { lease } = await acquireLease(client, request, options);
+  const session = client.adopt(new Session(lease, work === undefined ? "session" : "handler"));
+  if (work !== undefined || request.autoKeepAlive === true) session.startKeepAlive();
+  return session;
+}
+
+/** As {@link openSession}, but waits only if told to, and returns a held key as a value. */
+export async function trySession(
+  client: ClientBase,
+  call: LeaseCall<unknown>,
+): Promise<{ acquired: true; lease: Session } | Busy> {
+  const { waitMs = "none" } = call.request;
+  for (let tries = 1; ; tries += 1) {
+    const request = { ...call.request, waitMs: tries === 1 ? waitMs : "none" } as const;
+    try {
+      return { acquired: true, lease: await openSession(client, { ...call, request }) };
+    } catch (error) {
+      if (!isBusy(error)) throw error;
+    }
+    const holder = await holderOf(client, call);
+    if (holder.owner !== undefined || tries === triesMax) return { acquired: false, holder };
+  }
+}
+
+/** With slots, the holder of the first. A caller that may not read the key learns nothing. */
+async function holderOf(
+  client: ClientBase,
+  { request, options }: LeaseCall<unknown>,
+): Promise<Holder> {
+  const { namespace = client.namespace, slots } = request;
+  const named = acquiredKeyText(request.key ?? "", normalizeNamespace(namespace, "default"));
+  const key = slots === undefined ? named : `${named}/1`;
+  try {
+    const status = await client.lockd.status({ namespace, key }, client.carrierCall(options));
+    const { held, owner, remainingMs = 0 } = status;
+    return held ? { owner, expiresAt: new Date(client.options.clock.wallMs() + remainingMs) } : {};
+  } catch (error) {
+    if (error instanceof LockdError && options.signal?.aborted !== true) return {};
+    throw error;
+  }
+}
+
+type WorkCall<T> = LeaseCall<(lease: LeaseSession) => T | Promise<T>>;
+
+export async function withLease<T>(client: ClientBase, call: WorkCall<T>): Promise<T> {
+  return await runHeld(client, await openSession(client, call), call);
+}
+
+export async function tryWithLease<T>(
+  client: ClientBase,
+  call: WorkCall<T>,
+): Promise<{ acquired: true; value: T } | Busy> {
+  const got = await trySession(client, call);
+  return got.acquired ? { acquired: true, value: await runHeld(client, got.lease, call) } : got;
+}
+
+/** For what has `acquire` but no `withLease`: a test double, or a client of an older copy. */
+export async function withAcquired<T>(client: LockdClient, call: WorkCall<T>): Promise<T> {
+  const session = await client.acquire({ ...call.request, autoKeepAlive: true }, call.options);
+  return await runOnce(session, call);
+}
+
+/** A client that closes stops the work, and waits for its rollback to free the key. */
+function runHeld<T>(client: ClientBase, session: Session, call: WorkCall<T>): Promise<T> {
+  const { lease } = session;
+  let isClosing = false;
+  const forget = client.atClose(async () => {
+    isClosing = true;
+    lease.abort.abort(closedError());
+    const { clock, closeTimeoutMs } = client.options;
+    const ended = running.catch(() => {});
+    await withinGrace(clock, ended, session.signal, closeTimeoutMs);
+  });
+  lease.atEnd(forget);
+  const running = runOnce(session, call, async () => {
+    if (isClosing) throw closedError();
+    await checkKept(session);
+  });
+  return running;
+}
+
+/** Runs `work` once while the lease is renewed; commits if it returns, else rolls back. */
+async function runOnce<T>(
+  session: LeaseSession,
+  { options: { signal }, work }: WorkCall<T>,
+  check?: () => Promise<void>,
+): Promise<T> {
+  // No `instanceof`: the session may come from another copy of this library.
+  if (signal !== undefined && "stopWorkWith" in session) (session as Session).stopWorkWith(signal);
+  let value: T;
+  try {
+    value = await (work?.(session) as T | Promise<T>);
+    signal?.throwIfAborted();
+    await check?.();
+  } catch (error) {
+    // If the rollback fails the lease expires anyway; the error of `work` matters more.
+    await session.release({ rollback: true }).catch(() => {});
+    throw error;
+  }
+  await session.release({ signal });
+  return value;
+}
+
+/**
+ * Work that was told that its lease is lost may have stopped half-way, even if the server would
+ * still commit. And a release succeeds for a lost lease that has staged nothing, though the work
+ * may have run beside another holder's. @throws LeaseLostError
+ */
+async function checkKept(session: Session): Promise<void> {
+  const { hold, dirty, options } = session.lease;
+  if (session.released) return;
+  if (isLeaseLost(session.signal.reason)) throw session.signal.reason;
+  // Only the server knows whether a lease that was not renewed in time is really gone.
+  const isSure = hold === undefined || options.clock.monotonicMs() < hold.sureUntil;
+  if (!dirty && !isSure) await session.keepAlive();
+}

@@ -1,0 +1,149 @@
+/**
+ * How an island that is new, or has been alone, comes over to a cluster that names it. The cluster
+ * first decides once more all that the island has decided, so that every outcome stays true. What
+ * the island holds undecided comes along.
+ */
+import { failure } from "../../api/errors.ts";
+import type * as api from "../../api/islands.ts";
+import type { Monotonic } from "../ports/clock.ts";
+import { admitted, isOlder, marked, type Standing } from "./acceptor-state.ts";
+import { checkConfig } from "./checked-votes.ts";
+import type { Directory } from "./directory.ts";
+import { pagesOf } from "./handover.ts";
+import type { IslandParts, Sighted } from "./island-parts.ts";
+import type { Proposer } from "./proposer.ts";
+
+/** Readings of a newcomer's votes in one go; the second finds it paused. */
+const readingsMax = 3;
+
+/** The cluster's side. @throws tc_unavailable, or the newcomer's refusal */
+export async function invite(
+  parts: IslandParts,
+  { directory, proposer }: { readonly directory: Directory; readonly proposer: Proposer },
+  newcomer: Sighted,
+  invitation: api.Marks & { readonly config: api.VoterConfig },
+): Promise<void> {
+  const { backendHash, storeId, endpoint } = newcomer;
+  const island = directory.island(backendHash);
+  const decideAgain = async ({ txnId, told, accepted }: api.TxnVote): Promise<void> => {
+    // It was the only voter, so what it has accepted is decided.
+    const state = told ?? accepted?.state;
+    if (state === undefined || isOlder(txnId, invitation.votesFrom)) return;
+    if ((await proposer.decide(txnId, state)) === state) return proposer.spread({ txnId, state });
+    const reason = "the id was used on both sides before they joined, with different outcomes";
+    parts.log("error", "txn.heuristic", { txn_id: txnId, endpoint, reason });
+  };
+  let since: number | undefined;
+  for (let reading = 1; ; reading += 1) {
+    let pass: number | undefined;
+    for await (const page of pagesOf(island, { storeId, since })) {
+      pass ??= page.pass;
+      await Promise.all(page.votes.map(decideAgain));
+    }
+    since = pass;
+    try {
+      const standing = await island.admit({
+        ...invitation,
+        storeId,
+        epoch: newcomer.config?.epoch ?? 0,
+        since,
+      });
+      directory.noteIsland({ ...standing, backendHash, endpoint });
+      return parts.log("info", "tc.island.admitted", { backend_hash: backendHash, endpoint });
+    } catch (error) {
+      if (reading >= readingsMax || (error as { code?: string }).code !== "txn_pending")
+        throw error;
+    }
+  }
+}
+
+/**
+ * An empty store does not know where it belongs, and any cluster that hears of it could take it
+ * away from the others of its `--join` list, for good. So it goes to the largest cluster of that
+ * list, and to a single island only when all of the list have been heard. If the list has no
+ * cluster, its first island may go to another one, and the rest follow. @throws tc_unavailable
+ */
+export async function checkChoice(directory: Directory, config: api.VoterConfig): Promise<void> {
+  if (objectionTo(directory, config) === undefined) return;
+  // The cluster may have been founded since the last look.
+  await directory.pollIslands();
+  const objection = objectionTo(directory, config);
+  if (objection !== undefined) throw failure("tc_unavailable", `this island ${objection}`);
+}
+
+function objectionTo(directory: Directory, config: api.VoterConfig): string | undefined {
+  const seen = [...directory.islands.values()].flatMap(({ standing }) => standing.config ?? []);
+  const size = Math.max(1, directory.membersOf(config).length);
+  const isListed = directory.isListed(config);
+  const isPreferred = (other: api.VoterConfig): boolean =>
+    directory.membersOf(other).length > size && (!isListed || directory.isListed(other));
+  if (
+    directory.isOutsider(config) ||
+    seen.some(isPreferred) ||
+    !(isListed || directory.isFounder)
+  ) {
+    return "waits for the others of its --join list";
+  }
+  const { unheard } = directory;
+  const hasWitness = config.voters.some(({ store }) => store !== undefined);
+  if ((isListed && (size > 1 || hasWitness)) || unheard.length === 0) return undefined;
+  return `has yet to hear from ${unheard.join(", ")}`;
+}
+
+/** The newcomer's side. */
+export class Arrival {
+  readonly #parts: IslandParts;
+  /** Ids of the undecided transactions over islands. */
+  readonly #held: () => Promise<readonly string[]>;
+  #running = 0;
+  #pausedUntil = 0 as Monotonic;
+
+  constructor(parts: IslandParts, held: () => Promise<readonly string[]>) {
+    this.#parts = parts;
+    this.#held = held;
+    parts.book.isPaused = () => this.#running > 0 || parts.clock.monotonicMs() < this.#pausedUntil;
+  }
+
+  /** @throws txn_pending, tc_voters_changed */
+  async admit(request: api.AdmitRequest): Promise<Standing> {
+    const { book, random, clock, fanOut } = this.#parts;
+    const { storeId = "", joinsFrom = 0, votesFrom = 0, since = 0, epoch = 0 } = request;
+    const invitation = {
+      config: checkConfig(request.config),
+      joinsFrom,
+      votesFrom,
+      epoch,
+      newId: random.uuid(),
+    };
+    const before = await book.change(storeId, (now) => {
+      // A trial: what would be refused in the end must neither pause this island nor mark it.
+      admitted(now, invitation);
+      return marked(now, { joinsFrom });
+    });
+    if ((await this.#held()).some((txnId) => isOlder(txnId, joinsFrom))) {
+      const advice = "end it, if need be with `lockd txn resolve`";
+      throw failure("txn_pending", `this island holds a transaction too old to join; ${advice}`);
+    }
+    this.#running += 1;
+    try {
+      await book.votes.settled();
+      if (await this.#hasDecidedSince(Math.max(since, before.voidBefore))) {
+        // Stay paused for a moment, or a busy island would always be ahead of the reading.
+        this.#pausedUntil = (clock.monotonicMs() + fanOut.timeoutMs) as Monotonic;
+        throw failure("txn_pending", "this island has decided more since it was read");
+      }
+      const standing = await book.change(storeId, (now) => admitted(now, invitation));
+      this.#pausedUntil = 0 as Monotonic;
+      return standing;
+    } finally {
+      this.#running -= 1;
+    }
+  }
+
+  async #hasDecidedSince(since: number): Promise<boolean> {
+    for await (const page of this.#parts.book.votes.pages()) {
+      if (page.some(({ pass, told, accepted }) => pass >= since && (told ?? accepted))) return true;
+    }
+    return false;
+  }
+}

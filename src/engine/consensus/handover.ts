@@ -1,0 +1,243 @@
+/**
+ * A change of voters. The present ones decide on the next; each of those begins to vote only when
+ * it has taken over the votes of a majority of the present ones, which stop voting by being read.
+ * So the new voters are bound by all that the old ones have decided, or still could have.
+ *
+ * Every step may be repeated, and finished by another server. A successor that a majority may have
+ * accepted cannot be withdrawn. While its voters are away it is not proposed again, so that the
+ * present voters go on deciding transactions.
+ */
+import { failure } from "../../api/errors.ts";
+import type * as api from "../../api/islands.ts";
+import { informed } from "./acceptor-state.ts";
+import { leastBinding, noVote } from "./ballots.ts";
+import type { Directory } from "./directory.ts";
+import type { IslandParts } from "./island-parts.ts";
+import type { Proposer } from "./proposer.ts";
+import { type ConfigChange, isAmong, majorityOf, nameOf, successor } from "./voters.ts";
+
+/** Outcomes that were copied while decisions went on. */
+interface Copied {
+  /** By the store id of the source: the reading that the targets have. */
+  readonly passes: ReadonlyMap<string, number>;
+  readonly targets: readonly api.Voter[];
+}
+
+/** The pages of a store's votes. */
+export async function* pagesOf(
+  store: api.VotingStore,
+  request: api.BookRequest,
+): AsyncGenerator<api.BookPage> {
+  for (let after: string | undefined; ; ) {
+    const page = await store.book({ ...request, after });
+    yield page;
+    if (!page.more) return;
+    after = page.after;
+  }
+}
+
+export class Handover {
+  readonly #parts: IslandParts;
+  readonly #directory: Directory;
+  readonly #proposer: Proposer;
+
+  constructor(parts: IslandParts, directory: Directory, proposer: Proposer) {
+    this.#parts = parts;
+    this.#directory = directory;
+    this.#proposer = proposer;
+  }
+
+  /**
+   * Returns the configuration that follows `config`; another server's change may have won.
+   * @throws tc_unavailable
+   */
+  async change(config: api.VoterConfig, change: ConfigChange): Promise<api.VoterConfig> {
+    this.#needMajority(config.voters, "present");
+    const pending = await this.#pending(config);
+    if (pending !== undefined && !this.#hasMajority(pending.voters)) {
+      const detail =
+        `an unfinished change of the voters waits for ${this.#missing(pending.voters)}; ` +
+        "if those stores are gone or were moved, run `lockd tc recover`";
+      throw failure("tc_unavailable", detail);
+    }
+    const wanted = pending ?? successor(config, change);
+    this.#needMajority(wanted.voters, "new");
+    const copied = await this.#copyOutcomes(config, wanted);
+    const next = await this.#proposer.decideNext(config, wanted);
+    await this.#adopt(next);
+    await this.finish(next, copied);
+    return next;
+  }
+
+  /** True if a voter was last seen with a promise or an accepted proposal about the successor. */
+  isChanging(config: api.VoterConfig): boolean {
+    return this.#nextVotes(config).some((vote) => vote !== noVote);
+  }
+
+  /**
+   * Decides an unfinished change whose voters do not answer; false if there is none. That stops the
+   * present voters, which a recovery needs. @throws tc_unavailable
+   */
+  async forceBlockedChange(config: api.VoterConfig): Promise<boolean> {
+    const pending = await this.#pending(config);
+    if (pending === undefined || this.#hasMajority(pending.voters)) return false;
+    await this.#adopt(await this.#proposer.decideNext(config, pending, { isForced: true }));
+    return true;
+  }
+
+  /** Lets those voters of `config` begin that answer and have not. @throws tc_unavailable */
+  async finish(config: api.VoterConfig, copied?: Copied): Promise<void> {
+    const hasBegun = (voter: api.Voter): boolean =>
+      (this.#directory.present(voter)?.votedEpoch ?? 0) >= config.epoch;
+    const begun = config.voters.filter(hasBegun);
+    const targets = new Set(this.#present(config.voters).filter((voter) => !hasBegun(voter)));
+    if (targets.size === 0) return;
+    if (begun.length === 0 && config.epoch === 1) await this.#found(config);
+    else
+      await this.#takeOver(config, [...begun, ...this.#present(config.previous)], targets, copied);
+    const failures = await this.#hand(targets, { config, last: true });
+    if (begun.length + targets.size < majorityOf(config.voters)) throw stuck(config, failures);
+  }
+
+  /** The successor that may be decided already, judging by the last poll. */
+  async #pending(config: api.VoterConfig): Promise<api.VoterConfig | undefined> {
+    const pending = leastBinding(this.#nextVotes(config), majorityOf(config.voters));
+    // The steward polls only the witnesses of configurations that are known to be decided.
+    const urls = pending?.voters.flatMap(({ store }) => store ?? []) ?? [];
+    await Promise.all(urls.map((url) => this.#directory.pollWitness(url)));
+    return pending;
+  }
+
+  #nextVotes({ voters, epoch }: api.VoterConfig): readonly api.Vote<api.VoterConfig>[] {
+    const seen = voters.flatMap((voter) => this.#directory.present(voter) ?? []);
+    return seen.map(({ config, next = noVote }) => (config?.epoch === epoch ? next : noVote));
+  }
+
+  async #adopt(next: api.VoterConfig): Promise<void> {
+    this.#parts.log("info", "tc.voters.changed", {
+      epoch: next.epoch,
+      voters: next.voters.map(nameOf).join(", "),
+      islands: next.islands.length,
+    });
+    await this.#parts.book.change(undefined, (now) => informed(now, next));
+  }
+
+  /** The first configuration counts when every voter has written it into a store without one. */
+  async #found(config: api.VoterConfig): Promise<void> {
+    const seen = config.voters.flatMap((voter) => this.#directory.present(voter) ?? []);
+    const joinsFrom = Math.max(...seen.map((one) => one.joinsFrom));
+    const votesFrom = Math.max(...seen.map((one) => one.votesFrom));
+    const failures = await this.#hand(new Set(config.voters), { config, joinsFrom, votesFrom });
+    if (failures.length > 0) throw stuck(config, failures);
+  }
+
+  /** Reads sources in turn until they are enough; targets that fail are removed. */
+  async #takeOver(
+    config: api.VoterConfig,
+    sources: readonly api.Voter[],
+    targets: Set<api.Voter>,
+    copied: Copied | undefined,
+  ): Promise<void> {
+    // After a recovery no majority vouches for another, so every store that is left is needed.
+    const isRecovery = config.recoveredAt === config.epoch;
+    const needed = isRecovery ? config.previous.length : majorityOf(config.previous);
+    const hasCopies =
+      copied !== undefined && [...targets].every((one) => isAmong(copied.targets, one));
+    const read = new Set<string>();
+    let hasEarlier = isRecovery;
+    const failures: string[] = [];
+    for (const source of sources) {
+      const { storeId } = source;
+      try {
+        const since = hasCopies ? copied.passes.get(storeId) : undefined;
+        const reading = { storeId, since, nextConfig: config };
+        const { votedEpoch } = await this.#copy(source, reading, targets, { config });
+        // A voter that has begun has all that a majority had.
+        if (votedEpoch >= config.epoch) return;
+        // One that never began in the last epoch has cast no vote in it, and now never will. It
+        // counts, beside one that began and so knows the epochs before.
+        if (!isAmong(config.previous, source)) continue;
+        read.add(storeId);
+        hasEarlier ||= votedEpoch === config.epoch - 1;
+        if (read.size >= needed && hasEarlier) return;
+      } catch (error) {
+        failures.push(`${nameOf(source)}: ${String(error)}`);
+      }
+    }
+    throw stuck(config, [`${read.size} of ${needed} earlier voters were read`, ...failures]);
+  }
+
+  /** Known outcomes can be copied at any time, which keeps the pause in decisions short. */
+  async #copyOutcomes(config: api.VoterConfig, wanted: api.VoterConfig): Promise<Copied> {
+    const targets = new Set(this.#present(wanted.voters));
+    const passes = new Map<string, number>();
+    for (const source of this.#present(config.voters).slice(0, majorityOf(config.voters))) {
+      const { storeId } = source;
+      // Naming the present configuration closes nothing, but voids what a recovery has overruled.
+      const reading = { storeId, nextConfig: config };
+      const first = await this.#copy(source, reading, targets, { config }).catch(() => undefined);
+      if (first !== undefined) passes.set(storeId, first.pass);
+    }
+    if (targets.size < majorityOf(wanted.voters))
+      throw stuck(wanted, ["too few new voters answer"]);
+    return { passes, targets: [...targets] };
+  }
+
+  /** Returns the first page. */
+  async #copy(
+    source: api.Voter,
+    reading: api.BookRequest,
+    targets: Set<api.Voter>,
+    { config }: { readonly config: api.VoterConfig },
+  ): Promise<api.BookPage> {
+    let first: api.BookPage | undefined;
+    for await (const page of pagesOf(this.#directory.storeOf(source), reading)) {
+      first ??= page;
+      const { votes, joinsFrom, votesFrom } = page;
+      await this.#hand(targets, { config, votes, joinsFrom, votesFrom }, source);
+    }
+    if (first === undefined) throw new RangeError("a reading has at least one page");
+    return first;
+  }
+
+  /** Sends to all targets but `source`. Removes those that fail, and says why. */
+  async #hand(targets: Set<api.Voter>, request: api.BookRequest, source?: api.Voter) {
+    const failures: string[] = [];
+    const hand = async (target: api.Voter): Promise<void> => {
+      try {
+        await this.#directory.storeOf(target).book({ ...request, storeId: target.storeId });
+      } catch (error) {
+        targets.delete(target);
+        failures.push(`${nameOf(target)}: ${String(error)}`);
+      }
+    };
+    await Promise.all([...targets].filter(({ storeId }) => storeId !== source?.storeId).map(hand));
+    return failures;
+  }
+
+  #present(voters: readonly api.Voter[]): readonly api.Voter[] {
+    return voters.filter((voter) => this.#directory.present(voter) !== undefined);
+  }
+
+  #hasMajority(voters: readonly api.Voter[]): boolean {
+    return this.#present(voters).length >= majorityOf(voters);
+  }
+
+  #missing(voters: readonly api.Voter[]): string {
+    const away = voters.filter((voter) => this.#directory.present(voter) === undefined);
+    return away.map(nameOf).join(", ");
+  }
+
+  #needMajority(voters: readonly api.Voter[], which: string): void {
+    if (this.#hasMajority(voters)) return;
+    const detail = `no majority of the ${which} voters answers; missing: ${this.#missing(voters)}`;
+    throw failure("tc_unavailable", detail);
+  }
+}
+
+function stuck({ epoch }: api.VoterConfig, reasons: readonly string[]): Error {
+  return failure(
+    "tc_unavailable",
+    `the voters of epoch ${epoch} cannot begin: ${reasons.join("; ")}`,
+  );
+}

@@ -1,0 +1,26 @@
+/** What the parts of an island share. */
+import type { StoreStanding, Voter } from "../../api/islands.ts";
+import type { EngineOptions } from "../options.ts";
+import type { IslandOptions } from "../ports/peers.ts";
+import type { LogFields } from "../ports/telemetry.ts";
+import type { Book } from "./acceptor.ts";
+import type { Standing } from "./acceptor-state.ts";
+
+export interface IslandParts extends IslandOptions, Pick<EngineOptions, "clock" | "random"> {
+  readonly backendHash: string;
+  readonly retentionSeconds: number;
+  readonly book: Book;
+  /** Aborted when the engine closes. */
+  readonly ended: AbortSignal;
+  /** This store's, as last written. */
+  standing(): Standing;
+  /** For the metrics: a voter has answered after so many milliseconds. */
+  answered(voter: Voter, ms: number): void;
+  log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;
+}
+
+/** An island that has answered, and where. */
+export interface Sighted extends StoreStanding {
+  readonly backendHash: string;
+  readonly endpoint: string;
+}

@@ -1,0 +1,142 @@
+/**
+ * A store's standing and votes as records.
+ *
+ * Every vote depends on the standing. Where others write too, the standing is therefore part of
+ * each plan. On an exclusive store that would let one plan through at a time, so there votes read
+ * it from memory, and whoever changes it then waits for the plans that may have seen the old one.
+ */
+import type { Outcome, TxnVote } from "../../api/islands.ts";
+import { listLimitMax, planStepsMax, type Store } from "../ports/store.ts";
+import { put, remove, type View, type Write } from "../records/decision.ts";
+import { jsonCodec } from "../records/frame.ts";
+import { RecordKind, type Ref } from "../records/record-kind.ts";
+import type { Records } from "../records/records.ts";
+import { scanPages } from "../store-failure.ts";
+import { isOlder, type Standing } from "./acceptor-state.ts";
+import { noVote } from "./ballots.ts";
+
+/** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
+export const standingName = ".lockd/tc/store";
+export const votePrefix = ".lockd/tc/votes/";
+
+export interface StoredVote extends TxnVote {
+  /** See `Standing.pass`. */
+  readonly pass: number;
+}
+
+export const standingCodec = jsonCodec<Standing>({ letter: "I", noun: "standing" });
+export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
+
+/** Votes in one plan, which leaves room for the standing. */
+export const votesPerPlanMax = planStepsMax - 1;
+
+export class VoteRecords {
+  readonly records: Records;
+  readonly #store: Store;
+  readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isLasting: true });
+  readonly #standing: Ref<Standing> = {
+    kind: new RecordKind(standingCodec, { bytesMax: 1024 * 1024, isLasting: true }),
+    name: standingName,
+  };
+  /** On an exclusive store, once it is known. */
+  #cached: { readonly standing: Standing | undefined } | undefined;
+
+  constructor(store: Store, records: Records) {
+    this.#store = store;
+    this.records = records;
+  }
+
+  /** Undefined on a store that no server with `--self` has served. */
+  standing(view: View): Standing | undefined {
+    if (this.#cached !== undefined) return this.#cached.standing;
+    return this.#remembered(view.look(this.#standing));
+  }
+
+  read(): Promise<Standing | undefined> {
+    return this.records.change((view) => ({ kind: "keep", answer: this.standing(view) }));
+  }
+
+  /** What makes a plan of votes depend on the standing that it has seen. */
+  guard(standing: Standing): readonly Write[] {
+    return this.#store.capabilities.exclusive ? [] : [put(this.#standing, standing)];
+  }
+
+  /** When this resolves, no plan that has seen an earlier standing is still on its way. */
+  async changeStanding(change: (stored: Standing | undefined) => Standing): Promise<Standing> {
+    const standing = await this.records.change<Standing>((view) => {
+      const stored = view.look(this.#standing);
+      const next = change(this.#remembered(stored));
+      if (next === stored) return { kind: "keep", answer: next };
+      const done = (): void => void this.#remembered(next);
+      const unsure = (): void => {
+        this.#cached = undefined;
+      };
+      return {
+        kind: "write",
+        writes: [{ ...put(this.#standing, next, done), unsure }],
+        answer: next,
+      };
+    });
+    await this.settled();
+    return standing;
+  }
+
+  /** Waits for the plans that have looked at a vote. */
+  async settled(): Promise<void> {
+    if (this.#store.capabilities.exclusive) await this.#votes.settled();
+  }
+
+  /** Reads together what is not in memory. */
+  lookAll(view: View, txnIds: readonly string[]): void {
+    view.lookAll(txnIds.map((txnId) => this.#ref(txnId)));
+  }
+
+  vote(view: View, { voidBefore }: Standing, txnId: string): TxnVote {
+    const stored = view.look(this.#ref(txnId));
+    return stored === undefined || stored.pass < voidBefore ? { txnId, ...noVote } : stored;
+  }
+
+  written({ pass }: Standing, vote: TxnVote, done?: () => void): Write {
+    return put(this.#ref(vote.txnId), { ...vote, pass }, done);
+  }
+
+  /** The write that notes an outcome, unless it is noted or forgotten. */
+  told(view: View, standing: Standing, txnId: string, told: Outcome): readonly Write[] {
+    const vote = this.vote(view, standing, txnId);
+    if (vote.told !== undefined || isOlder(txnId, standing.votesFrom)) return [];
+    return [this.written(standing, { ...vote, told })];
+  }
+
+  /** Pages of votes in the order of their ids, the void ones included. @throws store errors */
+  async *pages(after?: string): AsyncGenerator<readonly StoredVote[]> {
+    const from = { limit: listLimitMax, after: after && votePrefix + after };
+    for await (const page of scanPages(this.#store, votePrefix, from)) {
+      yield page.map(({ name, bytes }) => voteCodec.decode(name, bytes).value);
+    }
+  }
+
+  /** Deletes the votes below a mark that the standing has already. @throws store errors */
+  async deleteOlder(votesFrom: number, signal?: AbortSignal): Promise<void> {
+    for await (const page of this.pages()) {
+      const old = page.filter(({ txnId }) => isOlder(txnId, votesFrom));
+      for (let at = 0; at < old.length && !signal?.aborted; at += votesPerPlanMax) {
+        const refs = old.slice(at, at + votesPerPlanMax).map(({ txnId }) => this.#ref(txnId));
+        await this.records.change((view) => {
+          const present = view.lookAll(refs);
+          const writes = refs.filter((_, index) => present[index]).map((ref) => remove(ref));
+          return { kind: "write", writes, answer: undefined };
+        });
+      }
+      if (old.length < page.length || signal?.aborted) return;
+    }
+  }
+
+  #ref(txnId: string): Ref<StoredVote> {
+    return { kind: this.#votes, name: votePrefix + txnId };
+  }
+
+  #remembered(standing: Standing | undefined): Standing | undefined {
+    if (this.#store.capabilities.exclusive) this.#cached = { standing };
+    return standing;
+  }
+}

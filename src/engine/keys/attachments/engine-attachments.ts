@@ -1,0 +1,183 @@
+import { createHash } from "node:crypto";
+import type * as api from "../../../api/attachments.ts";
+import { failure } from "../../../api/errors.ts";
+import type { BodyIn, LeaseAddress, LockdCall } from "../../../api/lockd.ts";
+import type { EngineParts } from "../../engine-parts.ts";
+import { recording } from "../../garbage.ts";
+import { stateOpenAttemptsMax } from "../../limits.ts";
+import { callStore } from "../../store-failure.ts";
+import type { Transition } from "../../transition.ts";
+import { type CheckedKey, type CheckedRead, checkWriteClaim } from "../checked-requests.ts";
+import { type AttachmentEntry, recordName, stateObjectName } from "../key-record.ts";
+import type { LeaseClaim } from "../leases/lease-rules.ts";
+import { type CheckedAttach, checkAttach, checkRead, checkSelector } from "./checked-attachment.ts";
+import {
+  admitUpload,
+  findLeased,
+  isSelected,
+  stageClearing,
+  stageDeletion,
+  stageUpload,
+  type UploadStaged,
+} from "./stage-attachment.ts";
+
+/**
+ * Max milliseconds between storing a payload and writing the record that references it; far below
+ * the age at which the sweeper deletes an unreferenced object as an orphan.
+ */
+export const payloadUnnamedMsMax = 2 * 60_000;
+
+const noCall: LockdCall = {};
+
+function nameOf({ namespace, key }: CheckedKey): string {
+  return recordName(namespace, key);
+}
+
+function infoOf({ object: _object, ...info }: AttachmentEntry): api.AttachmentInfo {
+  return info;
+}
+
+/**
+ * Attachments over a store. A payload is first written under a unique name, then referenced in the
+ * record: until then it is invisible, and a failure leaves the record unchanged.
+ */
+export class EngineAttachments implements api.Attachments {
+  readonly #parts: EngineParts;
+
+  constructor(parts: EngineParts) {
+    this.#parts = parts;
+  }
+
+  async attach(
+    request: api.AttachRequest,
+    body: BodyIn,
+    call: LockdCall = noCall,
+  ): Promise<api.AttachResult> {
+    const { options, shell, transactions } = this.#parts;
+    const { random, clock } = options;
+    const checked = checkAttach(request, options);
+    const { claim } = checked;
+    const taken = await shell.look(nameOf(claim), (record, nowUnix) =>
+      admitUpload(record, checked, nowUnix),
+    );
+    if (taken !== undefined) return answerOf(taken, claim);
+    const object = stateObjectName(claim.namespace, claim.key, random.xid());
+    // Only a stream can block, and reading `call.signal` may allocate one.
+    const signal = body instanceof Uint8Array ? undefined : call.signal;
+    const payload = await this.#takeIn(checked, object, body, signal);
+    const upload = { ...checked, ...payload, object, freshId: random.uuid() };
+    const storedAt = clock.monotonicMs();
+    const decide: Transition<UploadStaged> = (record, nowUnix) => {
+      if (clock.monotonicMs() - storedAt > payloadUnnamedMsMax) throw tooLate(checked.name);
+      return stageUpload(record, upload, nowUnix);
+    };
+    const staged = await recording(
+      this.#parts,
+      object,
+      () => transactions().joining.transact(claim, decide, { object, caller: call.caller }),
+      ({ noop }) => !noop,
+    );
+    return answerOf(staged, claim);
+  }
+
+  /**
+   * Streams a payload into its own object, counting and hashing it without buffering. Durable when
+   * it resolves; leaves nothing behind when it rejects.
+   * @throws attachment_too_large at the first byte too many, store errors, what the body throws
+   */
+  async #takeIn(
+    { name, bytesMax }: CheckedAttach,
+    object: string,
+    body: BodyIn,
+    signal: AbortSignal | undefined,
+  ): Promise<Pick<AttachmentEntry, "size" | "sha256">> {
+    const hash = createHash("sha256");
+    let size = 0;
+    async function* counted(): AsyncGenerator<Uint8Array> {
+      for await (const chunk of body instanceof Uint8Array ? [body] : body) {
+        size += chunk.length;
+        if (size > bytesMax) {
+          const detail = `attachment "${name}" is larger than ${bytesMax} bytes`;
+          throw failure("attachment_too_large", detail);
+        }
+        hash.update(chunk);
+        yield chunk;
+      }
+    }
+    await callStore(() => this.#parts.options.store.putStream(object, counted(), signal));
+    return { size, sha256: hash.digest("hex") };
+  }
+
+  async list(request: api.ListAttachmentsRequest): Promise<api.AttachmentList> {
+    const read = checkRead(request, this.#parts.options.defaultNamespace);
+    const { namespace, key } = read.target;
+    const entries = await this.#entries(read);
+    return { namespace, key: request.key?.trim() ?? key, attachments: entries.map(infoOf) };
+  }
+
+  async retrieve(request: api.RetrieveAttachmentRequest): Promise<api.RetrievedAttachment> {
+    const { store, defaultNamespace } = this.#parts.options;
+    const read = checkRead(request, defaultNamespace);
+    const selector = checkSelector(request);
+    const wanted = selector.name ?? selector.id ?? "";
+    for (let attempt = 0; attempt < stateOpenAttemptsMax; attempt += 1) {
+      const entry = (await this.#entries(read)).find((one) => isSelected(selector, one));
+      if (entry === undefined) break;
+      const opened = await callStore(() => store.getStream(entry.object));
+      if (opened !== undefined) return { attachment: infoOf(entry), body: opened.body };
+      // The payload may have been replaced between the two reads: try again.
+    }
+    throw failure("attachment_not_found", `${request.key} has no attachment "${wanted}" here`);
+  }
+
+  async delete(
+    request: api.DeleteAttachmentRequest,
+    { caller } = noCall,
+  ): Promise<api.DeleteAttachmentResult> {
+    const { transactions, options } = this.#parts;
+    const claim = checkWriteClaim(request, options.defaultNamespace);
+    const selector = checkSelector(request);
+    const staged = await transactions().joining.transact(
+      claim,
+      (record, nowUnix) => stageDeletion(record, claim, selector, nowUnix),
+      { caller },
+    );
+    const { deleted, version } = staged;
+    return { deleted: deleted > 0, version, fencingToken: claim.fencingToken };
+  }
+
+  async deleteAll(
+    request: LeaseAddress,
+    { caller } = noCall,
+  ): Promise<api.DeleteAllAttachmentsResult> {
+    const { transactions, options } = this.#parts;
+    const claim = checkWriteClaim(request, options.defaultNamespace);
+    const staged = await transactions().joining.transact(
+      claim,
+      (record, nowUnix) => stageClearing(record, claim, nowUnix),
+      { caller },
+    );
+    return { ...staged, fencingToken: claim.fencingToken };
+  }
+
+  async #entries(read: CheckedRead): Promise<readonly AttachmentEntry[]> {
+    const { shell } = this.#parts;
+    const { target, claim } = read;
+    if (claim === undefined) return (await shell.read(nameOf(target)))?.attachments ?? [];
+    return shell.look(nameOf(target), (record, nowUnix) => findLeased(record, claim, nowUnix));
+  }
+}
+
+function answerOf({ entry, version, noop }: UploadStaged, claim: LeaseClaim): api.AttachResult {
+  return { attachment: infoOf(entry), noop, version, fencingToken: claim.fencingToken };
+}
+
+/**
+ * A process that was paused for long must not reference a payload that another one's sweeper
+ * deleted as an orphan. The lease does not rule that out, since it may have been renewed.
+ */
+function tooLate(name: string): Error {
+  const seconds = payloadUnnamedMsMax / 1000;
+  const detail = `attachment "${name}" could not be recorded within ${seconds} s of its upload`;
+  return failure("store_unavailable", detail);
+}

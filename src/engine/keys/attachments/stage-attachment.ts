@@ -1,0 +1,175 @@
+/** Staging of uploads and deletions of attachments. Pure. */
+import { failure } from "../../../api/errors.ts";
+import { type Decision, keep, refuse, write } from "../../transition.ts";
+import {
+  type AttachmentEntry,
+  holderAttachments,
+  type KeyRecord,
+  knownAttachment,
+  payloadObjects,
+  type StagedAttachments,
+  sortedByName,
+} from "../key-record.ts";
+import { cleanedIfExpired, holderView, type LeaseClaim } from "../leases/lease-rules.ts";
+import { bindingError, withStaged } from "../state/stage.ts";
+
+/** Max attachments per key: all are listed in its record, which every write rewrites. */
+export const attachmentsPerKeyMax = 1_000;
+
+/** An upload as it is known before its first byte is read. */
+interface UploadIntent {
+  readonly claim: LeaseClaim;
+  readonly name: string;
+  readonly preventOverwrite: boolean;
+}
+
+interface StoredUpload extends UploadIntent {
+  /** The id to use if the key has no attachment of this name yet. */
+  readonly freshId: string;
+  readonly contentType: string;
+  readonly size: number;
+  readonly sha256: string;
+  readonly object: string;
+}
+
+export interface UploadStaged {
+  readonly entry: AttachmentEntry;
+  readonly version: number;
+  readonly noop: boolean;
+}
+
+const nothingStaged: StagedAttachments = { cleared: false, deleted: [], upserts: [] };
+
+/**
+ * Checks an upload before its payload is read. Refuses it, answers at once if the name is taken and
+ * must not be overwritten, or answers undefined: go ahead. Stages nothing; the checks are repeated
+ * when the payload is recorded.
+ */
+export function admitUpload(
+  record: KeyRecord,
+  intent: UploadIntent,
+  nowUnix: number,
+): Decision<UploadStaged | undefined> {
+  const error = bindingError(record, intent.claim, nowUnix);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const isNamed = ({ name }: AttachmentEntry): boolean => name === intent.name;
+  const view = holderAttachments(record);
+  const seen = view.find(isNamed);
+  // A committed attachment counts even if its deletion is staged.
+  const entry = seen ?? record.attachments.find(isNamed);
+  if (intent.preventOverwrite && entry !== undefined) {
+    return keep({ entry, version: holderView(record).version, noop: true });
+  }
+  if (seen !== undefined || view.length < attachmentsPerKeyMax) return keep(undefined);
+  const { namespace, key } = intent.claim;
+  const detail = `${namespace}/${key} has ${attachmentsPerKeyMax} attachments already`;
+  return refuse(failure("too_many_attachments", detail));
+}
+
+/**
+ * Stages a stored payload under its name, replacing what this transaction staged there. If the
+ * payload is staged already, an earlier attempt of this same call did it.
+ */
+export function stageUpload(
+  record: KeyRecord,
+  upload: StoredUpload,
+  nowUnix: number,
+): Decision<UploadStaged> {
+  const admitted = admitUpload(record, upload, nowUnix);
+  if (admitted.kind === "refuse") return admitted;
+  const own = record.staged?.attachments?.upserts.find(({ object }) => object === upload.object);
+  if (own !== undefined) {
+    return keep({ entry: own, version: holderView(record).version, noop: false });
+  }
+  if (admitted.answer !== undefined) return keep(admitted.answer);
+  const { name, size, sha256, contentType, object } = upload;
+  const known = knownAttachment(record, name);
+  const entry: AttachmentEntry = {
+    id: known?.id ?? upload.freshId,
+    name,
+    size,
+    sha256,
+    contentType,
+    createdAtUnix: known?.createdAtUnix ?? nowUnix,
+    updatedAtUnix: nowUnix,
+    object,
+  };
+  const before = record.staged?.attachments ?? nothingStaged;
+  const others = before.upserts.filter((upsert) => upsert.name !== name);
+  const replaced = before.upserts.filter((upsert) => upsert.name === name);
+  const attachments: StagedAttachments = {
+    ...before,
+    deleted: before.deleted.filter((gone) => gone !== name),
+    upserts: sortedByName([...others, entry]),
+  };
+  const next = withStaged(record, upload.claim, { attachments }, nowUnix);
+  const answer = { entry, version: next.staged.version, noop: false };
+  return write(next, answer, payloadObjects(replaced));
+}
+
+/** Which attachment; an undefined part matches every one. */
+export interface EntrySelector {
+  readonly id: string | undefined;
+  readonly name: string | undefined;
+}
+
+export function isSelected({ id, name }: EntrySelector, entry: AttachmentEntry): boolean {
+  return (id === undefined || entry.id === id) && (name === undefined || entry.name === name);
+}
+
+interface DeletionStaged {
+  readonly deleted: number;
+  readonly version: number;
+}
+
+/** Drops a staged upload of the name, and stages the deletion of a committed one. */
+export function stageDeletion(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  selector: EntrySelector,
+  nowUnix: number,
+): Decision<DeletionStaged> {
+  const error = bindingError(record, claim, nowUnix);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const entry = holderAttachments(record).find((one) => isSelected(selector, one));
+  if (entry === undefined) return keep({ deleted: 0, version: holderView(record).version });
+  const before = record.staged?.attachments ?? nothingStaged;
+  const isCommitted = record.attachments.some(({ name }) => name === entry.name);
+  const dropped = before.upserts.filter(({ name }) => name === entry.name);
+  const attachments: StagedAttachments = {
+    ...before,
+    deleted: isCommitted && !before.cleared ? [...before.deleted, entry.name] : before.deleted,
+    upserts: before.upserts.filter(({ name }) => name !== entry.name),
+  };
+  const next = withStaged(record, claim, { attachments }, nowUnix);
+  return write(next, { deleted: 1, version: next.staged.version }, payloadObjects(dropped));
+}
+
+/** Stages deleting all attachments: a change even if there are none, unless a removal is staged. */
+export function stageClearing(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  nowUnix: number,
+): Decision<DeletionStaged> {
+  const error = bindingError(record, claim, nowUnix);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  if (record.staged?.removed === true) {
+    return keep({ deleted: 0, version: holderView(record).version });
+  }
+  const deleted = holderAttachments(record).length;
+  const dropped = record.staged?.attachments?.upserts ?? [];
+  const attachments = { ...nothingStaged, cleared: true };
+  const next = withStaged(record, claim, { attachments }, nowUnix);
+  return write(next, { deleted, version: next.staged.version }, payloadObjects(dropped));
+}
+
+/** The attachments as the lease holder sees them; clears an expired lease. */
+export function findLeased(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  nowUnix: number,
+): Decision<readonly AttachmentEntry[]> {
+  const error = bindingError(record, claim, nowUnix);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  return keep(holderAttachments(record));
+}

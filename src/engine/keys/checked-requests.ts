@@ -1,0 +1,226 @@
+/**
+ * Validates requests before anything is done. The order of the checks is the same for inline and
+ * HTTP callers, so that both report the same mistake first.
+ */
+
+import { parseDecimal, parseEtag, parseQueryHidden } from "../../api/decimals.ts";
+import { failure } from "../../api/errors.ts";
+import type * as api from "../../api/lockd.ts";
+import {
+  isQueueStateKey,
+  isXidText,
+  type Key,
+  type Namespace,
+  normalizeKey,
+  normalizeNamespace,
+} from "../../api/names.ts";
+import type { Caller } from "../../api/operations/operation.ts";
+import type { Mutation } from "../../lql/mutation/mutation.ts";
+import { ownerLengthMax } from "../limits.ts";
+import type { CasClaim, LeaseClaim } from "./leases/lease-rules.ts";
+
+export interface CheckedKey {
+  readonly namespace: Namespace;
+  readonly key: Key;
+}
+
+export function present(raw: string | undefined): string {
+  return raw === undefined ? "" : raw.trim();
+}
+
+export function requireToken(request: api.LeaseAddress): number {
+  const token = parseDecimal(request.fencingToken, "invalid_fencing_token", "the fencing token");
+  if (token === undefined) throw failure("missing_fencing_token", "no fencing token given");
+  return token;
+}
+
+export function requireKey(request: api.KeyAddress, defaultNamespace: string): CheckedKey {
+  const text = requireKeyText(request);
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  return { namespace, key: normalizeKey(text) };
+}
+
+export function requireKeyText(request: api.KeyAddress): string {
+  const text = present(request.key);
+  if (text === "") throw failure("missing_key", "no key given");
+  return text;
+}
+
+export function requireLeaseId(request: api.LeaseAddress): string {
+  const leaseId = present(request.leaseId);
+  if (leaseId === "") throw failure("missing_lease", "no lease id given");
+  return leaseId;
+}
+
+export function requireTxnId(request: api.LeaseAddress): string {
+  const txnId = present(request.txnId);
+  if (txnId === "") throw failure("missing_txn", "no transaction id given");
+  return txnId;
+}
+
+/** The transaction that a caller chose, if any. @throws invalid_txn */
+export function chosenTxnId(raw: string | undefined): string | undefined {
+  const txnId = present(raw);
+  if (txnId === "") return undefined;
+  if (isXidText(txnId)) return txnId;
+  throw failure("invalid_txn", `"${txnId.slice(0, 40)}" is not an xid`);
+}
+
+/** Checks the fields that renewal and release share. */
+function checkHolder(
+  request: api.LeaseAddress,
+  defaultNamespace: string,
+): Omit<LeaseClaim, "txnId"> {
+  const fencingToken = requireToken(request);
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const key = normalizeKey(requireKeyText(request));
+  return { namespace, key, leaseId: requireLeaseId(request), fencingToken };
+}
+
+/** A missing transaction id is reported later, by the lease check. */
+export function checkKeepAlive(
+  request: api.KeepAliveRequest,
+  defaultNamespace: string,
+): LeaseClaim {
+  const holder = checkHolder(request, defaultNamespace);
+  if (isQueueStateKey(holder.key)) {
+    throw failure(
+      "queue_state_keepalive_unsupported",
+      `${holder.key} is the state of a queue message; extend the message instead`,
+    );
+  }
+  return { ...holder, txnId: present(request.txnId) || undefined };
+}
+
+export function checkRelease(request: api.ReleaseRequest, defaultNamespace: string): LeaseClaim {
+  return { ...checkHolder(request, defaultNamespace), txnId: requireTxnId(request) };
+}
+
+/** A validated read, either public or by the lease holder. */
+export interface CheckedRead {
+  readonly target: CheckedKey;
+  /** Undefined: only what is committed is read. */
+  readonly claim: LeaseClaim | undefined;
+}
+
+/** The key of a public read; undefined if the read is not public or names a lease id. */
+export function publicTarget(
+  request: Pick<api.GetRequest, "leaseId" | "namespace" | "public">,
+  text: string,
+  defaultNamespace: string,
+): CheckedKey | undefined {
+  if (present(request.leaseId) !== "" || request.public !== true) return undefined;
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  return { namespace, key: normalizeKey(text) };
+}
+
+/** A read that is not public and names neither lease nor token fails for the missing token. */
+export function checkGet(request: api.GetRequest, defaultNamespace: string): CheckedRead {
+  const text = present(request.key);
+  if (text === "") throw failure("missing_params", "no key given");
+  const open = publicTarget(request, text, defaultNamespace);
+  if (open !== undefined) return { target: open, claim: undefined };
+  const fencingToken = requireToken(request);
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const target = { namespace, key: normalizeKey(text) };
+  const leaseId = present(request.leaseId);
+  if (leaseId === "") {
+    throw failure("missing_params", `${target.key}: neither a lease id nor public mode given`);
+  }
+  return { target, claim: { ...target, leaseId, fencingToken, txnId: undefined } };
+}
+
+/** The checks that every write to a key makes first. */
+export function checkWriteClaim(request: api.LeaseAddress, defaultNamespace: string): LeaseClaim {
+  const { namespace, key } = requireKey(request, defaultNamespace);
+  const leaseId = requireLeaseId(request);
+  const txnId = requireTxnId(request);
+  return { namespace, key, leaseId, txnId, fencingToken: requireToken(request) };
+}
+
+export function checkCas(request: api.RemoveRequest): CasClaim {
+  return {
+    ifVersion: parseDecimal(request.ifVersion, "invalid_version", "the version condition"),
+    ifStateEtag: parseEtag(request.ifStateEtag),
+  };
+}
+
+const sha256Pattern = /^[0-9a-fA-F]{64}$/;
+
+/** Everything that is checked before the body is read. */
+export function checkUpdate(request: api.UpdateRequest, defaultNamespace: string) {
+  const claim = checkWriteClaim(request, defaultNamespace);
+  const cas = checkCas(request);
+  const expectedBytes = parseDecimal(
+    request.expectedBytes,
+    "invalid_expected_bytes",
+    "the expected length",
+  );
+  if (expectedBytes !== undefined && expectedBytes < 0) {
+    throw failure("invalid_expected_bytes", "the expected length must be at least 0");
+  }
+  const queryHidden = parseQueryHidden(request.queryHidden);
+  const sha256 = present(request.expectedSha256);
+  if (sha256 !== "" && !sha256Pattern.test(sha256)) {
+    throw failure("invalid_expected_sha256", "the expected SHA-256 must be 64 hex digits");
+  }
+  return {
+    claim,
+    cas,
+    expectedBytes,
+    expectedSha256: sha256 === "" ? undefined : sha256.toLowerCase(),
+    queryHidden,
+    release: request.release === "commit",
+  };
+}
+
+export type CheckedMutate = ReturnType<typeof checkMutate>;
+type Parse = (expressions: readonly string[]) => readonly Mutation[];
+
+/** Everything that is checked before the lease. */
+export function checkMutate(request: api.MutateRequest, defaultNamespace: string, parse: Parse) {
+  const text = requireKeyText(request);
+  if (request.mutations.every((expression) => expression.trim() === "")) {
+    throw failure("invalid_body", `${text}: no mutations given; send for example "/count++"`);
+  }
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const leaseId = requireLeaseId(request);
+  const txnId = requireTxnId(request);
+  const fencingToken = requireToken(request);
+  const cas = checkCas(request);
+  const queryHidden = parseQueryHidden(request.queryHidden);
+  const mutations = parse(request.mutations);
+  const key = normalizeKey(text);
+  const claim = { namespace, key, leaseId, txnId, fencingToken };
+  return { claim, cas, mutations, queryHidden, release: request.release === "commit" };
+}
+
+/** Unlike other requests, validates the namespace and the key last. */
+export function checkUpdateMetadata(request: api.UpdateMetadataRequest, defaultNamespace: string) {
+  const text = requireKeyText(request);
+  const leaseId = requireLeaseId(request);
+  const txnId = requireTxnId(request);
+  const fencingToken = requireToken(request);
+  const queryHidden = parseQueryHidden(request.queryHidden);
+  if (queryHidden === undefined) {
+    throw failure("invalid_metadata", `${text}: nothing to change; set query_hidden`);
+  }
+  const ifVersion = parseDecimal(request.ifVersion, "invalid_version", "the version condition");
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const key = normalizeKey(text);
+  return { claim: { namespace, key, leaseId, txnId, fencingToken }, ifVersion, queryHidden };
+}
+
+/** The owner as it is stored: followed by the caller's identity. @throws missing_owner */
+export function checkOwner(owner: string, caller: Caller | undefined): string {
+  if (owner.trim() === "") throw failure("missing_owner", "no owner given");
+  if (owner.length > ownerLengthMax) {
+    throw failure("invalid_body", `the owner is longer than ${ownerLengthMax} characters`);
+  }
+  return caller === undefined ? owner : `${owner}/${caller.identity}`;
+}
+
+/** Whether a call says that its transaction may span islands; undefined if it says nothing. */
+export function saysShared({ txnLocal }: { readonly txnLocal?: boolean | undefined }) {
+  return txnLocal === undefined ? undefined : !txnLocal;
+}

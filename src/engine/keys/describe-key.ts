@@ -1,0 +1,73 @@
+import type { DescribeResult, KeyAddress, KeyMetadata, StatusResult } from "../../api/lockd.ts";
+import type { EngineParts } from "../engine-parts.ts";
+import { requireKey } from "./checked-requests.ts";
+import { absentRecord, recordName } from "./key-record.ts";
+import { heldUntilUnix, isUndecided, leaseEndMs, runningLease } from "./leases/lease-rules.ts";
+import type { WaitingLines } from "./leases/waiting-room.ts";
+
+/** Waiters that a status names; all are counted. */
+const namedWaitersMax = 20;
+
+/** A key's metadata for responses; default values are left out. */
+export function metadataOf(queryHidden: boolean | undefined): KeyMetadata {
+  return queryHidden === true ? { queryHidden: true } : {};
+}
+
+/** The public description of a key; needs no lease. */
+export async function describeKey(
+  parts: EngineParts,
+  request: KeyAddress,
+): Promise<DescribeResult> {
+  return (await look(parts, request)).description;
+}
+
+/** The description of a key plus the status of its lease. Pass `known` if it was just read. */
+export async function keyStatus(
+  parts: EngineParts,
+  request: KeyAddress,
+  known?: WaitingLines,
+): Promise<StatusResult> {
+  const { clock } = parts.options;
+  const { name, record, running, description, isInDoubt } = await look(parts, request);
+  const lines = known ?? (await parts.room().everybody(name));
+  const line = lines?.get(name) ?? [];
+  const waiting = line
+    .slice(0, namedWaitersMax)
+    .map(({ owner, sinceUnixMs }) => ({ owner, sinceUnixMs }));
+  return {
+    ...description,
+    held: running !== undefined,
+    acquiredAtUnix: running?.acquiredAtUnix,
+    fencingToken: record.fencingToken,
+    txnId: running?.txnId,
+    remainingMs: running && Math.max(0, leaseEndMs(running) - clock.wallMs()),
+    waiters: lines && line.length,
+    ...(waiting.length > 0 && { waiting }),
+    staged: record.staged !== undefined && running !== undefined,
+    ...(isInDoubt && { inDoubt: true }),
+  };
+}
+
+async function look({ options, shell }: EngineParts, request: KeyAddress) {
+  const { namespace, key } = requireKey(request, options.defaultNamespace);
+  const name = recordName(namespace, key);
+  const record = (await shell.read(name)) ?? absentRecord;
+  const nowUnix = shell.nowUnix();
+  // A lease keeps its key for as long as other islands may have committed what it has staged.
+  const isInDoubt = record.lease?.shared === true && isUndecided(name, record, nowUnix);
+  const running = isInDoubt ? record.lease : runningLease(record, nowUnix);
+  const { lease, staged } = record;
+  const description: DescribeResult = {
+    namespace,
+    key: request.key ?? key,
+    owner: lease?.owner,
+    leaseId: lease?.id,
+    expiresAtUnix: lease && heldUntilUnix(lease),
+    version: record.version,
+    stateEtag: record.state?.etag,
+    updatedAtUnix: record.updatedAtUnix === 0 ? undefined : record.updatedAtUnix,
+    // Show the staged value, unless its lease has expired.
+    metadata: metadataOf((running && staged?.queryHidden) ?? record.queryHidden),
+  };
+  return { name, record, running, description, isInDoubt };
+}

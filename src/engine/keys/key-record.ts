@@ -1,0 +1,217 @@
+/**
+ * The key record: the only thing of a key that has to change atomically. Plain immutable data;
+ * every transition makes a new one.
+ */
+import type { AttachmentInfo } from "../../api/attachments.ts";
+import type { Key, Namespace } from "../../api/names.ts";
+import { byBytes } from "../../platform/bytes/byte-order.ts";
+
+/** Where the bytes of a state are: inside the record, or an object of their own. */
+type StatePlace =
+  | { readonly kind: "inline"; readonly bytes: Uint8Array }
+  | { readonly kind: "object"; readonly name: string };
+
+export interface StoredState {
+  /** Lower-case hex SHA-256 of the bytes. */
+  readonly etag: string;
+  readonly size: number;
+  readonly place: StatePlace;
+}
+
+export interface Lease {
+  readonly id: string;
+  readonly owner: string;
+  readonly txnId: string;
+  /** True when the caller chose the transaction id, which other keys may share: a joint one. */
+  readonly explicit: boolean;
+  /** True if that transaction may span islands. */
+  readonly shared?: true;
+  readonly fencingToken: number;
+  readonly acquiredAtUnix: number;
+  /** Equality with now counts as expired. */
+  readonly expiresAtUnix: number;
+  /** The exact end, within the second before `expiresAtUnix`; read it with `leaseEndMs`. */
+  readonly expiresAtMs?: number | undefined;
+}
+
+/** Uncommitted changes of exactly one transaction. */
+export interface Staged {
+  readonly txnId: string;
+  readonly version: number;
+  readonly state: StoredState | undefined;
+  readonly removed: boolean;
+  /** undefined: the attribute is not part of this transaction. */
+  readonly queryHidden: boolean | undefined;
+  /** undefined: the attachments are not part of this transaction. */
+  readonly attachments: StagedAttachments | undefined;
+}
+
+/** The last commit, so that a retried update-and-release gets the same answer (exactly once). */
+interface LastCommit {
+  readonly leaseId: string;
+  readonly version: number;
+  readonly etag: string;
+  readonly bytes: number;
+}
+
+/** Identifies the request that got the last lease, so that a retry gets the same lease. */
+export interface AcquireBinding {
+  readonly keyHash: string;
+  readonly requestHash: string;
+  readonly leaseId: string;
+  /** The end of the idempotency window. */
+  readonly untilUnix: number;
+}
+
+export interface KeyRecord {
+  /** Committed version; 0 = nothing was ever committed. Never decreases. */
+  readonly version: number;
+  /** Last token handed out; 0 before the first lease. Never decreases, whatever happens. */
+  readonly fencingToken: number;
+  readonly updatedAtUnix: number;
+  readonly state: StoredState | undefined;
+  readonly queryHidden: boolean | undefined;
+  /** Committed ones, sorted by name. */
+  readonly attachments: readonly AttachmentEntry[];
+  readonly lease: Lease | undefined;
+  readonly staged: Staged | undefined;
+  readonly lastCommit: LastCommit | undefined;
+  /** Set if the last lease was acquired with an idempotency key; outlives its release. */
+  readonly binding: AcquireBinding | undefined;
+  /** Ids of the latest leases whose staged changes were discarded without their holder asking. */
+  readonly lostLeases?: readonly string[] | undefined;
+}
+
+export const noAttachments: readonly AttachmentEntry[] = [];
+
+/** What a key is before its first lease. Never stored. */
+export const absentRecord: KeyRecord = {
+  version: 0,
+  fencingToken: 0,
+  updatedAtUnix: 0,
+  state: undefined,
+  queryHidden: undefined,
+  attachments: noAttachments,
+  lease: undefined,
+  staged: undefined,
+  lastCommit: undefined,
+  binding: undefined,
+};
+
+/** True once the key was ever acquired; such a record is never deleted: its counter lives on. */
+export function exists(record: KeyRecord): boolean {
+  return record.fencingToken > 0;
+}
+
+/** True when the write may have changed what queries see of the key. */
+export function publishesAnew(before: KeyRecord | undefined, after: KeyRecord): boolean {
+  return after.version !== (before?.version ?? 0) || after.queryHidden !== before?.queryHidden;
+}
+
+export function recordName(namespace: string, key: string): string {
+  return `k/${namespace}/${key}`;
+}
+
+export function keyOfRecordName(name: string): Key {
+  return name.slice(name.indexOf("/", recordPrefix.length) + 1) as Key;
+}
+
+export function namespaceOfRecord(name: string): Namespace {
+  return name.slice(recordPrefix.length, name.indexOf("/", recordPrefix.length)) as Namespace;
+}
+
+/** `q/<queue>/msg/<id>` and `q/<queue>/state/<id>` belong to the queues. */
+const queueKey = /^q\/[^/]+\/(msg|state)\/[^/]+$/;
+
+/** True for keys that no query ever shows, whatever they hold. */
+export function isInternalKey(key: string): boolean {
+  return key.startsWith("lockd-diagnostics/") || (key.startsWith("q/") && queueKey.test(key));
+}
+
+export const recordPrefix = "k/";
+
+/** The name of an object stored outside the key's record; it reveals the owning key. */
+export function stateObjectName(namespace: string, key: string, unique: string): string {
+  return `b/${namespace}/${key}/${unique}`;
+}
+
+export const stateObjectPrefix = "b/";
+
+export interface AttachmentEntry extends AttachmentInfo {
+  /** Lower-case hex SHA-256 of the payload. */
+  readonly sha256: string;
+  /** Name of the object that holds the payload; unique to this upload. */
+  readonly object: string;
+}
+
+/**
+ * One transaction's attachment changes, in the order in which a commit applies them. Even an empty
+ * one increments the version on commit, as the responses promised.
+ */
+export interface StagedAttachments {
+  readonly cleared: boolean;
+  /** Names of committed attachments to delete; none of them is also in `upserts`. */
+  readonly deleted: readonly string[];
+  /** Attachments to add, each replacing a committed one of the same name; sorted by name. */
+  readonly upserts: readonly AttachmentEntry[];
+}
+
+export function stateObjects(state: StoredState | undefined): readonly string[] {
+  return state?.place.kind === "object" ? [state.place.name] : [];
+}
+
+export function payloadObjects(entries: readonly AttachmentEntry[]): readonly string[] {
+  return entries.map(({ object }) => object);
+}
+
+/** Objects that only the staged half of a record points at. */
+export function stagedObjects(staged: Staged | undefined): readonly string[] {
+  if (staged === undefined) return [];
+  const { attachments } = staged;
+  const objects = stateObjects(staged.state);
+  return attachments === undefined ? objects : [...objects, ...payloadObjects(attachments.upserts)];
+}
+
+/** Everything that must not be deleted while the record is as it is. */
+export function referencedObjects(record: KeyRecord): readonly string[] {
+  return [
+    ...stateObjects(record.state),
+    ...payloadObjects(record.attachments),
+    ...stagedObjects(record.staged),
+  ];
+}
+
+/** Sorts in byte order of the names, the order of listings. Names are unique. */
+export function sortedByName(entries: Iterable<AttachmentEntry>): readonly AttachmentEntry[] {
+  return [...entries].sort((one, other) => byBytes(one.name, other.name));
+}
+
+/** The committed attachments with the staged changes applied; empty if a removal is staged. */
+export function holderAttachments(record: KeyRecord): readonly AttachmentEntry[] {
+  const { staged } = record;
+  if (staged?.removed === true) return noAttachments;
+  const changes = staged?.attachments;
+  if (changes === undefined) return record.attachments;
+  const going = new Set(changes.deleted);
+  for (const { name } of changes.upserts) going.add(name);
+  const kept = changes.cleared ? [] : record.attachments.filter(({ name }) => !going.has(name));
+  return sortedByName([...kept, ...changes.upserts]);
+}
+
+/** The entry of a name, staged before committed; a new upload takes over its id. */
+export function knownAttachment(record: KeyRecord, name: string): AttachmentEntry | undefined {
+  return (
+    record.staged?.attachments?.upserts.find((entry) => entry.name === name) ??
+    record.attachments.find((entry) => entry.name === name)
+  );
+}
+
+/** Objects of entries of `before` that `after` does not hold any more. */
+export function droppedObjects(
+  before: readonly AttachmentEntry[],
+  after: readonly AttachmentEntry[],
+): readonly string[] {
+  if (before === after || before.length === 0) return [];
+  const kept = new Set(after.map(({ object }) => object));
+  return before.map(({ object }) => object).filter((object) => !kept.has(object));
+}

@@ -1,0 +1,187 @@
+/** Records of keys: pure transitions (`../transition.ts`), carried out by the record machine. */
+import { failure, LeaseLostError } from "../../api/errors.ts";
+import type { EngineOptions } from "../options.ts";
+import {
+  type Decision,
+  PlanParts,
+  PlanTooLarge,
+  put,
+  remove,
+  type View,
+  type Write,
+} from "../records/decision.ts";
+import { RecordKind, type Ref } from "../records/record-kind.ts";
+import { Records } from "../records/records.ts";
+import { unlessDamaged } from "../store-failure.ts";
+import type {
+  ChangeExtras,
+  Cleaned,
+  ShellObserver,
+  Transition,
+  ViewTransition,
+} from "../transition.ts";
+import { absentRecord, type KeyRecord, referencedObjects } from "./key-record.ts";
+import { committedOf, datedByUs, endedExactly, isUndecided } from "./leases/lease-rules.ts";
+import { keyCodec } from "./record-codec.ts";
+
+/**
+ * Thrown for an expired lease of a joint transaction, whose outcome must be known before its staged
+ * changes may be discarded. Reaches callers only if it stays unknown: the key then acts as held.
+ */
+export class InDoubt extends LeaseLostError {
+  readonly record: KeyRecord;
+
+  constructor(name: string, record: KeyRecord) {
+    const { lease } = record;
+    const detail = `lease ${lease?.id} of ${name} has expired, and the outcome of`;
+    super("lease_expired", `${detail} transaction ${lease?.txnId} is not known yet`, {
+      status: 403,
+      retryAfterMs: 1_000,
+      ...committedOf(record),
+    });
+    this.record = record;
+  }
+}
+
+/** Bytes of records kept decoded in memory when this process is the only writer. */
+const cachedBytesMax = 32 * 1024 * 1024;
+
+/** Attempts to resolve an {@link InDoubt} lease before its key acts as held. */
+const resolveAttemptsMax = 4;
+
+export type { Transition };
+
+type ShellPorts = Pick<EngineOptions, "store" | "clock" | "random" | "maxTtlSeconds">;
+
+export class RecordShell {
+  readonly records: Records;
+  readonly #ports: ShellPorts;
+  readonly #observer: ShellObserver;
+  readonly #keys = new RecordKind(keyCodec, { bytesMax: cachedBytesMax, isLasting: true });
+
+  constructor(ports: ShellPorts, observer: ShellObserver) {
+    this.#ports = ports;
+    this.#observer = observer;
+    this.records = new Records(ports);
+  }
+
+  /** Whole seconds, floor: the time all stored instants are compared with. */
+  nowUnix(): number {
+    return Math.floor(this.#ports.clock.wallMs() / 1000);
+  }
+
+  ref(name: string): Ref<KeyRecord> {
+    return { kind: this.#keys, name };
+  }
+
+  /**
+   * The record as last known durable: from memory when this process is the only writer, else from
+   * the store. Never waits for a turn unless the record has to be loaded.
+   */
+  async read(name: string): Promise<KeyRecord | undefined> {
+    const dated = this.#dated(await this.records.known(this.ref(name)), this.nowUnix());
+    return dated && endedExactly(dated, this.#ports.clock.wallMs());
+  }
+
+  /**
+   * Runs a read-only transition without waiting for the record's turn. Falls back to `transact` if
+   * it refuses or has to write, for example to clear an expired lease. @throws as transact
+   */
+  async look<Answer>(name: string, decide: Transition<Answer>): Promise<Answer> {
+    const decision = decide((await this.read(name)) ?? absentRecord, this.nowUnix());
+    return decision.kind === "keep" ? decision.answer : this.transact(name, decide);
+  }
+
+  /**
+   * Runs `decide` on the current record and makes its decision durable. An expired lease whose
+   * transaction may have committed is resolved first.
+   * @throws what the decision refuses with, cas_mismatch, store errors
+   */
+  async transact<Answer>(
+    name: string,
+    decide: ViewTransition<Answer>,
+    extras: ChangeExtras = {},
+  ): Promise<Answer> {
+    for (let asked = 0; ; asked += 1) {
+      try {
+        return await this.records.change((view) => this.decide(view, name, decide, extras));
+      } catch (error) {
+        if (error instanceof PlanTooLarge && extras.sequel !== undefined) {
+          return this.transact(name, decide, { ...extras, sequel: undefined });
+        }
+        if (!(error instanceof InDoubt) || asked >= resolveAttemptsMax) throw error;
+        await this.#observer.resolve(name, error.record);
+      }
+    }
+  }
+
+  /** Runs a transition on the key as part of a change, and turns its result into writes. */
+  decide<Answer>(
+    view: View,
+    name: string,
+    decide: ViewTransition<Answer>,
+    { object, asks, also, sequel }: ChangeExtras = {},
+  ): Decision<Answer> {
+    const nowUnix = Math.floor(view.nowMs / 1000);
+    const dated = this.#dated(view.look(this.ref(name)), nowUnix);
+    const record = dated && endedExactly(dated, view.nowMs);
+    const isSeen = object === undefined || !view.isOvertaken || isReferenced(record, object);
+    // Somebody may have replaced and deleted the object since.
+    if (!isSeen) throw failure("cas_mismatch", `${name}: ${object} may be gone`);
+    if (asks !== "never" && isUndecided(name, record, nowUnix)) throw new InDoubt(name, record);
+    const decision = decide(record ?? absentRecord, nowUnix, view);
+    if (decision.kind === "keep") {
+      const stored = this.#keys.peek(name)?.value;
+      if (record === undefined || dated === stored) return decision;
+      // The lease was re-dated: persist that, so that it is done once and all processes agree.
+      const writes = [this.put(name, stored, { record, garbage: [] })];
+      return { kind: "write", answer: decision.answer, writes };
+    }
+    const { next, garbage } = decision;
+    const writes = next === undefined ? [] : [this.put(name, record, { record: next, garbage })];
+    if (decision.kind === "refuse") return { kind: "refuse", error: decision.error, writes };
+    if (also !== undefined) writes.push(...also(view, decision.next));
+    const hasSequel = sequel !== undefined && decision.next.lease !== undefined;
+    if (!hasSequel) return { kind: "write", answer: decision.answer, writes };
+    const plan = new PlanParts(view);
+    plan.add(writes);
+    plan.add(sequel(plan));
+    return { kind: "write", answer: decision.answer, writes: plan.writes };
+  }
+
+  #dated(record: KeyRecord | undefined, nowUnix: number): KeyRecord | undefined {
+    const { maxTtlSeconds } = this.#ports;
+    return record && datedByUs(record, nowUnix, maxTtlSeconds);
+  }
+
+  /** The next record of a key; observers are notified once it is durable. */
+  put(name: string, before: KeyRecord | undefined, { record, garbage }: Cleaned): Write {
+    return put(this.ref(name), record, () => {
+      this.#observer.changed(name, before, record);
+      this.#observer.garbage(unreferenced(garbage, record));
+    });
+  }
+
+  /**
+   * The writes that delete a record and discard its objects. Only for keys that can never be leased
+   * again, because the record holds the key's fencing counter.
+   */
+  erased(view: View, name: string): readonly Write[] {
+    const ref = this.ref(name);
+    const known = unlessDamaged(() => view.look(ref));
+    const last = "value" in known ? known.value : undefined;
+    if (last === undefined && "value" in known) return [];
+    return [remove(ref, () => this.#observer.erased(name, last))];
+  }
+}
+
+function isReferenced(record: KeyRecord | undefined, object: string): boolean {
+  return record !== undefined && referencedObjects(record).includes(object);
+}
+
+/** A retried call may replace its own earlier attempt's object with itself: that is not garbage. */
+function unreferenced(objects: readonly string[], next: KeyRecord): readonly string[] {
+  if (objects.length === 0) return objects;
+  const kept = new Set(referencedObjects(next));
+  return objects.filter((object) => !kept.has(object));
+}

@@ -1,0 +1,280 @@
+/**
+ * Rules every lease-bound operation shares: expiry, validation, the holder's view and CAS. All
+ * pure.
+ */
+import { failure, type LockdApiError } from "../../../api/errors.ts";
+import { msOfSeconds } from "../../../api/exact-seconds.ts";
+import { isQueueStateKey, type Key, type Namespace } from "../../../api/names.ts";
+import { type Kept, keptUnix } from "../../time/kept-time.ts";
+import type { Cleaned } from "../../transition.ts";
+import {
+  type KeyRecord,
+  keyOfRecordName,
+  type Lease,
+  type StoredState,
+  stagedObjects,
+} from "../key-record.ts";
+
+/** A lease-bound request after validation of its form. */
+export interface LeaseClaim {
+  readonly namespace: Namespace;
+  readonly key: Key;
+  readonly leaseId: string;
+  readonly fencingToken: number;
+  /** undefined where the operation does not ask for one (get). */
+  readonly txnId: string | undefined;
+}
+
+export type LeaseEnd = Pick<Lease, "expiresAtUnix" | "expiresAtMs">;
+
+/** When a lease of `seconds` from now expires: on the next whole second, unless `exact`. */
+export function leaseEnd(nowMs: number, seconds: number, exact = false): LeaseEnd {
+  if (!exact) return { expiresAtUnix: Math.ceil(nowMs / 1000) + seconds };
+  return exactEnd(Math.ceil(nowMs) + msOfSeconds(seconds));
+}
+
+/** The seconds are rounded up, so that a process that reads only them ends no lease early. */
+export function exactEnd(expiresAtMs: number): LeaseEnd {
+  return { expiresAtUnix: Math.ceil(expiresAtMs / 1000), expiresAtMs };
+}
+
+/** The exact end no longer counts once the lease was moved to another second. */
+export function leaseEndMs({ expiresAtUnix, expiresAtMs = 0 }: LeaseEnd): number {
+  return Math.ceil(expiresAtMs / 1000) === expiresAtUnix ? expiresAtMs : expiresAtUnix * 1000;
+}
+
+/** The end as answers give it: rounded down, so that nobody relies on a lease for too long. */
+export function heldUntilUnix(end: LeaseEnd): number {
+  return Math.floor(leaseEndMs(end) / 1000);
+}
+
+/** The lease with a new end, and nothing of the old one. */
+export function endingAt(lease: Lease, { expiresAtUnix, expiresAtMs }: LeaseEnd): Lease {
+  const isWhole = expiresAtMs === undefined && lease.expiresAtMs === undefined;
+  return isWhole ? { ...lease, expiresAtUnix } : { ...lease, expiresAtUnix, expiresAtMs };
+}
+
+/** All other rules count whole seconds: for them, a lease past its exact end ends in this one. */
+export function endedExactly(record: KeyRecord, nowMs: number): KeyRecord {
+  const { lease } = record;
+  if (lease?.expiresAtMs === undefined || nowMs < leaseEndMs(lease)) return record;
+  return { ...record, lease: endingAt(lease, { expiresAtUnix: heldUntilUnix(lease) }) };
+}
+
+/** Equality counts as expired. */
+export function isExpired(lease: Lease, nowUnix: number): boolean {
+  return lease.expiresAtUnix <= nowUnix;
+}
+
+/** Shifts the record's times after a clock step, so that the lease keeps its remaining time. */
+export function keepLeaseTime(record: KeyRecord, kept: Kept): KeyRecord {
+  const { lease, binding, updatedAtUnix } = record;
+  if (lease === undefined) return record;
+  const { writtenUnix, endsUnix } = keptUnix(updatedAtUnix, lease.expiresAtUnix, kept);
+  if (writtenUnix === updatedAtUnix) return record;
+  const acquiredAtUnix = lease.acquiredAtUnix + writtenUnix - updatedAtUnix;
+  return {
+    ...record,
+    updatedAtUnix: writtenUnix,
+    lease: endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix: endsUnix }),
+    binding: binding && {
+      ...binding,
+      untilUnix: keptUnix(updatedAtUnix, binding.untilUnix, kept).endsUnix,
+    },
+  };
+}
+
+/** Seconds by which the clocks of processes that share a store may differ. */
+const clocksApartSeconds = 2;
+
+/**
+ * Re-dates a lease written by a clock far ahead of ours. How much of it has elapsed is unknown, so
+ * it restarts now with its original duration, capped at `maxTtlSeconds`.
+ */
+export function datedByUs(record: KeyRecord, nowUnix: number, maxTtlSeconds: number): KeyRecord {
+  const { lease } = record;
+  if (lease === undefined) return record;
+  const writtenUnix = Math.max(record.updatedAtUnix, lease.acquiredAtUnix);
+  if (writtenUnix <= nowUnix + clocksApartSeconds) return record;
+  const leftSeconds = Math.max(0, Math.min(maxTtlSeconds, lease.expiresAtUnix - writtenUnix));
+  const acquiredAtUnix = Math.min(lease.acquiredAtUnix, nowUnix);
+  // Part of this second is over. A lease of whole seconds has one to spare, an exact one has not.
+  const expiresAtUnix = nowUnix + leftSeconds + (lease.expiresAtMs === undefined ? 0 : 1);
+  const dated = endingAt({ ...lease, acquiredAtUnix }, { expiresAtUnix });
+  return { ...record, updatedAtUnix: nowUnix, lease: dated };
+}
+
+export function runningLease(record: KeyRecord, nowUnix: number): Lease | undefined {
+  return record.lease !== undefined && !isExpired(record.lease, nowUnix) ? record.lease : undefined;
+}
+
+/**
+ * True when an expired lease has staged changes of a joint transaction: they must not be discarded
+ * before its outcome is known. The states of queue messages follow their message instead.
+ */
+export function isUndecided(
+  name: string,
+  record: KeyRecord | undefined,
+  nowUnix: number,
+): record is KeyRecord {
+  if (record?.lease === undefined || !record.lease.explicit || record.staged === undefined) {
+    return false;
+  }
+  return isExpired(record.lease, nowUnix) && !isQueueStateKey(keyOfRecordName(name));
+}
+
+/** Lost leases remembered per key: a slow holder may release after several others held it. */
+const lostLeasesMax = 4;
+
+/** Clears lease and staging; the way every lease ends without a commit. */
+export function rolledBack(record: KeyRecord, nowUnix: number): Cleaned {
+  return {
+    record: { ...record, lease: undefined, staged: undefined, updatedAtUnix: nowUnix },
+    garbage: stagedObjects(record.staged),
+  };
+}
+
+/** Like `rolledBack`, but records the loss so that the holder's release can report it. */
+export function discarded(record: KeyRecord, nowUnix: number): Cleaned {
+  const { lease, staged, lostLeases = [] } = record;
+  const ended = rolledBack(record, nowUnix);
+  if (lease === undefined || staged === undefined) return ended;
+  const lost = [lease.id, ...lostLeases].slice(0, lostLeasesMax);
+  return { ...ended, record: { ...ended.record, lostLeases: lost } };
+}
+
+/** The record without its expired lease, or undefined when there is nothing to clean. */
+export function cleanedIfExpired(record: KeyRecord, nowUnix: number): Cleaned | undefined {
+  if (record.lease === undefined || !isExpired(record.lease, nowUnix)) return undefined;
+  const { record: cleaned, garbage } = discarded(record, nowUnix);
+  // Drop the idempotency binding: after an expiry a retry is a new acquire.
+  return { record: { ...cleaned, binding: undefined }, garbage };
+}
+
+/** Checks lease id, expiry and fencing token, in this order; undefined when all are valid. */
+export function claimError(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  nowUnix: number,
+): LockdApiError | undefined {
+  const { lease } = record;
+  const name = `${claim.namespace}/${claim.key}`;
+  if (lease === undefined || lease.id !== claim.leaseId) {
+    return refusal("lease_required", `${name} is not held under lease ${claim.leaseId}`, record);
+  }
+  if (isExpired(lease, nowUnix)) {
+    return refusal("lease_expired", `lease ${lease.id} of ${name} has expired`, record);
+  }
+  if (lease.fencingToken !== claim.fencingToken) {
+    return refusal(
+      "fencing_mismatch",
+      `${name} is held with fencing token ${lease.fencingToken}, not ${claim.fencingToken}`,
+      record,
+    );
+  }
+  return undefined;
+}
+
+/** Checks that the claim names the lease's transaction. Reads skip this check. */
+export function txnError(record: KeyRecord, claim: LeaseClaim): LockdApiError | undefined {
+  const name = `${claim.namespace}/${claim.key}`;
+  if (claim.txnId === undefined) {
+    return refusal("missing_txn", `${name}: the lease is bound to a transaction`, record);
+  }
+  if (record.lease?.txnId !== claim.txnId) {
+    return refusal("txn_mismatch", `${name} is held under another transaction`, record);
+  }
+  return undefined;
+}
+
+/** Checks that no other transaction has staged changes on the key. */
+export function stagedTxnError(record: KeyRecord, claim: LeaseClaim): LockdApiError | undefined {
+  if (record.staged === undefined || record.staged.txnId === claim.txnId) return undefined;
+  return refusal(
+    "txn_mismatch",
+    `${claim.namespace}/${claim.key} has staged changes of another transaction`,
+    record,
+  );
+}
+
+function refusal(
+  code: "lease_required" | "lease_expired" | "fencing_mismatch" | "missing_txn" | "txn_mismatch",
+  detail: string,
+  record: KeyRecord,
+): LockdApiError {
+  return failure(code, detail, committedOf(record));
+}
+
+/** The committed version and etag, for error details. */
+export function committedOf({ version, state }: KeyRecord) {
+  return { currentVersion: version, currentEtag: state?.etag ?? "" };
+}
+
+export interface HolderView {
+  readonly version: number;
+  /** Empty when there is no state; the committed one also while a removal is staged. */
+  readonly etag: string;
+  readonly state: StoredState | undefined;
+  readonly removed: boolean;
+  /** True when the state shown is a staged one. */
+  readonly stagedState: boolean;
+}
+
+export function holderView(record: KeyRecord): HolderView {
+  const { staged } = record;
+  const state = staged?.state ?? record.state;
+  const removed = staged?.removed ?? false;
+  return {
+    version: staged?.version ?? record.version,
+    etag: state?.etag ?? "",
+    state: removed ? undefined : state,
+    removed,
+    stagedState: !removed && staged?.state !== undefined,
+  };
+}
+
+/** The `X-If-Version` / `X-If-State-ETag` conditions, already parsed; undefined = not asked. */
+export interface CasClaim {
+  readonly ifVersion: number | undefined;
+  readonly ifStateEtag: string | undefined;
+}
+
+/**
+ * The first failed condition, version before etag; undefined when both hold. A removal may name the
+ * committed version even after a staged update, since that is the version others see.
+ */
+export function casError(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  cas: CasClaim & { readonly isRemoval?: true },
+): LockdApiError | undefined {
+  const view = holderView(record);
+  const name = `${claim.namespace}/${claim.key}`;
+  if (cas.ifVersion !== undefined && !versionMatches(record, view.version, cas)) {
+    return failure(
+      "version_conflict",
+      `${name} is at version ${view.version}, not ${cas.ifVersion}`,
+      { currentVersion: view.version, currentEtag: record.state?.etag ?? "" },
+    );
+  }
+  if (cas.ifStateEtag !== undefined && cas.ifStateEtag !== view.etag) {
+    const shown = view.etag === "" ? "has no state" : `has etag ${view.etag}`;
+    return failure("etag_mismatch", `${name} ${shown}, not ${cas.ifStateEtag}`, {
+      currentVersion: view.version,
+      currentEtag: view.etag,
+    });
+  }
+  return undefined;
+}
+
+/** While only metadata or attachments are staged the committed version is accepted too. */
+function versionMatches(
+  record: KeyRecord,
+  effective: number,
+  { ifVersion, isRemoval }: CasClaim & { readonly isRemoval?: true },
+): boolean {
+  if (effective === ifVersion) return true;
+  const { staged } = record;
+  const onlyBeside = staged !== undefined && staged.state === undefined && !staged.removed;
+  return (isRemoval === true || onlyBeside) && record.version === ifVersion;
+}

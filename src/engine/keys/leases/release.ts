@@ -1,0 +1,124 @@
+/** Commit, release and renewal of a lease. Pure. */
+
+import assert from "node:assert";
+import { type Cleaned, type Decision, keep, refuse, write } from "../../transition.ts";
+import {
+  droppedObjects,
+  holderAttachments,
+  type KeyRecord,
+  type Lease,
+  payloadObjects,
+  stateObjects,
+} from "../key-record.ts";
+import {
+  claimError,
+  cleanedIfExpired,
+  endingAt,
+  type HolderView,
+  holderView,
+  type LeaseClaim,
+  type LeaseEnd,
+  rolledBack,
+  stagedTxnError,
+  txnError,
+} from "./lease-rules.ts";
+
+/**
+ * The record with its staged changes committed and its lease cleared: a pointer switch, no copy.
+ * The replaced state and attachments become garbage. A removal also drops all attachments,
+ * including staged ones.
+ */
+export function committed(record: KeyRecord, nowUnix: number): Cleaned {
+  const { staged, lease } = record;
+  if (staged === undefined) {
+    return {
+      record: { ...record, lease: undefined, updatedAtUnix: nowUnix },
+      garbage: [],
+    };
+  }
+  const changesState = staged.removed || staged.state !== undefined;
+  const state = staged.removed ? undefined : (staged.state ?? record.state);
+  const attachments = holderAttachments(record);
+  const changesVersion = changesState || staged.attachments !== undefined;
+  const version = changesVersion ? staged.version : record.version;
+  const lastCommit =
+    lease !== undefined && changesState
+      ? { leaseId: lease.id, version, etag: state?.etag ?? "", bytes: state?.size ?? 0 }
+      : record.lastCommit;
+  return {
+    record: {
+      ...record,
+      version,
+      state,
+      queryHidden: staged.queryHidden ?? record.queryHidden,
+      attachments,
+      lease: undefined,
+      staged: undefined,
+      updatedAtUnix: nowUnix,
+      lastCommit,
+    },
+    garbage: [
+      ...(record.state === state ? [] : stateObjects(record.state)),
+      ...droppedObjects(record.attachments, attachments),
+      ...(staged.removed ? payloadObjects(staged.attachments?.upserts ?? []) : []),
+    ],
+  };
+}
+
+export type Released =
+  /** `lost`: what was staged under the lease had been discarded before. */
+  | { readonly released: true; readonly lost?: true }
+  /** Nothing was changed: the lease's transaction has to be decided first. */
+  | { readonly released: false; readonly lease: Lease };
+
+const released: Released = { released: true };
+
+/**
+ * Commits or discards what the lease staged and clears it, in one step. A lease that is already
+ * gone, expired, or held with another token is no error: the caller no longer holds it either way.
+ * In a joint transaction only a commit with nothing staged ends the lease here.
+ */
+export function releaseLease(
+  record: KeyRecord,
+  request: {
+    readonly claim: LeaseClaim;
+    readonly rollback: boolean;
+    /** See `ReleaseRequest.decide`. */
+    readonly decide?: boolean | undefined;
+    /** The transaction is known to have other participants, whatever the lease says. */
+    readonly isJoined: boolean;
+  },
+  nowUnix: number,
+): Decision<Released> {
+  const { claim } = request;
+  const cleaned = cleanedIfExpired(record, nowUnix);
+  const { lostLeases } = cleaned?.record ?? record;
+  const isLost = !request.rollback && lostLeases?.includes(claim.leaseId) === true;
+  const gone: Released = isLost ? { released: true, lost: true } : released;
+  if (cleaned !== undefined) return write(cleaned.record, gone, cleaned.garbage);
+  if (claimError(record, claim, nowUnix) !== undefined) return keep(gone);
+  const mismatch = txnError(record, claim) ?? stagedTxnError(record, claim);
+  if (mismatch !== undefined) return refuse(mismatch);
+  const { lease, staged } = record;
+  const isJoint = lease?.explicit === true || (request.isJoined && staged !== undefined);
+  const decides = request.rollback || request.decide === true || staged !== undefined;
+  if (lease !== undefined && isJoint && decides) {
+    return keep({ released: false, lease });
+  }
+  const ended = request.rollback ? rolledBack(record, nowUnix) : committed(record, nowUnix);
+  return write(ended.record, released, ended.garbage);
+}
+
+/** A shorter TTL shortens the lease; nothing else changes. Idempotent. */
+export function keepLeaseAlive(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  end: LeaseEnd,
+  nowUnix: number,
+): Decision<{ readonly lease: Lease; readonly view: HolderView }> {
+  const error = claimError(record, claim, nowUnix) ?? txnError(record, claim);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  assert(record.lease !== undefined, "a claim holds only against a lease");
+  const lease = endingAt(record.lease, end);
+  return write({ ...record, lease, updatedAtUnix: nowUnix }, { lease, view: holderView(record) });
+}

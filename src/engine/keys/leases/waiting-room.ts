@@ -1,0 +1,332 @@
+/**
+ * Callers that wait for held keys, first in first out per key. Only the head of a line tries to
+ * take the key; the others cost only memory.
+ *
+ * Two races are handled: (1) lost wake-ups: a line woken during its head's attempt tries again; (2)
+ * a head that gives up while its grant is being written withdraws the grant before the next waiter
+ * tries, so a caller that has gone never ends up holding the key, unless it may come back for it
+ * with an idempotency key.
+ */
+import { failure, type LockdError } from "../../../api/errors.ts";
+import type { KeyWaiter } from "../../../api/lockd.ts";
+import type { EngineOptions } from "../../options.ts";
+import { Pool } from "../../pool.ts";
+import type { ScheduledCall } from "../../ports/clock.ts";
+import { type PostedWaiter, repostMs, type WaitBoard } from "../../ports/wait-board.ts";
+import type { Granted, Held } from "./grant.ts";
+import { leaseEndMs } from "./lease-rules.ts";
+
+/** Callers waiting for one key; beyond it acquire answers `overloaded` instead of queueing. */
+const waitersPerKeyMax = 10_000;
+
+/** Callers waiting in one process, over all keys. */
+const waitersMax = 50_000;
+
+/** First and longest interval for polling a key that other processes may change. */
+const waitPollMsMin = 50;
+const waitPollMsMax = 1_000;
+
+/** Growth factor and jitter (a fraction, both ways) of that interval. */
+const waitPollGrowth = 1.5;
+const waitPollJitter = 0.2;
+
+/** Shortest interval for checking a lease that should have expired by now. */
+const waitLookMsMin = 2;
+
+/** A waiter checks the key at least this often, even if nothing wakes it. */
+const waitRecheckMs = 5_000;
+
+/** A shorter wait is not posted for other processes: it would only slow a busy key down. */
+const postAfterMs = 250;
+
+/** So many places are kept, for so long, for waiters that a proxy's timeout has sent away. */
+const keptPlaces = { countMax: 10_000, msMax: 10_000 };
+
+/** `join` sets a waiter's place. A repeated request gets that of the one before it. */
+interface Place {
+  /** Of the request's idempotency key, if it has one. */
+  readonly keyHash: string | undefined;
+  /** The lowest is served first. */
+  ticket: number;
+  sinceUnixMs: number;
+}
+
+export interface Waiter extends Place {
+  readonly owner: string;
+  attempt(): Promise<Granted | Held>;
+  /** Takes a grant back that came too late. */
+  withdraw(granted: Granted): Promise<void>;
+  resolve(granted: Granted): void;
+  reject(error: unknown): void;
+  /** True once the caller has gone (aborted, timed out, refused); set before `leave`. */
+  gone: boolean;
+}
+
+interface Line {
+  readonly name: string;
+  readonly waiters: Waiter[];
+  trying: boolean;
+  wokenAgain: boolean;
+  timer: ScheduledCall | undefined;
+  pollMs: number;
+  lastHeld: Held;
+}
+
+type RoomPorts = Pick<EngineOptions, "clock" | "random" | "store" | "waitBoard">;
+
+/** By record name; in each line the longest wait comes first. */
+export type WaitingLines = ReadonlyMap<string, readonly KeyWaiter[]>;
+
+export class WaitingRoom {
+  /** Callers waiting for any key. */
+  total = 0;
+  /** A caller holds a place for as long as it waits. */
+  readonly places = new Pool({
+    size: waitersMax,
+    what: "waiting acquires",
+    code: "overloaded",
+    details: { retryAfterMs: 1000 },
+  });
+  readonly #ports: RoomPorts;
+  readonly #lines = new Map<string, Line>();
+  #tickets = 0;
+  /** By record name and `keyHash`, the oldest first. They outlast a line that has become empty. */
+  readonly #kept = new Map<string, Place & { readonly untilMs: number }>();
+  /** They wait by watching for changes: they are reported, but have no place in a line. */
+  readonly #watchers = new Set<PostedWaiter>();
+  #board: Promise<WaitBoard> | undefined;
+  #nextPost: ScheduledCall | undefined;
+  /** The last post; undefined while there has been none. */
+  #posted: Promise<void> | undefined;
+
+  constructor(ports: RoomPorts) {
+    this.#ports = ports;
+  }
+
+  waiting(name: string): number {
+    return this.#lines.get(name)?.waiters.length ?? 0;
+  }
+
+  /** Who waits, here and in other processes, for one key or for any; undefined if unknown. */
+  async everybody(only?: string): Promise<WaitingLines | undefined> {
+    const { exclusive } = this.#ports.store.capabilities;
+    const others = exclusive ? [] : await (await this.#openBoard())?.others();
+    if (others === undefined) return undefined;
+    const all = new Map<string, KeyWaiter[]>();
+    const own = only === undefined ? this.#lines.values() : [this.#lines.get(only)];
+    for (const line of own) if (line !== undefined) all.set(line.name, [...line.waiters]);
+    for (const other of [...others, ...this.#watchers]) {
+      if (all.get(other.name)?.push(other) === undefined) all.set(other.name, [other]);
+    }
+    for (const line of all.values()) line.sort((a, b) => a.sinceUnixMs - b.sinceUnixMs);
+    return all;
+  }
+
+  /** Reports somebody as waiting until the result is called. */
+  addWatcher(name: string, owner: string): () => void {
+    const watcher = { name, owner, sinceUnixMs: this.#ports.clock.wallMs() };
+    this.#watchers.add(watcher);
+    this.#count(1);
+    return () => {
+      if (this.#watchers.delete(watcher)) this.#count(-1);
+    };
+  }
+
+  /** Takes this process's post down; call `failAll` first. */
+  async close(): Promise<void> {
+    this.#nextPost?.cancel();
+    if (this.#posted !== undefined) await this.#post(() => []);
+  }
+
+  /** Who held the key at the line's last attempt; undefined without a line. */
+  lastHeld(name: string): Held | undefined {
+    return this.#lines.get(name)?.lastHeld;
+  }
+
+  /**
+   * Joins the line of a key that was just seen held.
+   * @throws overloaded when too many wait already
+   */
+  join(name: string, waiter: Waiter, seen: Held): void {
+    const line = this.#lines.get(name);
+    if ((line?.waiters.length ?? 0) >= waitersPerKeyMax) {
+      throw failure("overloaded", `too many callers wait for ${name}`, { retryAfterMs: 1000 });
+    }
+    this.#count(1);
+    this.#givePlace(name, waiter);
+    if (line !== undefined) {
+      this.#insert(line, waiter);
+      return;
+    }
+    const fresh: Line = {
+      name,
+      waiters: [waiter],
+      trying: false,
+      wokenAgain: false,
+      timer: undefined,
+      pollMs: waitPollMsMin,
+      lastHeld: seen,
+    };
+    this.#lines.set(name, fresh);
+    // The key may have been freed since the caller saw it held.
+    void this.#advance(fresh);
+  }
+
+  /** A caller leaves (abort, deadline); idempotent. Its place in line is taken by the next. */
+  leave(name: string, waiter: Waiter): void {
+    const line = this.#lines.get(name);
+    const at = line?.waiters.indexOf(waiter) ?? -1;
+    if (line === undefined || at === -1) return;
+    // A head that is trying stays in place until its attempt is over; `gone` tells it to withdraw.
+    if (at === 0 && line.trying) return;
+    this.#removeAt(line, at);
+  }
+
+  wake(name: string): void {
+    const line = this.#lines.get(name);
+    if (line !== undefined) this.#wakeLine(line);
+  }
+
+  /** Wakes every line: another process wrote, so any key may have changed. */
+  wakeAll(): void {
+    for (const line of [...this.#lines.values()]) this.#wakeLine(line);
+  }
+
+  failAll(error: () => LockdError): void {
+    for (const line of [...this.#lines.values()]) {
+      for (const waiter of [...line.waiters]) {
+        waiter.gone = true;
+        waiter.reject(error());
+        this.leave(line.name, waiter);
+      }
+    }
+  }
+
+  /** There is a post for as long as somebody waits. */
+  #count(change: 1 | -1): void {
+    this.total += change;
+    if (this.#ports.waitBoard === undefined) return;
+    if (change === 1) this.#nextPost ??= this.#postAfter(postAfterMs);
+    if (this.total > 0) return;
+    this.#nextPost?.cancel();
+    this.#nextPost = undefined;
+    if (this.#posted !== undefined) void this.#post(() => []);
+  }
+
+  #openBoard(): Promise<WaitBoard> | undefined {
+    this.#board ??= this.#ports.waitBoard?.();
+    return this.#board;
+  }
+
+  #postAfter(delayMs: number): ScheduledCall {
+    return this.#ports.clock.schedule(delayMs, () => {
+      this.#nextPost = this.#postAfter(repostMs);
+      void this.#post(() => [
+        ...this.#watchers,
+        ...[...this.#lines.values()].flatMap(({ name, waiters }) =>
+          waiters.map(({ owner, sinceUnixMs }) => ({ name, owner, sinceUnixMs })),
+        ),
+      ]);
+    });
+  }
+
+  /** After the posts before it, so that none is left standing. Never rejects. */
+  #post(waiters: () => readonly PostedWaiter[]): Promise<void> {
+    const post = async (): Promise<void> => (await this.#openBoard())?.post(waiters());
+    this.#posted = (this.#posted ?? Promise.resolve()).then(post).catch(() => {});
+    return this.#posted;
+  }
+
+  #wakeLine(line: Line): void {
+    if (line.trying) {
+      line.wokenAgain = true;
+      return;
+    }
+    void this.#advance(line);
+  }
+
+  #givePlace(name: string, waiter: Waiter): void {
+    const { keyHash } = waiter;
+    const kept = this.#kept.get(`${name} ${keyHash}`);
+    const isKept = kept !== undefined && kept.untilMs > this.#ports.clock.monotonicMs();
+    // The server may not have noticed yet that the earlier request has ended.
+    const standing = () => this.#lines.get(name)?.waiters.find((one) => one.keyHash === keyHash);
+    const before = keyHash === undefined ? undefined : isKept ? kept : standing();
+    waiter.ticket = before?.ticket ?? this.#tickets++;
+    waiter.sinceUnixMs = before?.sinceUnixMs ?? waiter.sinceUnixMs;
+  }
+
+  #keepPlace(name: string, { keyHash, ticket, sinceUnixMs }: Place): void {
+    const nowMs = this.#ports.clock.monotonicMs();
+    const id = `${name} ${keyHash}`;
+    this.#kept.delete(id);
+    for (const [other, { untilMs }] of this.#kept) {
+      if (untilMs > nowMs && this.#kept.size < keptPlaces.countMax) break;
+      this.#kept.delete(other);
+    }
+    this.#kept.set(id, { keyHash, ticket, sinceUnixMs, untilMs: nowMs + keptPlaces.msMax });
+  }
+
+  #insert({ waiters, trying }: Line, waiter: Waiter): void {
+    const ahead = waiters.findLastIndex(({ ticket }) => ticket <= waiter.ticket) + 1;
+    waiters.splice(Math.max(ahead, trying ? 1 : 0), 0, waiter);
+  }
+
+  #removeAt(line: Line, at: number): void {
+    const [left] = line.waiters.splice(at, 1);
+    if (left?.gone && left.keyHash !== undefined) this.#keepPlace(line.name, left);
+    this.#count(-1);
+    if (line.waiters.length > 0 || line.trying) return;
+    line.timer?.cancel();
+    this.#lines.delete(line.name);
+  }
+
+  /** Lets heads try until one finds the key held, or the line is empty. Never rejects. */
+  async #advance(line: Line): Promise<void> {
+    line.timer?.cancel();
+    line.timer = undefined;
+    line.trying = true;
+    for (let head = line.waiters[0]; head !== undefined; head = line.waiters[0]) {
+      line.wokenAgain = false;
+      const held = head.gone ? undefined : await this.#tryHead(line, head);
+      if (held !== undefined && !head.gone && !line.wokenAgain) {
+        line.lastHeld = held;
+        break;
+      }
+      if (held === undefined || head.gone) this.#removeAt(line, 0);
+    }
+    line.trying = false;
+    if (line.waiters.length === 0) this.#lines.delete(line.name);
+    else this.#lookAgainLater(line);
+  }
+
+  /** The current holder, or undefined when the head is done (granted, withdrawn or failed). */
+  async #tryHead(line: Line, head: Waiter): Promise<Held | undefined> {
+    try {
+      const result = await head.attempt();
+      if (result.kind === "held") return result;
+      line.pollMs = waitPollMsMin;
+      if (head.gone) await head.withdraw(result);
+      else head.resolve(result);
+    } catch (error) {
+      head.reject(error);
+    }
+    return undefined;
+  }
+
+  #lookAgainLater(line: Line): void {
+    const { clock, random, store } = this.#ports;
+    const untilExpiryMs = leaseEndMs(line.lastHeld.lease) - clock.wallMs();
+    // The wall clock and the timer may run at different rates: prefer checking early to late, but
+    // keep a minimum interval. A lease that stays overdue is in doubt, and is looked at less and
+    // less.
+    let delayMs = Math.min(Math.max(waitLookMsMin, Math.abs(untilExpiryMs)), waitRecheckMs);
+    // Other processes may free the key without waking us, so poll.
+    if (!store.capabilities.exclusive) {
+      const jitter = 1 + (random.fraction() * 2 - 1) * waitPollJitter;
+      delayMs = Math.min(delayMs, line.pollMs * jitter);
+      line.pollMs = Math.min(line.pollMs * waitPollGrowth, waitPollMsMax);
+    }
+    line.timer = clock.schedule(delayMs, () => this.#wakeLine(line));
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Bytes of a key record, format 1, in the usual frame (`../records/frame.ts`):
+ *
+ *     8  header length (u32 LE)
+ *    12  header: compact JSON, then the inline bytes of the committed and of the staged state
+ */
+
+import { StoreFailure } from "../ports/store.ts";
+import { newRecord, opened, sealed } from "../records/frame.ts";
+import type { Codec } from "../records/record-kind.ts";
+import {
+  type AttachmentHeader,
+  attachmentText,
+  committedAttachments,
+  isConsistentList,
+  stagedAttachments,
+} from "./attachment-codec.ts";
+import type { KeyRecord, Lease, Staged, StoredState } from "./key-record.ts";
+import { keepLeaseTime, leaseEndMs } from "./leases/lease-rules.ts";
+
+const headerAt = 12;
+const frame = { letter: "K", noun: "record", bytesMin: headerAt };
+
+/** [etag, size, object name or 0 when inline] */
+type StateHeader = [string, number, string | 0];
+
+interface Header extends AttachmentHeader {
+  /** write id */
+  w: string;
+  /** version, fencing token, updated at */
+  n: [number, number, number];
+  s?: StateHeader;
+  /** query hidden */
+  h?: boolean;
+  /** id, owner, txn, explicit, token, acquired at, expires at, shared */
+  l?: [string, string, string, 0 | 1, number, number, number, 1?];
+  /** milliseconds by which an exact lease ends before the second in `l` */
+  m?: number;
+  /** txn, version, removed, query hidden, state */
+  g?: [string, number, 0 | 1, boolean | null, StateHeader | null];
+  /** binding: key hash, request hash, lease id, until */
+  i?: [string, string, string, number];
+  /** lease id, version, etag, bytes */
+  c?: [string, number, string, number];
+  /** lost leases */
+  d?: string[];
+}
+
+function inlineBytes(state: StoredState | undefined): Uint8Array | undefined {
+  return state?.place.kind === "inline" ? state.place.bytes : undefined;
+}
+
+/**
+ * The header's JSON, built by hand because that is twice as fast as `JSON.stringify`. Ids and etags
+ * need no escaping; strings chosen by callers are quoted properly.
+ */
+function headerText(record: KeyRecord, writeId: string): string {
+  const { state, attachments, lease, staged, lastCommit, binding, lostLeases } = record;
+  let text =
+    `{"w":"${writeId}",` + `"n":[${record.version},${record.fencingToken},${record.updatedAtUnix}]`;
+  if (state !== undefined) text += `,"s":${stateText(state)}`;
+  if (record.queryHidden !== undefined) text += `,"h":${record.queryHidden}`;
+  if (lease !== undefined) {
+    text +=
+      `,"l":["${lease.id}",${JSON.stringify(lease.owner)},"${lease.txnId}",` +
+      `${lease.explicit ? 1 : 0},${lease.fencingToken},` +
+      `${lease.acquiredAtUnix},${lease.expiresAtUnix}${lease.shared ? ",1" : ""}]`;
+    if (lease.expiresAtMs !== undefined) {
+      text += `,"m":${lease.expiresAtUnix * 1000 - leaseEndMs(lease)}`;
+    }
+  }
+  if (staged !== undefined) {
+    text +=
+      `,"g":["${staged.txnId}",${staged.version},${staged.removed ? 1 : 0},` +
+      `${staged.queryHidden ?? null},` +
+      `${staged.state === undefined ? null : stateText(staged.state)}]`;
+  }
+  if (lastCommit !== undefined) {
+    const { leaseId, version, etag, bytes } = lastCommit;
+    text += `,"c":["${leaseId}",${version},"${etag}",${bytes}]`;
+  }
+  if (binding !== undefined) {
+    const { keyHash, requestHash, leaseId, untilUnix } = binding;
+    text += `,"i":["${keyHash}","${requestHash}","${leaseId}",${untilUnix}]`;
+  }
+  if (lostLeases !== undefined) text += `,"d":${JSON.stringify(lostLeases)}`;
+  text += attachmentText(attachments, staged?.attachments);
+  return `${text}}`;
+}
+
+function stateText({ etag, size, place }: StoredState): string {
+  return `["${etag}",${size},${place.kind === "object" ? JSON.stringify(place.name) : 0}]`;
+}
+
+/** The bytes of a record; `writeId` must be unique, so that no two writes are alike. */
+export function encodeRecord(record: KeyRecord, writeId: string): Uint8Array {
+  const header = headerText(record, writeId);
+  const state = inlineBytes(record.state);
+  const staged = inlineBytes(record.staged?.state);
+  const headerLength = Buffer.byteLength(header);
+  const length =
+    headerAt + headerLength + (state === undefined ? 0 : state.length) + (staged?.length ?? 0);
+  const bytes = newRecord(length);
+  bytes.writeUInt32LE(headerLength, 8);
+  bytes.write(header, headerAt, "utf8");
+  let at = headerAt + headerLength;
+  if (state !== undefined) {
+    bytes.set(state, at);
+    at += state.length;
+  }
+  if (staged !== undefined) bytes.set(staged, at);
+  return sealed(frame, bytes);
+}
+
+/**
+ * The record in `bytes`; `name` is for the message.
+ * @throws StoreFailure "corrupt"
+ */
+export function decodeRecord(
+  name: string,
+  stored: Uint8Array,
+): { readonly writeId: string; readonly record: KeyRecord } {
+  const { text, bytes, inlineAt } = openRecord(name, stored);
+  const header = JSON.parse(text) as Header;
+  const record = recordOf(header, bytes.subarray(inlineAt));
+  if (!isConsistent(record)) throw new StoreFailure("corrupt", `${name}: fields contradict`);
+  return { writeId: header.w, record };
+}
+
+export const keyCodec: Codec<KeyRecord> = {
+  encode: encodeRecord,
+  decode(name, bytes) {
+    const { record: value, writeId } = decodeRecord(name, bytes);
+    return { value, writeId };
+  },
+  keepTime: keepLeaseTime,
+};
+
+/** The beginning of a header as {@link headerText} writes it, with an inline state. */
+const usualHeaderPattern = /^\{"w":"[^"]*","n":\[(\d+),\d+,\d+\],"s":\["([^"]*)",(\d+),0\]/;
+
+/**
+ * What queries see of a key: its committed state, unless it has none or is hidden. A scan calls
+ * this for every record of a namespace, so it copies nothing and parses only the start of a typical
+ * header.
+ * @throws StoreFailure "corrupt"
+ */
+export function publishedState(
+  name: string,
+  stored: Uint8Array,
+): { readonly version: number; readonly state: StoredState } | undefined {
+  const { text, bytes, inlineAt } = openRecord(name, stored);
+  const usual = text.includes('"h":') ? null : usualHeaderPattern.exec(text);
+  const { n, s, h }: Pick<Header, "n" | "s" | "h"> =
+    usual === null
+      ? JSON.parse(text)
+      : { n: [Number(usual[1]), 0, 0], s: [usual[2] ?? "", Number(usual[3]), 0] };
+  const [version] = n;
+  if (h === true || version === 0 || s === undefined) return undefined;
+  const [etag, size, object] = s;
+  if (object === 0 && inlineAt + size > bytes.length) {
+    throw new StoreFailure("corrupt", `${name}: fields contradict`);
+  }
+  const place: StoredState["place"] =
+    object === 0
+      ? { kind: "inline", bytes: bytes.subarray(inlineAt, inlineAt + size) }
+      : { kind: "object", name: object };
+  return { version, state: { etag, size, place } };
+}
+
+/** Verifies the frame and finds the header's JSON and the start of the inline bytes. */
+function openRecord(
+  name: string,
+  stored: Uint8Array,
+): { readonly text: string; readonly bytes: Buffer; readonly inlineAt: number } {
+  const bytes = opened(name, frame, stored);
+  const headerEnd = headerAt + bytes.readUInt32LE(8);
+  if (headerEnd > bytes.length) throw new StoreFailure("corrupt", `${name}: header too long`);
+  return { text: bytes.toString("utf8", headerAt, headerEnd), bytes, inlineAt: headerEnd };
+}
+
+function recordOf(header: Header, inline: Buffer): KeyRecord {
+  const { s, l, c, i } = header;
+  const state = s && storedState(s, inline, 0);
+  const stagedAt = state?.place.kind === "inline" ? state.size : 0;
+  return {
+    version: header.n[0],
+    fencingToken: header.n[1],
+    updatedAtUnix: header.n[2],
+    state,
+    queryHidden: header.h,
+    attachments: committedAttachments(header),
+    lease: l && leaseOf(l, header.m),
+    staged: stagedOf(header, inline, stagedAt),
+    lastCommit: c && { leaseId: c[0], version: c[1], etag: c[2], bytes: c[3] },
+    binding: i && { keyHash: i[0], requestHash: i[1], leaseId: i[2], untilUnix: i[3] },
+    ...(header.d === undefined ? {} : { lostLeases: header.d }),
+  };
+}
+
+function storedState(header: StateHeader, inline: Buffer, at: number): StoredState {
+  const [etag, size, object] = header;
+  if (object !== 0) return { etag, size, place: { kind: "object", name: object } };
+  // Copy: a view would keep the whole record's buffer alive as long as the state.
+  const bytes = Uint8Array.prototype.slice.call(inline, at, at + size);
+  return { etag, size, place: { kind: "inline", bytes } };
+}
+
+function leaseOf(fields: NonNullable<Header["l"]>, earlierMs: number | undefined): Lease {
+  const [id, owner, txnId, explicit, fencingToken, acquiredAtUnix, expiresAtUnix] = fields;
+  return {
+    id,
+    owner,
+    txnId,
+    explicit: explicit === 1,
+    fencingToken,
+    acquiredAtUnix,
+    expiresAtUnix,
+    ...(earlierMs === undefined ? {} : { expiresAtMs: expiresAtUnix * 1000 - earlierMs }),
+    ...(fields[7] === 1 ? { shared: true } : {}),
+  };
+}
+
+function stagedOf(header: Header, inline: Buffer, at: number): Staged | undefined {
+  if (header.g === undefined) return undefined;
+  const [txnId, version, removed, queryHidden, state] = header.g;
+  return {
+    txnId,
+    version,
+    removed: removed === 1,
+    queryHidden: queryHidden ?? undefined,
+    state: state === null ? undefined : storedState(state, inline, at),
+    attachments: stagedAttachments(header),
+  };
+}
+
+/** The invariants of a record, checked again when it comes back from the store. */
+function isConsistent(record: KeyRecord): boolean {
+  const { lease, staged, state } = record;
+  if (!(record.fencingToken >= 1) || !(record.version >= 0)) return false;
+  if (lease !== undefined && lease.fencingToken !== record.fencingToken) return false;
+  if (staged !== undefined && staged.version <= record.version) return false;
+  if (state?.place.kind === "inline" && state.place.bytes.length !== state.size) return false;
+  return isConsistentList(record.attachments, staged?.attachments);
+}

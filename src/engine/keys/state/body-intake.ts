@@ -1,0 +1,147 @@
+/**
+ * Ingests a state: validates and compacts the JSON, hashes it and stores it, all in one pass. A
+ * small state stays in memory to be inlined in the record; a large one streams into its own object
+ * and is never buffered whole.
+ */
+import { createHash } from "node:crypto";
+import { failure } from "../../../api/errors.ts";
+import type { BodyIn } from "../../../api/lockd.ts";
+import { compactJson, JsonCompactor, JsonSyntaxError } from "../../../lql/json/compact.ts";
+import { hash as hashOnce } from "../../../platform/bytes/checksums.ts";
+import { ownedBytes } from "../../../platform/bytes/owned-bytes.ts";
+import { jsonDepthMax } from "../../limits.ts";
+import type { EngineOptions } from "../../options.ts";
+import { callStore } from "../../store-failure.ts";
+import type { CheckedKey } from "../checked-requests.ts";
+import { type StoredState, stateObjectName } from "../key-record.ts";
+
+/** Bytes. States up to this size live inside the key record: one record write, no second object. */
+const inlineStateBytesMax = 8 * 1024;
+
+type SmallBody = Uint8Array & { readonly __brand: "small" };
+
+interface IntakeTerms {
+  /** Of the raw bytes; undefined = not asked. */
+  readonly expectedBytes?: number | undefined;
+  readonly expectedSha256?: string | undefined;
+  /**
+   * Set for the result of a mutation, which is already valid compact JSON and is only hashed and
+   * stored.
+   */
+  readonly isChanged?: true;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** @throws invalid_body, expected_bytes_mismatch, expected_sha256_mismatch, store errors */
+export async function takeIn(
+  { store, random, jsonBytesMax }: EngineOptions,
+  { namespace, key }: CheckedKey,
+  body: BodyIn,
+  terms: IntakeTerms,
+): Promise<StoredState> {
+  if (isSmall(body)) return takeInSmall(body, jsonBytesMax, terms);
+  const state = { etag: "", size: 0 };
+  const source = body instanceof Uint8Array ? oneChunk(body) : body;
+  const chunks = compacted(source, jsonBytesMax, terms, state);
+  const head: Uint8Array[] = [];
+  try {
+    while (state.size <= inlineStateBytesMax) {
+      const { done, value } = await chunks.next();
+      if (done === true) return { ...state, place: { kind: "inline", bytes: ownedBytes(head) } };
+      // The compactor may reuse its buffer, so what is kept is copied.
+      head.push(Uint8Array.prototype.slice.call(value));
+    }
+    const name = stateObjectName(namespace, key, random.xid());
+    async function* whole(): AsyncGenerator<Uint8Array> {
+      yield* head;
+      yield* chunks;
+    }
+    await callStore(() => store.putStream(name, whole(), terms.signal));
+    return { ...state, place: { kind: "object", name } };
+  } finally {
+    await chunks.return(undefined).catch(() => undefined);
+  }
+}
+
+export async function* oneChunk(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}
+
+export function isSmall(body: BodyIn): body is SmallBody {
+  return body instanceof Uint8Array && body.length <= inlineStateBytesMax;
+}
+
+/** As {@link takeIn}, without a wait. */
+export function takeInSmall(raw: SmallBody, bytesMax: number, terms: IntakeTerms): StoredState {
+  if (raw.length > bytesMax) throw tooLarge(bytesMax, terms);
+  const compact = terms.isChanged === true ? raw : ofJson(() => compactJson(raw, jsonDepthMax));
+  checkExpected(terms, raw.length, () => hashOnce("sha256", raw));
+  const bytes = ownedBytes([compact]);
+  const etag = hashOnce("sha256", bytes);
+  return { etag, size: bytes.length, place: { kind: "inline", bytes } };
+}
+
+/**
+ * Yields the compacted bytes and fills in `state`. All checks run before the generator finishes, so
+ * that a bad body leaves no object behind.
+ */
+async function* compacted(
+  source: AsyncIterable<Uint8Array>,
+  bytesMax: number,
+  terms: IntakeTerms,
+  state: { etag: string; size: number },
+): AsyncGenerator<Uint8Array> {
+  const isRaw = terms.isChanged !== true;
+  const compactor = isRaw ? new JsonCompactor({ depthMax: jsonDepthMax }) : undefined;
+  const hash = createHash("sha256");
+  const rawHash = terms.expectedSha256 === undefined ? undefined : createHash("sha256");
+  let rawBytes = 0;
+  terms.signal?.throwIfAborted();
+  for await (const chunk of source) {
+    rawBytes += chunk.length;
+    if (rawBytes > bytesMax) throw tooLarge(bytesMax, terms);
+    rawHash?.update(chunk);
+    const compact = ofJson(() => compactor?.push(chunk) ?? chunk);
+    hash.update(compact);
+    state.size += compact.length;
+    if (compact.length > 0) yield compact;
+    terms.signal?.throwIfAborted();
+  }
+  ofJson(() => compactor?.end());
+  checkExpected(terms, rawBytes, () => rawHash?.digest("hex") ?? "");
+  state.etag = hash.digest("hex");
+}
+
+function checkExpected(
+  { expectedBytes, expectedSha256 }: IntakeTerms,
+  rawBytes: number,
+  rawSha256: () => string,
+): void {
+  if (expectedBytes !== undefined && expectedBytes !== rawBytes) {
+    throw failure(
+      "expected_bytes_mismatch",
+      `the body has ${rawBytes} bytes, not the ${expectedBytes} announced`,
+    );
+  }
+  if (expectedSha256 !== undefined && expectedSha256 !== rawSha256()) {
+    throw failure("expected_sha256_mismatch", "the body has another SHA-256 than announced");
+  }
+}
+
+function tooLarge(bytesMax: number, { isChanged }: IntakeTerms): Error {
+  const [code, what] = isChanged
+    ? (["document_too_large", "document"] as const)
+    : (["invalid_body", "body"] as const);
+  return failure(code, `the ${what} is larger than json-max (${bytesMax} bytes)`);
+}
+
+/** Runs a step of the compactor. @throws invalid_body */
+function ofJson<T>(step: () => T): T {
+  try {
+    return step();
+  } catch (error) {
+    if (!(error instanceof JsonSyntaxError)) throw error;
+    const detail = `not one JSON value: ${error.reason} at byte ${error.position}`;
+    throw failure("invalid_body", detail, { cause: error });
+  }
+}

@@ -1,0 +1,73 @@
+/** Reading states: the holder's view, and the committed one. */
+import { failure } from "../../../api/errors.ts";
+import type { GetRequest, StateResult } from "../../../api/lockd.ts";
+import type { EngineParts } from "../../engine-parts.ts";
+import { stateOpenAttemptsMax } from "../../limits.ts";
+import { callStore } from "../../store-failure.ts";
+import { type Decision, keep, refuse } from "../../transition.ts";
+import { type CheckedRead, checkGet } from "../checked-requests.ts";
+import { absentRecord, type KeyRecord, recordName, type StoredState } from "../key-record.ts";
+import {
+  claimError,
+  cleanedIfExpired,
+  holderView,
+  type LeaseClaim,
+} from "../leases/lease-rules.ts";
+
+const noBytes = new Uint8Array(0);
+
+interface Found {
+  readonly state: StoredState | undefined;
+  readonly version: number;
+  readonly staged: boolean;
+}
+
+function noState(fencingToken: number | undefined): StateResult {
+  return { exists: false, version: 0, etag: "", size: 0, body: noBytes, fencingToken };
+}
+
+/** The committed state of a record; undefined if it is too large to be inline. */
+export function inlineState(record: KeyRecord, fencingToken: number): StateResult | undefined {
+  const { state } = record;
+  if (state === undefined) return noState(fencingToken);
+  if (state.place.kind !== "inline") return undefined;
+  const { etag, size, place } = state;
+  return { exists: true, version: record.version, etag, size, body: place.bytes, fencingToken };
+}
+
+/** @throws validation errors, lease errors, staged_state_missing, store errors */
+export async function readState(parts: EngineParts, raw: GetRequest): Promise<StateResult> {
+  const request = checkGet(raw, parts.options.defaultNamespace);
+  const fencingToken = request.claim?.fencingToken;
+  for (let attempt = 0; ; attempt += 1) {
+    const { state, version, staged } = await find(parts, request);
+    if (state === undefined) return noState(fencingToken);
+    const base = { exists: true, version, etag: state.etag, size: state.size, fencingToken };
+    const { place } = state;
+    if (place.kind === "inline") return { ...base, body: place.bytes };
+    const opened = await callStore(() => parts.options.store.getStream(place.name));
+    if (opened !== undefined) return { ...base, body: opened.body };
+    // The state may have been replaced between the two reads: try again.
+    if (attempt + 1 >= stateOpenAttemptsMax) {
+      const code = staged ? "staged_state_missing" : "store_corrupt";
+      throw failure(code, `the bytes of ${place.name} are gone`);
+    }
+  }
+}
+
+async function find({ shell }: EngineParts, { target, claim }: CheckedRead): Promise<Found> {
+  const name = recordName(target.namespace, target.key);
+  if (claim !== undefined) {
+    return shell.look(name, (record, nowUnix) => findLeased(record, claim, nowUnix));
+  }
+  const { state, version } = (await shell.read(name)) ?? absentRecord;
+  return { state, version, staged: false };
+}
+
+/** The state as the lease holder sees it; clears an expired lease. */
+function findLeased(record: KeyRecord, claim: LeaseClaim, nowUnix: number): Decision<Found> {
+  const error = claimError(record, claim, nowUnix);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const { state, version, stagedState: staged } = holderView(record);
+  return keep({ state, version: staged ? version : record.version, staged });
+}

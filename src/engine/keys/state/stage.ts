@@ -1,0 +1,173 @@
+/** Staging of state, removal and attributes. Pure. */
+import type { LockdApiError } from "../../../api/errors.ts";
+import { type Decision, keep, refuse, write } from "../../transition.ts";
+import { type KeyRecord, type Staged, type StoredState, stateObjects } from "../key-record.ts";
+import {
+  type CasClaim,
+  casError,
+  claimError,
+  cleanedIfExpired,
+  type LeaseClaim,
+  stagedTxnError,
+  txnError,
+} from "../leases/lease-rules.ts";
+import { committed } from "../leases/release.ts";
+
+export interface StateStaged {
+  readonly version: number;
+  readonly etag: string;
+  readonly bytes: number;
+  readonly queryHidden: boolean;
+  /** False also when the release was asked for but a joint transaction has to be decided. */
+  readonly released: boolean;
+  /**
+   * False when an earlier call already committed this state with its own object, so that this
+   * call's object is not needed. An earlier attempt of this same call does not make it false.
+   */
+  readonly usesBytes: boolean;
+}
+
+export interface StageStateRequest {
+  readonly claim: LeaseClaim;
+  readonly cas: CasClaim;
+  readonly state: StoredState;
+  readonly queryHidden: boolean | undefined;
+  /** Commit and release in the same write. */
+  readonly release: boolean;
+}
+
+/** The record with changes on top of what this transaction has staged so far. */
+export function withStaged(
+  record: KeyRecord,
+  { txnId = "" }: LeaseClaim,
+  changes: Partial<Staged>,
+  nowUnix: number,
+): KeyRecord & { readonly staged: Staged } {
+  const fresh: Staged = {
+    txnId,
+    version: record.version + 1,
+    state: undefined,
+    removed: false,
+    queryHidden: undefined,
+    attachments: undefined,
+  };
+  const staged = { ...(record.staged ?? fresh), ...changes };
+  return { ...record, staged, updatedAtUnix: nowUnix };
+}
+
+/** Why the claim may not change the key; undefined when it may. */
+export function bindingError(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  nowUnix: number,
+): LockdApiError | undefined {
+  return (
+    claimError(record, claim, nowUnix) ?? txnError(record, claim) ?? stagedTxnError(record, claim)
+  );
+}
+
+/** The state becomes the staged one, replacing an earlier one and cancelling a staged removal. */
+export function stageState(
+  record: KeyRecord,
+  request: StageStateRequest,
+  nowUnix: number,
+): Decision<StateStaged> {
+  const { claim, state } = request;
+  if (request.release) {
+    const repeated = repeatedCommit(record, claim, state);
+    if (repeated !== undefined) return keep(repeated);
+  }
+  const error = bindingError(record, claim, nowUnix) ?? casError(record, claim, request.cas);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const queryHidden = request.queryHidden ?? record.staged?.queryHidden;
+  const next = withStaged(record, claim, { state, removed: false, queryHidden }, nowUnix);
+  // A joint transaction is committed by its decision, not key by key.
+  const release = request.release && record.lease?.explicit !== true;
+  const answer: StateStaged = {
+    version: next.staged.version,
+    etag: state.etag,
+    bytes: state.size,
+    queryHidden: queryHidden ?? record.queryHidden ?? false,
+    released: release,
+    usesBytes: true,
+  };
+  const replaced = stateObjects(record.staged?.state);
+  if (!release) return write(next, answer, replaced);
+  const ended = committed(next, nowUnix);
+  return write(ended.record, answer, [...replaced, ...ended.garbage]);
+}
+
+/**
+ * Detects the retry of an update-and-release whose answer was lost: the record still shows that
+ * this lease committed this state, so the same answer is given again.
+ */
+function repeatedCommit(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  state: StoredState,
+): StateStaged | undefined {
+  const last = record.lastCommit;
+  if (last === undefined || last.leaseId !== claim.leaseId || last.etag !== state.etag) {
+    return undefined;
+  }
+  return {
+    version: last.version,
+    etag: last.etag,
+    bytes: last.bytes,
+    queryHidden: record.queryHidden ?? false,
+    released: true,
+    usesBytes: isSamePlace(record.state, state),
+  };
+}
+
+function isSamePlace(one: StoredState | undefined, other: StoredState): boolean {
+  const { place } = other;
+  return place.kind === "object" && one?.place.kind === "object" && one.place.name === place.name;
+}
+
+/**
+ * Drops the staged state and attributes, flags the removal and increments the staged version.
+ * Staged attachments stay in the record, hidden, because a later update may cancel the removal.
+ */
+export function stageRemoval(
+  record: KeyRecord,
+  claim: LeaseClaim,
+  cas: CasClaim,
+  nowUnix: number,
+): Decision<{ readonly removed: boolean; readonly version: number }> {
+  const error =
+    bindingError(record, claim, nowUnix) ?? casError(record, claim, { ...cas, isRemoval: true });
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const { staged } = record;
+  const nothingStaged = staged === undefined || (staged.state === undefined && !staged.removed);
+  if (nothingStaged && record.state === undefined) {
+    return keep({ removed: false, version: record.version });
+  }
+  const version = (staged?.version ?? record.version) + 1;
+  const changes = { version, state: undefined, removed: true, queryHidden: undefined };
+  const next = withStaged(record, claim, changes, nowUnix);
+  return write(next, { removed: true, version }, stateObjects(staged?.state));
+}
+
+/** Stages the query-hidden attribute; only the version condition applies. */
+export function stageMetadata(
+  record: KeyRecord,
+  request: {
+    readonly claim: LeaseClaim;
+    readonly ifVersion: number | undefined;
+    readonly queryHidden: boolean;
+  },
+  nowUnix: number,
+): Decision<{ readonly version: number; readonly queryHidden: boolean }> {
+  const { claim } = request;
+  const cas: CasClaim = { ifVersion: request.ifVersion, ifStateEtag: undefined };
+  const error =
+    claimError(record, claim, nowUnix) ??
+    txnError(record, claim) ??
+    casError(record, claim, cas) ??
+    stagedTxnError(record, claim);
+  if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+  const { queryHidden } = request;
+  const next = withStaged(record, claim, { queryHidden }, nowUnix);
+  return write(next, { version: next.staged.version, queryHidden });
+}

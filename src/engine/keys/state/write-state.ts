@@ -1,0 +1,311 @@
+/**
+ * Writes a state: an update replaces it, a mutation edits it. A mutation reads the holder's view,
+ * computes the new document and stages it, as if in one step.
+ *
+ * Another write under the same lease may arrive while the document is streaming. So the decision
+ * that stages the result checks that the holder's view is still the one that was read; if not, the
+ * mutation starts over.
+ */
+import { failure, type LockdApiError, LqlSyntaxError } from "../../../api/errors.ts";
+import type * as api from "../../../api/lockd.ts";
+import type { EngineParts } from "../../engine-parts.ts";
+import { recording } from "../../garbage.ts";
+import { callStore } from "../../store-failure.ts";
+import {
+  type ChangeExtras,
+  type Decision,
+  keep,
+  refuse,
+  type Transition,
+} from "../../transition.ts";
+import { type CheckedMutate, checkMutate, checkUpdate } from "../checked-requests.ts";
+import { metadataOf } from "../describe-key.ts";
+import { type KeyRecord, recordName, type StoredState } from "../key-record.ts";
+import {
+  claimError,
+  cleanedIfExpired,
+  type HolderView,
+  holderView,
+  type LeaseClaim,
+  txnError,
+} from "../leases/lease-rules.ts";
+import { isSmall, takeIn, takeInSmall } from "./body-intake.ts";
+import { type StageStateRequest, type StateStaged, stageState } from "./stage.ts";
+
+/** Attempts at a mutation whose state keeps changing while it is computed. */
+export const mutateAttemptsMax = 16;
+
+const emptyObject = Buffer.from("{}");
+
+/** The object of a state is missing: it was replaced meanwhile, or the store lost it. */
+class BytesGone extends Error {
+  override readonly name = "BytesGone";
+}
+
+export class StateWriter {
+  readonly #parts: EngineParts;
+  /** Serialises the mutations of each key: run concurrently, most would have to be redone. */
+  readonly #turns = new SerialTurns();
+
+  constructor(parts: EngineParts) {
+    this.#parts = parts;
+  }
+
+  /** @throws what the body is refused with, lease and CAS errors, store errors */
+  async update(
+    request: api.UpdateRequest,
+    body: api.BodyIn,
+    call: api.LockdCall,
+  ): Promise<api.UpdateResult> {
+    const { options } = this.#parts;
+    const checked = checkUpdate(request, options.defaultNamespace);
+    const state = isSmall(body)
+      ? takeInSmall(body, options.jsonBytesMax, checked)
+      : await takeIn(options, checked.claim, body, { ...checked, signal: signalFor(body, call) });
+    const stage = { ...checked, state };
+    const staged = await this.#stage(stage, call, (record, nowUnix) =>
+      stageState(record, stage, nowUnix),
+    );
+    return answerOf(checked.claim, staged);
+  }
+
+  /** @throws invalid_mutations, invalid_body, document_too_large, lease and CAS errors */
+  async mutate(request: api.MutateRequest, call: api.LockdCall): Promise<api.MutateResult> {
+    const { clock, defaultNamespace, jsonBytesMax } = this.#parts.options;
+    if (request.mutations.reduce((sum, { length }) => sum + length, 0) > jsonBytesMax) {
+      const detail = `the mutations are longer than json-max (${jsonBytesMax} bytes)`;
+      throw failure("document_too_large", detail);
+    }
+    const { parseMutations } = await this.#parts.lql();
+    const checked = checkMutate(request, defaultNamespace, (expressions) => {
+      try {
+        return parseMutations(expressions, { now: new Date(clock.wallMs()), files: "refuse" });
+      } catch (error) {
+        if (!(error instanceof LqlSyntaxError)) throw error;
+        throw failure("invalid_mutations", error.message, { cause: error });
+      }
+    });
+    const name = recordName(checked.claim.namespace, checked.claim.key);
+    return this.#turns.run(name, () => {
+      call.signal?.throwIfAborted();
+      return this.#inTurn(checked, call);
+    });
+  }
+
+  async #inTurn(checked: CheckedMutate, call: api.LockdCall): Promise<api.MutateResult> {
+    const { claim } = checked;
+    const name = `${claim.namespace}/${claim.key}`;
+    let gone: string | undefined;
+    for (let attempt = 0; attempt < mutateAttemptsMax; attempt += 1) {
+      const seen = await this.#look(claim);
+      if (gone !== undefined && gone === objectOf(seen.state)) {
+        const code = seen.stagedState ? "staged_state_missing" : "store_corrupt";
+        throw failure(code, `the bytes of ${name} are gone`);
+      }
+      gone = undefined;
+      try {
+        const staged = await this.#attempt(checked, seen, call);
+        if (staged !== undefined) return mutatedOf(claim, seen, staged);
+      } catch (error) {
+        if (!(error instanceof BytesGone)) throw error;
+        gone = objectOf(seen.state);
+      }
+    }
+    const detail = `${name} changed ${mutateAttemptsMax} times while it was being mutated`;
+    throw failure("cas_mismatch", detail);
+  }
+
+  /** Undefined when the state changed meanwhile; then nothing is left behind. */
+  async #attempt(
+    checked: CheckedMutate,
+    seen: HolderView,
+    call: api.LockdCall,
+  ): Promise<StateStaged | undefined> {
+    const { claim } = checked;
+    const state = await this.#changed(checked, seen, call);
+    const changed = failure("cas_mismatch", `${claim.namespace}/${claim.key} changed meanwhile`);
+    const stage = { ...checked, state, seen, changed };
+    try {
+      return await this.#stage(stage, call, (record, nowUnix) => stageOn(record, stage, nowUnix));
+    } catch (error) {
+      if (error === changed) return undefined;
+      throw error;
+    }
+  }
+
+  /** Stages a stored state; with `release`, also commits its joint transaction if it has one. */
+  #stage(
+    { claim, state, release }: StageStateRequest,
+    { caller }: api.LockdCall,
+    decide: Transition<StateStaged>,
+  ): Promise<StateStaged> {
+    const { transactions } = this.#parts;
+    const object = objectOf(state);
+    const staged = (sequel?: ChangeExtras["sequel"]): Promise<StateStaged> =>
+      recording(
+        this.#parts,
+        object,
+        () => transactions().joining.transact(claim, decide, { object, sequel, caller }),
+        ({ usesBytes }) => usesBytes,
+      );
+    return release ? transactions().stageLast(claim, staged, caller) : staged();
+  }
+
+  /** Applies the mutations and stores the result like the body of an update. */
+  async #changed(
+    { claim, mutations }: CheckedMutate,
+    { state }: HolderView,
+    { signal }: api.LockdCall,
+  ): Promise<StoredState> {
+    const { options } = this.#parts;
+    const { jsonBytesMax } = options;
+    if (state !== undefined && state.size > jsonBytesMax) {
+      const detail = `the document is larger than json-max (${jsonBytesMax} bytes)`;
+      throw failure("document_too_large", detail);
+    }
+    const { applyMutations, applyToBytes, oneGoBytesMax } = await this.#parts.lql();
+    const whole = await this.#inMemory(state, oneGoBytesMax);
+    // Stored states are compact, and mutations keep them so.
+    const limits = { compact: true, bytesMax: jsonBytesMax };
+    if (whole !== undefined) {
+      const body = applyToBytes(whole, mutations, limits);
+      return takeIn(options, claim, body, { isChanged: true });
+    }
+    const body = applyMutations(() => this.#open(state, signal), mutations, limits);
+    return takeIn(options, claim, body, { isChanged: true, signal });
+  }
+
+  /** The bytes of a small state; undefined for one that is better streamed. */
+  async #inMemory(state: StoredState | undefined, bytesMax: number) {
+    if (state === undefined) return emptyObject;
+    if (state.place.kind === "inline") return state.place.bytes;
+    if (state.size > bytesMax) return undefined;
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of this.#open(state, undefined)) chunks.push(chunk);
+    return Buffer.concat(chunks);
+  }
+
+  async *#open(
+    state: StoredState | undefined,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<Uint8Array> {
+    const { place } = state ?? {};
+    if (place?.kind !== "object") throw new BytesGone("only objects are streamed");
+    const opened = await callStore(() => this.#parts.options.store.getStream(place.name, signal));
+    if (opened === undefined) throw new BytesGone(place.name);
+    try {
+      for await (const chunk of readAhead(opened.body)) {
+        signal?.throwIfAborted();
+        yield chunk;
+      }
+    } finally {
+      await opened.body.close();
+    }
+  }
+
+  /** Validates the lease and returns the holder's view; clears an expired lease. */
+  #look(claim: LeaseClaim): Promise<HolderView> {
+    const name = recordName(claim.namespace, claim.key);
+    return this.#parts.shell.look(name, (record, nowUnix) => {
+      const error = leaseError(record, claim, nowUnix);
+      if (error !== undefined) return refuse(error, cleanedIfExpired(record, nowUnix));
+      return keep(holderView(record));
+    });
+  }
+}
+
+/** Only a stream can block, and reading `call.signal` may allocate one. */
+function signalFor(body: api.BodyIn, call: api.LockdCall): AbortSignal | undefined {
+  return body instanceof Uint8Array ? undefined : call.signal;
+}
+
+/** Reads the next chunk while the one before is changed and written. */
+async function* readAhead(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const chunks = source[Symbol.asyncIterator]();
+  let next = chunks.next();
+  try {
+    for (;;) {
+      const { done, value } = await next;
+      if (done === true) return;
+      next = chunks.next();
+      // The error surfaces at the next await; this only prevents an unhandled rejection.
+      next.catch(() => {});
+      yield value;
+    }
+  } finally {
+    await chunks.return?.().catch(() => {});
+  }
+}
+
+function leaseError(record: KeyRecord, claim: LeaseClaim, nowUnix: number) {
+  return claimError(record, claim, nowUnix) ?? txnError(record, claim);
+}
+
+interface StageOnRequest extends CheckedMutate {
+  readonly state: StoredState;
+  readonly seen: HolderView;
+  /** The error to refuse with if the holder's view has changed. */
+  readonly changed: LockdApiError;
+}
+
+/**
+ * Stages the result if the holder's view is still the one it was computed from. Pure. A changed
+ * view is a refusal rather than an answer: after an attempt of unknown outcome the change may be
+ * our own, and starting over would apply the mutation twice.
+ */
+function stageOn(
+  record: KeyRecord,
+  request: StageOnRequest,
+  nowUnix: number,
+): Decision<StateStaged> {
+  const held = leaseError(record, request.claim, nowUnix) === undefined;
+  if (held && !isSameView(holderView(record), request.seen)) return refuse(request.changed);
+  return stageState(record, request, nowUnix);
+}
+
+function isSameView(one: HolderView, other: HolderView): boolean {
+  return one.etag === other.etag && one.version === other.version && one.removed === other.removed;
+}
+
+function objectOf(state: StoredState | undefined): string | undefined {
+  return state?.place.kind === "object" ? state.place.name : undefined;
+}
+
+function answerOf({ fencingToken }: LeaseClaim, staged: StateStaged): api.UpdateResult {
+  const { version: newVersion, etag: newStateEtag, bytes, queryHidden, released } = staged;
+  const metadata = metadataOf(queryHidden);
+  return { newVersion, newStateEtag, bytes, metadata, fencingToken, released };
+}
+
+function mutatedOf(claim: LeaseClaim, seen: HolderView, staged: StateStaged): api.MutateResult {
+  return {
+    ...answerOf(claim, staged),
+    counters: {
+      candidatesSeen: 1,
+      candidatesWritten: 1,
+      bytesRead: seen.state?.size ?? emptyObject.length,
+      bytesWritten: staged.bytes,
+      bytesCaptured: 0,
+      spillCount: 0,
+      spillBytes: 0,
+    },
+  };
+}
+
+/** Runs the calls for each name one after the other, first come first served. */
+class SerialTurns {
+  readonly #last = new Map<string, Promise<unknown>>();
+
+  /** Runs `call` when the calls before it for `name` are over, however they ended. */
+  async run<Answer>(name: string, call: () => Promise<Answer>): Promise<Answer> {
+    const before = this.#last.get(name);
+    const mine = before === undefined ? call() : before.then(call, call);
+    const settled = mine.catch(() => undefined);
+    this.#last.set(name, settled);
+    try {
+      return await mine;
+    } finally {
+      if (this.#last.get(name) === settled) this.#last.delete(name);
+    }
+  }
+}

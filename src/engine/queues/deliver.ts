@@ -1,0 +1,288 @@
+/**
+ * Delivers a candidate message, or removes it if it must no longer be delivered.
+ *
+ * `deliver` and `retired` (`transitions.ts`) make the decision. Most messages can be delivered at
+ * once. Some need a lookup first: how the transaction of an expired delivery was decided, whether
+ * the previous message of the group is gone, whether the payload exists. The decision is then
+ * repeated with the result.
+ */
+
+import { failure } from "../../api/errors.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import type { Key } from "../../api/names.ts";
+import type { Caller } from "../../api/operations/operation.ts";
+import type { Delivery } from "../../api/queues.ts";
+import { type Granted, type GrantRequest, grantLease, type Held } from "../keys/leases/grant.ts";
+import { leaseEndMs } from "../keys/leases/lease-rules.ts";
+import { also, type Decision, type View, type Write } from "../records/decision.ts";
+import { openUnlessLost } from "../store-failure.ts";
+import { mintTxnId } from "../transactions/minted-ids.ts";
+import type { Transition } from "../transition.ts";
+import { candidateRetryMs } from "./live-queue.ts";
+import { describeMessage, isLeaseOver, type MessageAt, stateLeaseEnd } from "./message.ts";
+import { type QueueParts, type SeenMessage, stateName } from "./queue-records.ts";
+import type { CheckedDequeue } from "./requests.ts";
+import {
+  type Delivered,
+  type DeliveryTerms,
+  deliver,
+  exactVisibility,
+  type Found,
+  keep,
+  type Missing,
+  type Obstacle,
+  retired,
+} from "./transitions.ts";
+
+/** Decisions on one candidate before it is set aside so that others get a turn. */
+const decisionsMax = 64;
+
+/** Milliseconds for which a message is set aside while its transaction's outcome is not known. */
+const inDoubtRetryMs = 1_000;
+
+/**
+ * The delivery, or the reason why there is none.
+ * @throws txn_conflict when the request's transaction is already decided, store errors
+ */
+export async function deliverTo(
+  parts: QueueParts,
+  request: CheckedDequeue,
+  at: MessageAt,
+): Promise<Delivery | Obstacle> {
+  const { random, clock, defaultTtlSeconds, maxTtlSeconds } = parts.options;
+  const { owner, txnId = mintTxnId(parts.options), visibilitySeconds, exact } = request;
+  const { txnBound, shared, caller } = request;
+  const explicit = request.txnId !== undefined;
+  let state: DeliveryTerms["state"];
+  if (request.withState) {
+    const tokenFloor = parts.tokenFloor.known ?? (await parts.tokenFloor.read());
+    state = { leaseId: random.secretXid(), etag: random.xid(), tokenFloor };
+  }
+  const lease = { id: random.secretXid(), owner, txnId, explicit };
+  const terms = {
+    lease,
+    state,
+    visibilitySeconds,
+    exact,
+    txnBound,
+    shared,
+    defaultTtlSeconds,
+    maxTtlSeconds,
+  };
+  const found: Found = { txnId };
+  let delivery: Delivery | undefined;
+  try {
+    const attempt = () =>
+      whenFoundOut(parts, at, found, (view, seen) =>
+        leased(parts, view, seen, { terms, found, caller }),
+      );
+    const result = await (explicit ? parts.transactions().joining.announcing(attempt) : attempt());
+    if (result.kind !== "delivered") return result;
+    const { message } = result;
+    // If the lease expired while it was being written, there is nothing to deliver.
+    if (!isLeaseOver(message, clock.wallMs())) {
+      delivery = deliveryOf(at, result, found, request);
+      return delivery;
+    }
+    if (!explicit) return { kind: "later", untilMs: message.notVisibleUntilMs };
+    // The message has joined the transaction: a commit would ack it unread.
+    const detail = `${describeMessage(at)} may be in transaction ${txnId}, unread; roll that back`;
+    throw failure("store_unavailable", detail, { outcomeUnknown: true });
+  } finally {
+    // A failed close is ignored: the stream ends with the process at the latest.
+    if (delivery === undefined && typeof found.payload === "object") {
+      await found.payload.body.close().catch(() => undefined);
+    }
+  }
+}
+
+/** Deletes or dead-letters an expired or exhausted message, once it is first in its group. */
+export function remove(parts: QueueParts, at: MessageAt): Promise<Obstacle> {
+  const found: Found = {};
+  return whenFoundOut<Obstacle>(parts, at, found, (view, seen) => {
+    const later = keep<Obstacle>({ kind: "later", untilMs: view.nowMs });
+    const left = retired(seen.current, found, view.nowMs) ?? later;
+    return parts.records.decided(view, seen, left);
+  });
+}
+
+/** Repeats `decide`, looking up the facts it reports as missing, until it needs no more. */
+async function whenFoundOut<Answer extends Delivered | Obstacle>(
+  parts: QueueParts,
+  at: MessageAt,
+  found: Found,
+  decide: (view: View, seen: SeenMessage) => Decision<Answer | Missing>,
+): Promise<Answer | Obstacle> {
+  for (let count = 0; count < decisionsMax; count += 1) {
+    const result = await parts.records.change<Answer | Missing>((view) => {
+      const seen = parts.records.look(view, at);
+      const decision = decide(view, seen);
+      const message = seen.current?.message;
+      if (decision.kind !== "write" || message?.lease?.explicit !== true) return decision;
+      const { id, txnId } = message.lease;
+      // Redelivery in the same transaction joins it, which also proves that it is undecided.
+      const joins = decision.answer.kind === "delivered" && found.txnId === txnId;
+      if (found.followed === id || joins) return decision;
+      // A write over an expired delivery must be conditional on its transaction still being
+      // undecided: a commit may be durable before it has been applied to its messages.
+      const open = parts.transactions().joining.stillOpen(view, txnId);
+      if (open !== undefined) return also(decision, open);
+      const answer: Missing = { kind: "missing", what: "decision of its transaction", message };
+      return { kind: "keep", answer };
+    });
+    if (result.kind !== "missing") return result;
+    const obstacle = await findOut(parts, at, result, found);
+    if (obstacle !== undefined) return obstacle;
+  }
+  return { kind: "held", untilMs: parts.options.clock.wallMs() + candidateRetryMs };
+}
+
+/** Adds the missing fact to `found`, or returns an obstacle to delivery. @throws store errors */
+async function findOut(
+  parts: QueueParts,
+  at: MessageAt,
+  { message, what }: Missing,
+  found: Found,
+): Promise<Obstacle | undefined> {
+  if (what === "decision of its transaction") {
+    const decided = await parts.transactions().finishLapsed(message.lease?.txnId ?? "");
+    if (decided === "in doubt") {
+      return { kind: "held", untilMs: parts.options.clock.wallMs() + inDoubtRetryMs };
+    }
+    // Any decision has been applied by now, so the message may be gone.
+    found.asked = message.lease?.id;
+    if (decided !== undefined) found.followed = found.asked;
+    return undefined;
+  }
+  if (what === "turn in its group") {
+    const messageId = message.previous ?? "";
+    const queue = parts.directory.peek(at);
+    // If memory holds the whole queue, no read is needed to see that the previous one is gone.
+    const isKnownGone = queue?.isComplete === true && !queue.known.has(messageId);
+    const isGone = isKnownGone || (await parts.records.isGone({ ...at, messageId }));
+    if (!isGone) return { kind: "behind", messageId };
+    found.passed = messageId;
+    return undefined;
+  }
+  const { store, telemetry } = parts.options;
+  const { place, size } = message.payload;
+  const name = place.kind === "object" ? place.name : "";
+  const opened = await openUnlessLost(store, name);
+  if (opened?.size === size) {
+    found.payload = opened;
+    return undefined;
+  }
+  await opened?.body.close();
+  // An ack deletes the record first and then the payload: the message may just have been acked.
+  if (await parts.records.isGone(at)) return { kind: "gone" };
+  telemetry.error("queue.dispatcher.core", "queue.payload_lost", { object: name });
+  found.payload = "lost";
+  return undefined;
+}
+
+interface Leasing {
+  readonly terms: DeliveryTerms;
+  readonly found: Found;
+  readonly caller: Caller | undefined;
+}
+
+/**
+ * Leases the message. The same plan leases its state, if requested, and joins the consumer's
+ * transaction, if there is one. @throws txn_conflict, namespace_forbidden
+ */
+function leased(
+  { records, shell, transactions }: QueueParts,
+  view: View,
+  seen: SeenMessage,
+  { terms, found, caller }: Leasing,
+): Decision<Delivered | Obstacle | Missing> {
+  const alone = records.decided(view, seen, deliver(seen.current, terms, found, view));
+  if (alone.kind !== "write" || alone.answer.kind !== "delivered") return alone;
+  let { answer } = alone;
+  const { at } = seen;
+  const { lease } = answer;
+  const { namespace } = at;
+  const places = [{ namespace, key: messageKeyOf(at) }];
+  const beside: Write[] = [];
+  const joining = lease.explicit ? transactions().joining : undefined;
+  joining?.admit(view, lease.txnId, caller);
+  const shared = joining?.isShared(view, lease.txnId, terms.shared) === true;
+  if (terms.state !== undefined) {
+    const granted = shell.decide(
+      view,
+      stateName(at),
+      leaseState(at, answer, { ...terms.state, shared }),
+    );
+    if (granted.kind === "refuse") return granted;
+    const { lease: stateLease } = granted.answer;
+    if (granted.kind !== "write" || granted.answer.kind === "held") {
+      return { kind: "keep", answer: { kind: "held", untilMs: leaseEndMs(stateLease) } };
+    }
+    answer = { ...answer, stateLease };
+    places.push({ namespace, key: stateKeyOf(at) });
+    beside.push(...granted.writes);
+  }
+  if (joining !== undefined) {
+    // Another island may commit at any moment, and this one cannot see what is sent there.
+    const sends = terms.txnBound || shared ? { sends: true as const } : {};
+    const { txnId, expiresAtUnix } = lease;
+    const joined = { places, expiresAtUnix, shared, caller, ...sends };
+    beside.push(...joining.joined(view, txnId, joined));
+  }
+  return also({ ...alone, answer }, beside);
+}
+
+/** Leases a message's state until the same time as the message itself. */
+function leaseState(
+  at: MessageAt,
+  { message, lease: { owner, txnId, explicit } }: Delivered,
+  { leaseId, tokenFloor, shared }: Pick<GrantRequest, "leaseId" | "tokenFloor" | "shared">,
+): Transition<Granted | Held> {
+  const key = stateKeyOf(at) as Key;
+  const terms = { owner, txnId, explicit, shared, leaseId, tokenFloor };
+  const end = stateLeaseEnd(message);
+  const request = { ...terms, ...end, namespace: at.namespace, key, ifNotExists: false };
+  return (record, nowUnix) => {
+    const granted = grantLease(record, request, nowUnix);
+    if (granted.kind !== "write") return granted;
+    const queryHidden = granted.next.queryHidden ?? true;
+    return { ...granted, next: { ...granted.next, queryHidden } };
+  };
+}
+
+function deliveryOf(
+  at: MessageAt,
+  { message, lease, etag, stateLease }: Delivered,
+  { payload: opened }: Found,
+  { visibilitySeconds, exact }: CheckedDequeue,
+): Delivery {
+  const { payload } = message;
+  const body = typeof opened === "object" ? opened.body : new Uint8Array(0);
+  const endUnix = Math.floor(message.notVisibleUntilMs / 1000);
+  return {
+    ...at,
+    attempts: message.attempts,
+    maxAttempts: message.maxAttempts,
+    failureAttempts: message.failureAttempts,
+    notVisibleUntilUnix: endUnix,
+    visibilityTimeoutSeconds: message.visibilitySeconds,
+    ...exactVisibility(message, visibilitySeconds, exact),
+    attributes: message.attributes ?? {},
+    payloadContentType: payload.contentType,
+    payloadBytes: payload.size,
+    correlationId: message.correlationId,
+    leaseId: lease.id,
+    leaseExpiresAtUnix: endUnix,
+    fencingToken: lease.fencingToken,
+    txnId: lease.txnId,
+    metaEtag: etag,
+    state: stateLease && {
+      etag: message.stateEtag ?? "",
+      leaseId: stateLease.id,
+      leaseExpiresAtUnix: endUnix,
+      fencingToken: stateLease.fencingToken,
+      txnId: stateLease.txnId,
+    },
+    payload: payload.place.kind === "inline" ? payload.place.bytes : body,
+  };
+}

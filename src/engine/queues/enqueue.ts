@@ -1,0 +1,235 @@
+/**
+ * Enqueue: reads the payload, then writes the message, its group's tail and its dedupe key in one
+ * plan. In a transaction the message is staged instead, until the decision.
+ */
+
+import type { BodyIn, LockdCall } from "../../api/lockd.ts";
+import { messageKeyOf } from "../../api/message-keys.ts";
+import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
+import { ownedBytes } from "../../platform/bytes/owned-bytes.ts";
+import { recording } from "../garbage.ts";
+import { oneChunk } from "../keys/state/body-intake.ts";
+import { messageEvent } from "../observe/record-changes.ts";
+import type { Store } from "../ports/store.ts";
+import type { Decide } from "../records/decision.ts";
+import { callStore } from "../store-failure.ts";
+import type { JoiningTerms } from "../transactions/joining.ts";
+import { type DedupeRecord, dedupeRecordOf } from "./groups-and-keys.ts";
+import {
+  appeared,
+  instantMsMax,
+  isMessageId,
+  isStagedBy,
+  type Message,
+  type MessageAt,
+  nameOf,
+  type Payload,
+  payloadPrefix,
+  type QueueId,
+} from "./message.ts";
+import type { Enqueued, QueueParts, QueueRecords } from "./queue-records.ts";
+import { type CheckedEnqueue, checkEnqueue, correlationOf } from "./requests.ts";
+
+/** Bytes. Payloads up to this size live inside the message record: one write, no second object. */
+const inlinePayloadBytesMax = 8 * 1024;
+
+/**
+ * Staged messages of the same transaction and queue that an enqueue checks for its dedupe key.
+ * Duplicates among older ones are detected at commit.
+ */
+const stagedKeyLooksMax = 100;
+
+/** @throws as checkEnqueue, txn_conflict, store errors */
+export async function enqueue(
+  parts: QueueParts,
+  raw: EnqueueRequest,
+  body: BodyIn,
+  call: LockdCall,
+): Promise<EnqueueResult> {
+  const { options, records, ids } = parts;
+  const request = checkEnqueue(raw, options.defaultNamespace);
+  const { target, txnId, contentType } = request;
+  const members = txnId === undefined ? [] : await stagedIds(parts, txnId, target);
+  const at: MessageAt = { ...target, messageId: ids.next(members.at(-1)) };
+  // Only a stream needs the signal, and reading `call.signal` may allocate one.
+  const signal = body instanceof Uint8Array ? undefined : call.signal;
+  const { size, place } = await takeIn(options.store, at, body, signal);
+  const correlationId = correlationOf(call.correlationId, () => options.random.uuid());
+  const payload = { size, contentType, place };
+  const message = messageOf(request, payload, { correlationId, nowMs: options.clock.wallMs() });
+  const object = place.kind === "object" ? place.name : undefined;
+  const record = (): Promise<Enqueued> =>
+    txnId === undefined
+      ? records.change((view) => records.enqueued(view, at, message))
+      : stage(parts, at, message, { txnId, members, shared: request.shared, caller: call.caller });
+  const enqueued = await recording(parts, object, record, ({ kind }) => kind === "new");
+  const isDuplicate = enqueued.kind === "duplicate";
+  if (!isDuplicate && txnId === undefined) {
+    parts.publish(() => messageEvent(at, "queue_enqueued", options.clock.wallMs()));
+  }
+  const of = isDuplicate ? enqueued.of : dedupeRecordOf(at, enqueued.message, 0);
+  return {
+    ...target,
+    messageId: of.messageId,
+    attempts: 0,
+    maxAttempts: of.maxAttempts,
+    failureAttempts: 0,
+    notVisibleUntilUnix: Math.floor(of.notVisibleUntilMs / 1000),
+    visibilityTimeoutSeconds: of.visibilitySeconds ?? options.defaultTtlSeconds,
+    payloadBytes: of.payloadBytes,
+    correlationId: of.correlationId,
+    duplicate: isDuplicate,
+    ...(txnId === undefined ? {} : { txnId }),
+  };
+}
+
+/** A small payload stays in memory for the record, a large one streams into an object. */
+async function takeIn(
+  store: Store,
+  at: MessageAt,
+  body: BodyIn,
+  signal: AbortSignal | undefined,
+): Promise<Pick<Payload, "size" | "place">> {
+  const isWhole = body instanceof Uint8Array;
+  if (isWhole && body.length <= inlinePayloadBytesMax) return inline([body]);
+  const head: Uint8Array[] = [];
+  const source = (isWhole ? oneChunk(body) : body)[Symbol.asyncIterator]();
+  let bytes = 0;
+  let isDone = false;
+  try {
+    while (!isDone && bytes <= inlinePayloadBytesMax) {
+      signal?.throwIfAborted();
+      const next = await source.next();
+      if (next.done === true) isDone = true;
+      else {
+        bytes += next.value.length;
+        // Copied, because the source may reuse its buffer.
+        head.push(isWhole ? next.value : Uint8Array.prototype.slice.call(next.value));
+      }
+    }
+    if (isDone) return inline(head);
+    const name = nameOf(payloadPrefix, at, at.messageId);
+    async function* whole(): AsyncGenerator<Uint8Array> {
+      yield* head;
+      yield* { [Symbol.asyncIterator]: () => source };
+    }
+    const { size } = await callStore(() => store.putStream(name, whole(), signal));
+    return { size, place: { kind: "object", name } };
+  } finally {
+    if (!isDone) await source.return?.().catch(() => undefined);
+  }
+}
+
+/** Copies the bytes: the caller may reuse its buffer. */
+function inline(parts: readonly Uint8Array[]): Pick<Payload, "size" | "place"> {
+  const bytes = ownedBytes(parts);
+  return { size: bytes.length, place: { kind: "inline", bytes } };
+}
+
+/**
+ * The new message. In a transaction it is staged: stored under its final name but marked invisible,
+ * with its delay, TTL and dedupe window not yet running. The commit removes the mark, and only then
+ * does the message join its group and take its dedupe key; a rollback deletes it
+ * (docs/decisions/0010-staged-messages.md).
+ */
+function messageOf(
+  request: CheckedEnqueue,
+  payload: Payload,
+  { correlationId, nowMs }: { readonly correlationId: string; readonly nowMs: number },
+): Message {
+  const { dedupe, ttlMs, delayMs, txnId } = request;
+  const staged: Message = {
+    enqueuedAtMs: nowMs,
+    correlationId,
+    payload,
+    attributes: request.attributes,
+    maxAttempts: request.maxAttempts,
+    maxDeliveries: request.maxDeliveries,
+    priority: request.priority,
+    defaultVisibilitySeconds: request.defaultVisibilitySeconds,
+    expiresAtMs: undefined,
+    dedupe: dedupe && { key: dedupe.key, untilMs: instantMsMax },
+    group: request.group,
+    attempts: 0,
+    failureAttempts: 0,
+    fencingToken: 0,
+    // Older servers on the same store ignore `staged`; this hides the message from them too.
+    notVisibleUntilMs: instantMsMax,
+    visibilitySeconds: 0,
+    staged: { txnId: txnId ?? "", delayMs, ttlMs, dedupeWindowMs: dedupe?.windowMs ?? 0 },
+  };
+  return txnId === undefined ? { ...appeared(staged, nowMs), committedBy: undefined } : staged;
+}
+
+/**
+ * Ids of the messages of one queue that take part in a transaction, oldest first.
+ * @throws txn_conflict when it is decided already
+ */
+async function stagedIds(
+  { transactions }: QueueParts,
+  txnId: string,
+  { namespace, queue }: QueueId,
+): Promise<readonly string[]> {
+  const prefix = messageKeyOf({ queue, messageId: "" });
+  const participants = await transactions().joining.participants(txnId);
+  return participants
+    .filter((one) => one.namespace === namespace && one.key.startsWith(prefix))
+    .map(({ key }) => key.slice(prefix.length))
+    .filter(isMessageId)
+    .sort();
+}
+
+/** A transaction, and the ids of its messages in the queue. */
+interface Staging {
+  readonly txnId: string;
+  readonly members: readonly string[];
+}
+
+/**
+ * Writes the staged message and its entry in the transaction's record in one plan.
+ * @throws txn_conflict, store errors
+ */
+async function stage(
+  parts: QueueParts,
+  at: MessageAt,
+  message: Message,
+  { txnId, members, shared, caller }: Staging & Pick<JoiningTerms, "shared" | "caller">,
+): Promise<Enqueued> {
+  const { transactions, records, options } = parts;
+  const { dedupe } = message;
+  const first = dedupe && (await holderOf(records, at, dedupe.key, { txnId, members }));
+  if (first !== undefined) return { kind: "duplicate", of: first };
+  if (caller !== undefined) await parts.loadLeases();
+  const { joining } = transactions();
+  const staged: Decide<Enqueued> = (view) => {
+    // A staged message has no lease, so it keeps its transaction open for the default lease TTL.
+    const expiresAtUnix = Math.floor(view.nowMs / 1000) + options.defaultTtlSeconds;
+    const places = [{ namespace: at.namespace, key: messageKeyOf(at), staged: true } as const];
+    const terms = { places, expiresAtUnix, shared, caller, sends: true } as const;
+    joining.admit(view, txnId, caller);
+    const enlisted = joining.joined(view, txnId, terms);
+    const writes = [records.created(view, at, message), ...enlisted];
+    return { kind: "write", writes, answer: { kind: "new", message } };
+  };
+  return joining.announcing(() => records.change(staged));
+}
+
+/**
+ * The message that already holds the dedupe key: a committed one, or one of the same transaction.
+ * Transactions do not see each other's keys; the first to commit wins.
+ */
+async function holderOf(
+  records: QueueRecords,
+  target: QueueId,
+  key: string,
+  { txnId, members }: Staging,
+): Promise<DedupeRecord | undefined> {
+  const committed = await records.keyHolder(target, key);
+  if (committed !== undefined) return committed;
+  for (const messageId of members.slice(-stagedKeyLooksMax)) {
+    const other = (await records.read({ ...target, messageId }))?.message;
+    if (!isStagedBy(other, txnId) || other.dedupe?.key !== key) continue;
+    return dedupeRecordOf({ messageId }, other, other.enqueuedAtMs);
+  }
+  return undefined;
+}

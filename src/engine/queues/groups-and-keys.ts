@@ -1,0 +1,132 @@
+/**
+ * The records of ordered groups and dedupe keys. Pure.
+ *
+ * An ordered group is a chain: each message names its predecessor, and may be delivered or removed
+ * only once that one is gone. The group's record names the last message. Ids are never reused, so
+ * "gone" is permanent and all servers decide alike without coordination.
+ *
+ * A dedupe key's record names the message that holds the key until its window ends.
+ */
+import { hash } from "../../platform/bytes/checksums.ts";
+import { openedJson, sealedJson } from "../records/frame.ts";
+import type { Codec } from "../records/record-kind.ts";
+import {
+  dedupePrefix,
+  groupPrefix,
+  type Message,
+  type MessageAt,
+  nameOf,
+  type QueueId,
+  timeOfMessageId,
+} from "./message.ts";
+
+/**
+ * Milliseconds a dedupe key is kept after its window ends. A commit delayed by a crash needs to
+ * know who held the key at the time of the decision, and another server's clock may be behind.
+ */
+export const dedupeKeyGraceMs = 60_000;
+
+/** Stored under `g/`: the predecessor for the group's next message. */
+interface GroupRecord {
+  readonly writeId: string;
+  /** Id of the member that was enqueued last; it may be gone by now. */
+  readonly tail: string;
+}
+
+/** Stored under `d/`: the message that holds a key, and the result of its enqueue. */
+export interface DedupeRecord
+  extends Pick<Message, "maxAttempts" | "notVisibleUntilMs" | "correlationId"> {
+  readonly writeId: string;
+  readonly messageId: string;
+  readonly untilMs: number;
+  readonly visibilitySeconds: number | undefined;
+  readonly payloadBytes: number;
+  /** When the key was taken, by the writer's clock; absent in older records. */
+  readonly enteredMs?: number;
+}
+
+export function dedupeRecordOf(
+  { messageId }: Pick<MessageAt, "messageId">,
+  message: Message,
+  enteredMs: number,
+): DedupeRecord {
+  const { staged, enqueuedAtMs, notVisibleUntilMs } = message;
+  return {
+    writeId: "",
+    enteredMs,
+    messageId,
+    untilMs: message.dedupe?.untilMs ?? 0,
+    maxAttempts: message.maxAttempts,
+    // For a staged message, assume an immediate commit.
+    notVisibleUntilMs: staged === undefined ? notVisibleUntilMs : enqueuedAtMs + staged.delayMs,
+    visibilitySeconds: message.defaultVisibilitySeconds,
+    payloadBytes: message.payload.size,
+    correlationId: message.correlationId,
+  };
+}
+
+function enteredMsOf({ enteredMs, messageId }: DedupeRecord): number {
+  return enteredMs ?? timeOfMessageId(messageId);
+}
+
+/** True while another message with this key counts as a duplicate. */
+export function isTaken(key: DedupeRecord | undefined, nowMs: number): key is DedupeRecord {
+  return key !== undefined && key.untilMs > nowMs;
+}
+
+/** True when the key's record may be deleted. */
+export function isForgettable({ untilMs }: Pick<DedupeRecord, "untilMs">, nowMs: number): boolean {
+  return untilMs + dedupeKeyGraceMs <= nowMs;
+}
+
+/** How a commit treats a staged message that has a dedupe key. */
+type KeyVerdict =
+  /** The key is free. */
+  | "enter"
+  /** This message's window ended before the other one took the key: both are kept. */
+  | "late"
+  /** Another message took the key within this one's window: this one is a duplicate. */
+  | "second";
+
+/**
+ * Judged at the time of the decision, not now, so the verdict is the same even if the commit is
+ * applied after the window has ended.
+ */
+export function keyVerdict(
+  key: DedupeRecord | undefined,
+  { decidedAtMs, windowEndMs }: { readonly decidedAtMs: number; readonly windowEndMs: number },
+): KeyVerdict {
+  if (!isTaken(key, decidedAtMs)) return "enter";
+  return enteredMsOf(key) < windowEndMs ? "second" : "late";
+}
+
+/** Group names and dedupe keys are hashed because they are arbitrary and may be long. */
+export function groupName(target: QueueId, group: string): string {
+  return nameOf(groupPrefix, target, hash("sha256", group));
+}
+
+export function dedupeName(target: QueueId, key: string): string {
+  return nameOf(dedupePrefix, target, hash("sha256", key));
+}
+
+const frame = { letter: "X", noun: "queue record" };
+
+function codecBeside<Beside extends GroupRecord | DedupeRecord>(): Codec<Beside> {
+  return {
+    encode: (record, writeId) => sealedJson(frame, { ...record, writeId }),
+    decode(name, bytes) {
+      const value = openedJson(name, frame, bytes) as Beside;
+      return { value, writeId: value.writeId };
+    },
+  };
+}
+
+export const groupCodec = codecBeside<GroupRecord>();
+
+export const dedupeCodec: Codec<DedupeRecord> = {
+  ...codecBeside<DedupeRecord>(),
+  keepTime: (key, kept) => ({
+    ...key,
+    untilMs: kept({ writtenMs: enteredMsOf(key), endsMs: key.untilMs }).endsMs,
+  }),
+};

@@ -1,0 +1,303 @@
+/**
+ * Read-only views of queues: head, counts and listing.
+ *
+ * Counts come from memory if this process is the only writer or its last scan reached the end of
+ * the queue. Otherwise the scan stopped once it had enough to deliver, and records are read just to
+ * count them, up to a limit; the result says when that limit was hit.
+ */
+import { failure } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { normalizeNamespace } from "../../api/names.ts";
+import { isAllowed } from "../../api/operations/operation.ts";
+import type * as api from "../../api/queues.ts";
+import { present } from "../keys/checked-requests.ts";
+import type { EngineOptions } from "../options.ts";
+import { listLimitMax, type NamePage, type PageOptions, type Store } from "../ports/store.ts";
+import { callStore, openUnlessLost, unlessDamaged } from "../store-failure.ts";
+import type { LiveQueue } from "./live-queue.ts";
+import {
+  deadLetterPrefix,
+  isMessageId,
+  type Message,
+  messagePrefix,
+  nameOf,
+  ownerOf,
+  type QueueId,
+} from "./message.ts";
+import { decodeMessage, readFacts } from "./message-codec.ts";
+import type { QueueParts } from "./queue-records.ts";
+import { type ReadyCounts, ReadySet } from "./ready-set.ts";
+import { checkQueue, correlationOf, rowLimit } from "./requests.ts";
+
+/** Retries when the head message is gone by the time it is read. */
+const headAttemptsMax = 3;
+
+/**
+ * Records one call reads to count queues that are not fully in memory (up to half a second). Beyond
+ * that, counts are reported as lower bounds.
+ */
+export const queueCountScanMax = 100_000;
+
+/** Oldest messages, and oldest dead letters, per queue whose payloads one call checks. */
+const payloadsCheckedMax = 1_000;
+
+export async function queueStats(
+  parts: QueueParts,
+  request: api.QueueAddress,
+  call: LockdCall,
+): Promise<api.QueueStats> {
+  const { clock, store, random, defaultNamespace } = parts.options;
+  const target = checkQueue(request, defaultNamespace);
+  return parts.directory.with(target, async (queue) => {
+    await queue.look();
+    const head = await headOf(parts, queue);
+    const pending = await new Count(parts.options).messages(queue);
+    return {
+      ...target,
+      waitingConsumers: queue.line.length,
+      pendingCandidates: pending.ready,
+      ...(pending.isAll ? {} : { pendingAtLeast: true }),
+      totalConsumers: parts.directory.consumers,
+      hasActiveWatcher: queue.isComplete || store.capabilities.watch,
+      available: head !== undefined,
+      headMessageId: head?.messageId,
+      headEnqueuedAtUnix: head && Math.floor(head.enqueuedAtMs / 1000),
+      headNotVisibleUntilUnix: head && Math.floor(head.notVisibleUntilMs / 1000),
+      headAgeSeconds: (head && ageOf(head, clock.wallMs())) || undefined,
+      correlationId: correlationOf(call.correlationId, () => random.uuid()),
+    };
+  });
+}
+
+/** The head of the queue now, then every change of it, until the call or the server ends. */
+export function watchQueue(
+  parts: QueueParts,
+  request: api.QueueAddress,
+  { correlationId, signal }: LockdCall,
+): AsyncGenerator<api.QueueWatchEvent> {
+  const target = checkQueue(request, parts.options.defaultNamespace);
+  const id = correlationOf(correlationId, () => parts.options.random.uuid());
+  const ended = AbortSignal.any(signal === undefined ? [parts.drained] : [parts.drained, signal]);
+  return changesOf(parts, target, id, ended);
+}
+
+async function* changesOf(
+  parts: QueueParts,
+  target: QueueId,
+  correlationId: string,
+  ended: AbortSignal,
+): AsyncGenerator<api.QueueWatchEvent> {
+  let news = Promise.withResolvers<void>();
+  const wake = (): void => news.resolve();
+  ended.addEventListener("abort", wake, { once: true });
+  const queue = await parts.directory.with(target, async (found) => found);
+  const leave = queue.attend(wake);
+  let last: string | undefined | null = null;
+  try {
+    await queue.look();
+    while (!ended.aborted) {
+      const head = queue.head();
+      if (head !== last) {
+        last = head;
+        yield {
+          ...target,
+          available: head !== undefined,
+          headMessageId: head,
+          changedAtUnix: Math.floor(parts.options.clock.wallMs() / 1000),
+          correlationId,
+        };
+        continue;
+      }
+      // Arms the queue's timer, which also wakes watchers.
+      queue.serve();
+      await news.promise;
+      news = Promise.withResolvers();
+    }
+  } finally {
+    leave();
+    ended.removeEventListener("abort", wake);
+  }
+}
+
+/** Lists the non-empty queues that the caller may read, in the store's name order. */
+export async function listQueues(
+  parts: QueueParts,
+  request: api.QueueListRequest,
+  { caller }: LockdCall,
+): Promise<api.QueueListResult> {
+  const { store, defaultNamespace } = parts.options;
+  const limit = rowLimit(request.limit);
+  const count = new Count(parts.options);
+  const checksPayloads = request.checkPayloads === true;
+  const queues: api.QueueSummary[] = [];
+  const add = async (target: QueueId): Promise<void> => {
+    const found = await summaryOf(parts, target, count, checksPayloads);
+    // A queue that holds only staged messages counts as empty.
+    if (found.ready + found.delayed + found.inFlight + found.dead > 0) queues.push(found);
+  };
+  if (present(request.queue) !== "") {
+    await add(checkQueue(request, defaultNamespace));
+    return { queues, cursor: undefined };
+  }
+  const isOfOne = present(request.namespace) !== "";
+  const namespace = isOfOne ? normalizeNamespace(request.namespace, defaultNamespace) : undefined;
+  let after = checkCursor(request.cursor);
+  while (queues.length < limit) {
+    const target = await nextQueue(store, namespace, after);
+    if (target === undefined) return { queues, cursor: undefined };
+    const isReadable = isAllowed(caller, [{ access: "read", namespace: target.namespace }]);
+    if (isReadable) await add(target);
+    // A namespace alone skips all its queues. It never becomes the cursor, which would show it.
+    after = isReadable ? `${target.namespace}/${target.queue}` : target.namespace;
+  }
+  return { queues, cursor: after };
+}
+
+/** The first queue after `after` that has messages or dead letters; two short listings. */
+async function nextQueue(
+  store: Store,
+  namespace: string | undefined,
+  after: string | undefined,
+): Promise<QueueId | undefined> {
+  const nextOf = async (kind: string): Promise<QueueId | undefined> => {
+    const prefix = namespace === undefined ? kind : `${kind}${namespace}/`;
+    // "0" follows "/" in byte order: past every message of the queue `after`.
+    const options = after === undefined ? { limit: 1 } : { limit: 1, after: `${kind}${after}0` };
+    const { names } = await callStore(() => store.list(prefix, options));
+    if (names[0] === undefined) return undefined;
+    const first = ownerOf(names[0]);
+    return { namespace: first.namespace, queue: first.queue };
+  };
+  const [one, other] = await Promise.all([nextOf(messagePrefix), nextOf(deadLetterPrefix)]);
+  if (one === undefined || other === undefined) return one ?? other;
+  // Compare in the store's name order, or the next listing would skip a queue.
+  return nameOf(messagePrefix, one) <= nameOf(messagePrefix, other) ? one : other;
+}
+
+function summaryOf(
+  parts: QueueParts,
+  target: QueueId,
+  count: Count,
+  checksPayloads: boolean,
+): Promise<api.QueueSummary> {
+  const { clock, store } = parts.options;
+  return parts.directory.with(target, async (queue) => {
+    await queue.look();
+    const { isAll, ...messages } = await count.messages(queue);
+    const dead = await count.dead(target);
+    const head = await headOf(parts, queue);
+    const lost = checksPayloads ? await lostPayloads(store, target) : 0;
+    const atLeast: api.QueueCounted[] = isAll ? [] : ["messages"];
+    if (!dead.isAll) atLeast.push("dead");
+    return {
+      ...target,
+      ...messages,
+      dead: dead.count,
+      oldestAgeSeconds: head && ageOf(head, clock.wallMs()),
+      ...(atLeast.length === 0 ? {} : { atLeast }),
+      ...(lost === 0 ? {} : { lostPayloads: lost }),
+    };
+  });
+}
+
+function checkCursor(cursor: string | undefined): string | undefined {
+  if (cursor === undefined || cursor === "") return undefined;
+  if (/^[a-z0-9._-]{1,128}\/[a-z0-9._-]{1,128}$/.test(cursor)) return cursor;
+  throw failure("invalid_queue_option", "cursor: pass it exactly as the previous page returned it");
+}
+
+/** The message that would be delivered next. */
+async function headOf(
+  { records }: QueueParts,
+  queue: LiveQueue,
+): Promise<(Message & { readonly messageId: string }) | undefined> {
+  for (let attempt = 0; ; attempt += 1) {
+    const messageId = queue.head();
+    if (messageId === undefined) return undefined;
+    const stored = await records.read({ ...queue.target, messageId });
+    if (stored !== undefined) return { ...stored.message, messageId };
+    if (attempt >= headAttemptsMax) return undefined;
+    queue.changed(messageId, undefined);
+  }
+}
+
+function ageOf({ enqueuedAtMs }: Message, nowMs: number): number {
+  return Math.max(0, Math.floor((nowMs - enqueuedAtMs) / 1000));
+}
+
+/** Counts for one call. All queues share one scan budget, but each gets at least one page. */
+class Count {
+  readonly #ports: Pick<EngineOptions, "store" | "clock">;
+  #left = queueCountScanMax;
+
+  constructor(ports: Pick<EngineOptions, "store" | "clock">) {
+    this.#ports = ports;
+  }
+
+  /** Call `queue.look()` first. @throws store errors */
+  async messages(queue: LiveQueue): Promise<ReadyCounts & { readonly isAll: boolean }> {
+    if (queue.knowsAll) return { ...queue.counts(), isAll: true };
+    const found = new ReadySet();
+    found.advance(this.#ports.clock.wallMs());
+    const prefix = nameOf(messagePrefix, queue.target);
+    const isAll = await this.#pages(async (options) => {
+      const { objects, more } = await this.#ports.store.scan(prefix, options);
+      for (const { name, bytes } of objects) {
+        const messageId = name.slice(prefix.length);
+        // Damaged records cannot be delivered; the queue's own scan reports them.
+        const read = unlessDamaged(() => readFacts(name, bytes));
+        if (!isMessageId(messageId) || "damage" in read || read.value.staged) continue;
+        found.set(messageId, read.value, 1);
+      }
+      return { names: objects.map(({ name }) => name), more };
+    });
+    return { ...found.counts(), isAll };
+  }
+
+  async dead(target: QueueId): Promise<{ readonly count: number; readonly isAll: boolean }> {
+    let count = 0;
+    const isAll = await this.#pages(async (options) => {
+      const page = await this.#ports.store.list(nameOf(deadLetterPrefix, target), options);
+      count += page.names.length;
+      return page;
+    });
+    return { count, isAll };
+  }
+
+  /** Reads pages until the end or until the budget is spent; true if it reached the end. */
+  async #pages(look: (options: PageOptions) => Promise<NamePage>): Promise<boolean> {
+    let after: string | undefined;
+    for (let left = Math.max(this.#left, listLimitMax); left > 0; ) {
+      const options = { limit: Math.min(left, listLimitMax), after };
+      const { names, more } = await callStore(() => look(options));
+      left -= names.length;
+      this.#left -= names.length;
+      after = names.at(-1);
+      if (!more || after === undefined) return true;
+    }
+    return false;
+  }
+}
+
+/** Counts missing payloads among the oldest messages and dead letters. @throws store errors */
+async function lostPayloads(store: Store, target: QueueId): Promise<number> {
+  let lost = 0;
+  for (const prefix of [nameOf(messagePrefix, target), nameOf(deadLetterPrefix, target)]) {
+    const page = await callStore(() => store.scan(prefix, { limit: payloadsCheckedMax }));
+    for (const { name, bytes } of page.objects) {
+      const read = unlessDamaged(() => decodeMessage(name, bytes));
+      if ("damage" in read || (await hasPayload(store, read.value.message))) continue;
+      // An ack deletes the record first and then the payload: it may just have been acked.
+      if ((await callStore(() => store.get(name))) !== undefined) lost += 1;
+    }
+  }
+  return lost;
+}
+
+async function hasPayload(store: Store, { payload }: Message): Promise<boolean> {
+  const { place, size } = payload;
+  if (place.kind === "inline") return true;
+  const opened = await openUnlessLost(store, place.name);
+  await opened?.body.close();
+  return opened?.size === size;
+}

@@ -1,0 +1,137 @@
+/**
+ * Messages and their states as transaction participants. A commit acks the messages delivered in
+ * the transaction and makes those enqueued in it (`enqueue.ts`) visible.
+ */
+import { failure } from "../../api/errors.ts";
+import type { Namespace } from "../../api/names.ts";
+import { rolledBack } from "../keys/leases/lease-rules.ts";
+import type { Decision, View } from "../records/decision.ts";
+import type { Decided, MessageApplier, ParticipantStanding } from "../transactions/txn-parts.ts";
+import type { Participant } from "../transactions/txn-record.ts";
+import { keep as keepKey, write as writeKey } from "../transition.ts";
+import {
+  describeMessage,
+  isLeased,
+  type Message,
+  type MessageAt,
+  type QueueName,
+} from "./message.ts";
+import { type QueueParts, stateName } from "./queue-records.ts";
+import { keep, type MessageDecision, requeued } from "./transitions.ts";
+
+const answer = undefined;
+const nothingToDo: Decision<undefined> = { kind: "keep", answer };
+
+export class MessageParticipants implements MessageApplier {
+  readonly #parts: QueueParts;
+
+  constructor(parts: QueueParts) {
+    this.#parts = parts;
+  }
+
+  applied(view: View, participant: Participant, decided: Decided): Decision<undefined> {
+    const parts = partsOf(participant);
+    if (parts === undefined) return nothingToDo;
+    const { at, isMessage } = parts;
+    return isMessage ? this.#message(view, at, decided) : this.#state(view, at, decided);
+  }
+
+  /** A message's status in a transaction, in the terms used for keys. */
+  standing(view: View, participant: Participant, txnId: string): ParticipantStanding | undefined {
+    const parts = partsOf(participant);
+    // The state of a message is a key like any other.
+    if (parts === undefined || !parts.isMessage) return undefined;
+    const message = this.#parts.records.look(view, parts.at).current?.message;
+    if (message === undefined) return { now: "gone" };
+    const { staged, lease } = message;
+    if (staged !== undefined) {
+      return { now: staged.txnId === txnId ? "staged" : "other transaction" };
+    }
+    if (lease === undefined) return { now: "clean" };
+    return {
+      now: lease.txnId === txnId ? "leased" : "other transaction",
+      owner: lease.owner,
+      leaseExpiresAtUnix: Math.floor(message.notVisibleUntilMs / 1000),
+      fencingToken: lease.fencingToken,
+    };
+  }
+
+  #message(view: View, at: MessageAt, decided: Decided): Decision<undefined> {
+    const { records } = this.#parts;
+    const seen = records.look(view, at);
+    const message = seen.current?.message;
+    // Idempotent: a message that is gone has been settled.
+    if (message === undefined) return nothingToDo;
+    const { staged } = message;
+    if (staged === undefined) {
+      return records.decided(view, seen, settledBy(decided, at, message, view.nowMs));
+    }
+    if (staged.txnId !== decided.txnId) throw mismatch(at, "another transaction enqueued it");
+    return decided.state === "commit"
+      ? records.appeared(view, at, decided)
+      : records.decided(view, seen, { kind: "delete", answer });
+  }
+
+  /** A commit deletes the state along with its message; a rollback keeps the published state. */
+  #state(view: View, at: MessageAt, { txnId, state }: Decided): Decision<undefined> {
+    const { records, shell } = this.#parts;
+    const name = stateName(at);
+    const lease = view.look(shell.ref(name))?.lease;
+    if (lease !== undefined && lease.txnId !== txnId) {
+      throw mismatch(at, "its state is held under another transaction");
+    }
+    if (state === "commit") return { kind: "write", writes: records.stateErased(view, at), answer };
+    return shell.decide(view, name, (record, nowUnix) => {
+      if (record.lease === undefined && record.staged === undefined) return keepKey(answer);
+      const ended = rolledBack(record, nowUnix);
+      return writeKey(ended.record, answer, ended.garbage);
+    });
+  }
+}
+
+/**
+ * Applies a decision to a message delivered in the transaction: a commit is an ack, a rollback
+ * makes it visible at once. A commit decided while the lease was valid acks the message however
+ * late it is applied, unless the message has been redelivered by then.
+ * @throws queue_message_lease_mismatch
+ */
+export function settledBy(
+  { txnId, state, decidedAtMs, sends }: Decided,
+  at: MessageAt,
+  message: Message,
+  nowMs: number,
+): MessageDecision<undefined> {
+  const { lease, correlationId } = message;
+  const isOurs = lease?.txnId === txnId;
+  if (state === "rollback") {
+    // Without a lease it is already back in the queue.
+    if (lease === undefined) return keep(answer);
+    const next = { ...requeued(message, nowMs), lastError: { reason: "txn_rollback" } };
+    if (isOurs) return { kind: "put", next, answer };
+  } else {
+    // A replay of the commit that enqueued it: any later delivery is legitimate.
+    if (!isOurs && message.committedBy === txnId) return keep(answer);
+    // With `sends`, redelivery checks the transaction first, so an expired lease still counts.
+    const isHeld = sends === true || isLeased(message, Math.min(nowMs, decidedAtMs));
+    if (isOurs && isHeld) return { kind: "delete", answer };
+  }
+  throw mismatch(at, `it is not held by transaction ${txnId}`, correlationId);
+}
+
+function mismatch(at: MessageAt, detail: string, correlationId?: string): Error {
+  const text = `${describeMessage(at)}: mismatch; ${detail}`;
+  return failure("queue_message_lease_mismatch", text, correlationId ? { correlationId } : {});
+}
+
+const participantKey = /^q\/([^/]+)\/(msg|state)\/([^/]+)$/;
+
+function partsOf({ namespace, key }: Participant) {
+  const [, queue, part, messageId] = participantKey.exec(key) ?? [];
+  if (queue === undefined || messageId === undefined) return undefined;
+  const at: MessageAt = {
+    namespace: namespace as Namespace,
+    queue: queue as QueueName,
+    messageId,
+  };
+  return { at, isMessage: part === "msg" };
+}

@@ -1,0 +1,280 @@
+/**
+ * A message's record, its id, and the store names of everything that belongs to it.
+ *
+ * Only the record has to change atomically. It includes the lease of the current delivery, so a
+ * delivery is one conditional write and an ack one conditional delete. Plain immutable data.
+ */
+
+import type { Namespace } from "../../api/names.ts";
+import type { Lease } from "../keys/key-record.ts";
+import { exactEnd, type LeaseEnd } from "../keys/leases/lease-rules.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { Random } from "../ports/random.ts";
+import { type Kept, keptUnix } from "../time/kept-time.ts";
+
+/** Latest timestamp (ms) that queues work with; anything later means "never". */
+export const instantMsMax = Number.MAX_SAFE_INTEGER;
+
+/** A queue's name after trimming, lower-casing and checking. */
+export type QueueName = string & { readonly __brand: "queue" };
+
+/** Which queue; both names normalised. */
+export interface QueueId {
+  readonly namespace: Namespace;
+  readonly queue: QueueName;
+}
+
+export interface MessageAt extends QueueId {
+  readonly messageId: string;
+}
+
+export interface Payload {
+  readonly size: number;
+  readonly contentType: string;
+  readonly place:
+    | { readonly kind: "inline"; readonly bytes: Uint8Array }
+    | { readonly kind: "object"; readonly name: string };
+}
+
+/** The lease of the current delivery; it expires at the message's `notVisibleUntilMs`. */
+export type MessageLease = Omit<Lease, "acquiredAtUnix">;
+
+/**
+ * Marks a message enqueued in an undecided transaction, which makes it invisible. Its delay, TTL
+ * and dedupe window start at the commit.
+ */
+export interface Staged {
+  readonly txnId: string;
+  readonly delayMs: number;
+  /** 0: lives until it is settled. */
+  readonly ttlMs: number;
+  /** 0 without a dedupe key. */
+  readonly dedupeWindowMs: number;
+}
+
+export interface Message {
+  readonly enqueuedAtMs: number;
+  readonly correlationId: string;
+  readonly payload: Payload;
+  readonly attributes: Readonly<Record<string, unknown>> | undefined;
+  /** Failure budget: nacks with intent failure. */
+  readonly maxAttempts: number;
+  /** Deliveries at most; 0 = no limit. */
+  readonly maxDeliveries: number;
+  readonly priority: number;
+  readonly defaultVisibilitySeconds: number | undefined;
+  readonly expiresAtMs: number | undefined;
+  /** The producer's dedupe key, and until when another message with it is a duplicate. */
+  readonly dedupe: { readonly key: string; readonly untilMs: number } | undefined;
+  readonly group: string | undefined;
+  /** Id of the previous message in the group; this one waits until that one is gone. */
+  readonly previous?: string | undefined;
+
+  readonly attempts: number;
+  readonly failureAttempts: number;
+  /** Last token handed out; 0 before the first delivery. */
+  readonly fencingToken: number;
+  readonly notVisibleUntilMs: number;
+  /** Length of the current or last lease; 0 before the first. */
+  readonly visibilitySeconds: number;
+  /** Any JSON value. */
+  readonly lastError?: unknown;
+  readonly lease?: MessageLease | undefined;
+  /** Tag of the state marker, made at the first stateful delivery and never changed. */
+  readonly stateEtag?: string | undefined;
+  /** Set until its transaction is decided; its delay and TTL do not run meanwhile. */
+  readonly staged?: Staged | undefined;
+  /** The transaction that enqueued and committed it, so that the commit is not applied twice. */
+  readonly committedBy?: string | undefined;
+  /** When it became a dead letter; undefined while it lives. */
+  readonly diedAtMs?: number | undefined;
+}
+
+/** A stored message. `etag` is the id of its last write; clients see it as `meta_etag`. */
+export interface StoredMessage {
+  readonly message: Message;
+  readonly etag: string;
+}
+
+/** True when the failure budget or the deliveries are used up: never to be delivered again. */
+export function isExhausted(message: Message): boolean {
+  const { failureAttempts, maxAttempts, attempts, maxDeliveries } = message;
+  return failureAttempts >= maxAttempts || (maxDeliveries > 0 && attempts >= maxDeliveries);
+}
+
+/** True when its TTL has expired. Callers check for a running lease first, which takes priority. */
+export function isOutlived(message: Message, nowMs: number): boolean {
+  return message.expiresAtMs !== undefined && message.expiresAtMs <= nowMs;
+}
+
+/** True when it has a lease and that lease has expired. */
+export function isLeaseOver(message: Message, nowMs: number): boolean {
+  return message.lease !== undefined && message.notVisibleUntilMs <= nowMs;
+}
+
+/** The lease of a message's state ends with that of the message. */
+export function stateLeaseEnd({ notVisibleUntilMs: endMs }: Message): LeaseEnd {
+  return endMs % 1000 === 0 ? { expiresAtUnix: endMs / 1000 } : exactEnd(endMs);
+}
+
+/** True while a consumer holds the message. */
+export function isLeased(message: Message, nowMs: number): boolean {
+  return message.lease !== undefined && !isLeaseOver(message, nowMs);
+}
+
+/** Adjusts the lease and the TTL after a clock change, so that their remaining time is kept. */
+export function keepMessageTime(message: Message, kept: Kept): Message {
+  const { lease, visibilitySeconds, expiresAtMs, enqueuedAtMs } = message;
+  const next: { -readonly [Name in keyof Message]: Message[Name] } = { ...message };
+  if (expiresAtMs !== undefined) {
+    const term = kept({ writtenMs: enqueuedAtMs, endsMs: expiresAtMs });
+    next.expiresAtMs = term.endsMs;
+    // Shifted too, or the next read would count the clock change again.
+    next.enqueuedAtMs = term.writtenMs;
+  }
+  if (lease !== undefined) {
+    const { expiresAtUnix } = lease;
+    const { endsUnix } = keptUnix(expiresAtUnix - visibilitySeconds, expiresAtUnix, kept);
+    next.lease = { ...lease, expiresAtUnix: endsUnix };
+    next.notVisibleUntilMs = endsUnix * 1000;
+  }
+  return next;
+}
+
+/** The fields that decide whether and when a message is delivered. */
+export interface MessageFacts {
+  readonly dueMs: number;
+  /** 0: never. */
+  readonly expiresMs: number;
+  readonly priority: number;
+  readonly leased: boolean;
+  readonly exhausted: boolean;
+  /** Enqueued in an undecided transaction, so not visible yet. */
+  readonly staged: boolean;
+  readonly group: string | undefined;
+  readonly payloadBytes: number;
+}
+
+export function factsOf(message: Message): MessageFacts {
+  return {
+    dueMs: message.notVisibleUntilMs,
+    expiresMs: message.expiresAtMs ?? 0,
+    priority: message.priority,
+    leased: message.lease !== undefined,
+    exhausted: isExhausted(message),
+    staged: message.staged !== undefined,
+    group: message.group,
+    payloadBytes: message.payload.size,
+  };
+}
+
+export function describeMessage({ namespace, queue, messageId }: MessageAt): string {
+  return `${namespace}/${queue} message ${messageId}`;
+}
+
+/** The object that holds the payload, if it is not inside the record. */
+export function payloadObjects(message: Message): readonly string[] {
+  return message.payload.place.kind === "object" ? [message.payload.place.name] : [];
+}
+
+/** Prefixes of the store names that queues use. */
+export const messagePrefix = "m/";
+export const deadLetterPrefix = "x/";
+export const payloadPrefix = "p/";
+export const groupPrefix = "g/";
+export const dedupePrefix = "d/";
+
+/** The store name of one of a queue's records; without `id`, the prefix of all of that kind. */
+export function nameOf(prefix: string, { namespace, queue }: QueueId, id = ""): string {
+  return `${prefix}${namespace}/${queue}/${id}`;
+}
+
+/** The message that owns the state record `k/<namespace>/q/<queue>/state/<id>`; else undefined. */
+export function stateOwnerOf(recordName: string): MessageAt | undefined {
+  const parts = recordName.split("/");
+  const [kind, namespace, q, queue, state, messageId] = parts;
+  if (parts.length !== 6 || kind !== "k" || q !== "q" || state !== "state") return undefined;
+  if (messageId === undefined || !isMessageId(messageId)) return undefined;
+  return { namespace: namespace as Namespace, queue: queue as QueueName, messageId };
+}
+
+/** Parses a store name of the form `<prefix>/<namespace>/<queue>/<id>`. */
+export function ownerOf(name: string): MessageAt {
+  const [, namespace, queue, messageId] = name.split("/");
+  return { namespace, queue, messageId } as MessageAt;
+}
+
+/** Bits of the counter below the milliseconds. */
+const counterBits = 12n;
+
+/** A new millisecond starts its counter in the lower half, so that there is room to count. */
+const counterStartMax = 0x800;
+
+/**
+ * Message ids: UUIDv7 with a counter in the 12 bits after the timestamp, so that the ids of one
+ * process increase strictly, whatever the clock does.
+ */
+export class MessageIds {
+  readonly #ports: { readonly clock: Clock; readonly random: Random };
+  /** The milliseconds and the counter of the last id, as one number. */
+  #last = 0n;
+
+  constructor(ports: { readonly clock: Clock; readonly random: Random }) {
+    this.#ports = ports;
+  }
+
+  /** A new id that also sorts after `other`, which may come from another process's clock. */
+  next(other?: string): string {
+    const { clock, random } = this.#ports;
+    const seen = other === undefined ? 0n : stampOf(other);
+    if (seen > this.#last) this.#last = seen;
+    const wallMs = BigInt(clock.wallMs());
+    if (wallMs > this.#last >> counterBits) {
+      const start = BigInt(Math.floor(random.fraction() * counterStartMax));
+      this.#last = (wallMs << counterBits) + start;
+    } else {
+      // A counter that is used up borrows the next millisecond.
+      this.#last += 1n;
+    }
+    const stamp = this.#last.toString(16).padStart(15, "0");
+    // The variant and the 62 random bits of an ordinary UUIDv7.
+    const tail = random.uuid().slice(19);
+    return `${stamp.slice(0, 8)}-${stamp.slice(8, 12)}-7${stamp.slice(12)}-${tail}`;
+  }
+}
+
+function stampOf(id: string): bigint {
+  return BigInt(`0x${id.slice(0, 8)}${id.slice(9, 13)}${id.slice(15, 18)}`);
+}
+
+/** The id's timestamp in milliseconds, by the clock of the process that made it. */
+export function timeOfMessageId(messageId: string): number {
+  return Number.parseInt(messageId.slice(0, 8) + messageId.slice(9, 13), 16);
+}
+
+const messageIdPattern = /^[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
+
+/** True when `text` has the format of a message id. */
+export function isMessageId(text: string): boolean {
+  return text.length === 36 && messageIdPattern.test(text);
+}
+
+/** Makes a staged message visible; its delay, TTL and dedupe window start at `decidedAtMs`. */
+export function appeared(message: Message, decidedAtMs: number): Message {
+  const { staged, dedupe } = message;
+  if (staged === undefined) return message;
+  const { txnId, delayMs, ttlMs, dedupeWindowMs } = staged;
+  return {
+    ...message,
+    staged: undefined,
+    committedBy: txnId,
+    enqueuedAtMs: decidedAtMs,
+    notVisibleUntilMs: Math.min(decidedAtMs + delayMs, instantMsMax),
+    expiresAtMs: ttlMs === 0 ? undefined : Math.min(decidedAtMs + ttlMs, instantMsMax),
+    dedupe: dedupe === undefined ? undefined : { ...dedupe, untilMs: decidedAtMs + dedupeWindowMs },
+  };
+}
+
+export function isStagedBy(message: Message | undefined, txnId: string): message is Message {
+  return message?.staged !== undefined && message.staged.txnId === txnId;
+}

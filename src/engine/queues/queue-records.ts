@@ -1,0 +1,289 @@
+/**
+ * Reads and writes the records of queues. A message, its group's tail, its dedupe key and its state
+ * change atomically, in one plan of the record machine.
+ */
+import { stateKeyOf } from "../../api/message-keys.ts";
+import type { Delivery } from "../../api/queues.ts";
+import type { EngineParts } from "../engine-parts.ts";
+import { recordName } from "../keys/key-record.ts";
+import type { Transition } from "../keys/key-repository.ts";
+import { withdrawGrant } from "../keys/leases/grant.ts";
+import { messageChange } from "../observe/record-changes.ts";
+import {
+  also,
+  create,
+  type Decision,
+  overwrite,
+  put,
+  type View,
+  type Write,
+  writesOf,
+} from "../records/decision.ts";
+import { RecordKind, type Ref } from "../records/record-kind.ts";
+import type { ExpiredKeys } from "./expired-keys.ts";
+import {
+  type DedupeRecord,
+  dedupeCodec,
+  dedupeName,
+  dedupeRecordOf,
+  groupCodec,
+  groupName,
+  isTaken,
+  keyVerdict,
+} from "./groups-and-keys.ts";
+import {
+  appeared,
+  deadLetterPrefix,
+  isLeased,
+  isStagedBy,
+  type Message,
+  type MessageAt,
+  type MessageIds,
+  messagePrefix,
+  nameOf,
+  payloadObjects,
+  type QueueId,
+  type StoredMessage,
+} from "./message.ts";
+import { messageCodec } from "./message-codec.ts";
+import type { QueueDirectory } from "./queue-directory.ts";
+import { giveBack, type MessageDecision } from "./transitions.ts";
+
+/** Bytes of messages kept decoded in memory when this process is the only writer. */
+const cachedBytesMax = 16 * 1024 * 1024;
+
+/** Dependencies shared by the queue operations. */
+export interface QueueParts extends EngineParts {
+  readonly records: QueueRecords;
+  readonly directory: QueueDirectory;
+  readonly ids: MessageIds;
+  /** Aborted when the server drains: streams and watches end. */
+  readonly drained: AbortSignal;
+}
+
+export interface SeenMessage {
+  readonly at: MessageAt;
+  readonly current: StoredMessage | undefined;
+}
+
+export type Enqueued =
+  | { readonly kind: "new"; readonly message: Message }
+  | { readonly kind: "duplicate"; readonly of: DedupeRecord };
+
+/** The name of the record of a message's workflow state, which is an ordinary key. */
+export function stateName(at: MessageAt): string {
+  return recordName(at.namespace, stateKeyOf(at));
+}
+
+export class QueueRecords {
+  readonly #parts: EngineParts;
+  readonly #directory: QueueDirectory;
+  readonly #expiredKeys: ExpiredKeys;
+  readonly #messages = new RecordKind(messageCodec, { bytesMax: cachedBytesMax, isLasting: false });
+  readonly #letters = new RecordKind(messageCodec, { bytesMax: 0, isLasting: false });
+  readonly #groups = new RecordKind(groupCodec, { bytesMax: 0, isLasting: true });
+  readonly #keys = new RecordKind(dedupeCodec, { bytesMax: 0, isLasting: true });
+
+  constructor(parts: EngineParts, directory: QueueDirectory, expiredKeys: ExpiredKeys) {
+    this.#parts = parts;
+    this.#directory = directory;
+    this.#expiredKeys = expiredKeys;
+  }
+
+  letter(at: MessageAt): Ref<StoredMessage> {
+    return { kind: this.#letters, name: nameOf(deadLetterPrefix, at, at.messageId) };
+  }
+
+  /** Reads the message from the store, bypassing caches. */
+  read(at: MessageAt): Promise<StoredMessage | undefined> {
+    return this.#parts.shell.records.read(this.#message(at));
+  }
+
+  /** Whether a message has left the queue. That is permanent, because ids are never reused. */
+  async isGone(at: MessageAt): Promise<boolean> {
+    return (await this.read(at)) === undefined;
+  }
+
+  look(view: View, at: MessageAt): SeenMessage {
+    return { at, current: view.look(this.#message(at)) };
+  }
+
+  /** @throws the error of a refusing decision, cas_mismatch, store errors */
+  change<Answer>(decide: (view: View) => Decision<Answer>): Promise<Answer> {
+    return this.#parts.shell.records.change(decide);
+  }
+
+  /**
+   * Applies a transition to one message. If it writes, the writes of `others` join the same plan.
+   * @throws as change
+   */
+  transact<Answer>(
+    at: MessageAt,
+    step: (current: StoredMessage | undefined, view: View) => MessageDecision<Answer>,
+    others?: (view: View, answer: Answer) => readonly Write[],
+  ): Promise<Answer> {
+    return this.change((view) => {
+      const seen = this.look(view, at);
+      const decision = this.decided(view, seen, step(seen.current, view));
+      if (others === undefined || decision.kind !== "write") return decision;
+      return also(decision, others(view, decision.answer));
+    });
+  }
+
+  /** Requeues a delivery that never reached its consumer. */
+  async giveBack({ payload, leaseId, state, ...delivery }: Delivery): Promise<void> {
+    if (!(payload instanceof Uint8Array)) await payload.close();
+    const { namespace, queue, messageId } = delivery;
+    const at = { namespace, queue, messageId } as MessageAt;
+    await this.transact(
+      at,
+      (current, { nowMs }) => giveBack(current, leaseId, nowMs),
+      (view) =>
+        state === undefined
+          ? []
+          : this.stateChanged(view, at, (record, nowUnix) =>
+              withdrawGrant(record, state.leaseId, nowUnix),
+            ),
+    );
+  }
+
+  /** Turns a transition's decision into writes for a plan. */
+  decided<Answer>(
+    view: View,
+    { at, current }: SeenMessage,
+    decision: MessageDecision<Answer>,
+  ): Decision<Answer> {
+    if (decision.kind === "keep") return decision;
+    const { answer } = decision;
+    const ref = this.#message(at);
+    const before = current?.message;
+    const etag = view.writeId;
+    const done = (): void => this.#written(at, before, decision);
+    if (decision.kind === "put") {
+      const write = put(ref, { message: decision.next, etag }, done);
+      const isNew = before === undefined || before.staged !== undefined;
+      return { kind: "write", writes: [isNew ? this.#unsure(at, write) : write], answer };
+    }
+    // While the lease runs, only its holder can have deleted the message. A delete without a lease
+    // is cleanup, and it does not matter who did it.
+    const isHeld = before !== undefined && isLeased(before, view.nowMs);
+    const oursUntilMs = isHeld ? before.notVisibleUntilMs : Number.POSITIVE_INFINITY;
+    const writes: Write[] = [{ ref, next: undefined, oursUntilMs, done }];
+    if (decision.kind === "bury") {
+      writes.unshift(overwrite(this.letter(at), { message: decision.letter, etag }));
+    } else if (before?.stateEtag !== undefined) {
+      for (const write of this.stateErased(view, at)) writes.push({ ...write, oursUntilMs });
+    }
+    return { kind: "write", writes, answer };
+  }
+
+  /** The writes that delete a message's state and everything it refers to. */
+  stateErased(view: View, at: MessageAt): readonly Write[] {
+    return this.#parts.shell.erased(view, stateName(at));
+  }
+
+  /** The writes that apply `step` to a message's state. @throws the error `step` refuses with */
+  stateChanged(view: View, at: MessageAt, step: Transition<unknown>): readonly Write[] {
+    return writesOf(this.#parts.shell.decide(view, stateName(at), step));
+  }
+
+  /** Creates a message, appends it to its group and takes its dedupe key, if it has them. */
+  enqueued(view: View, at: MessageAt, message: Message): Decision<Enqueued> {
+    const ref = message.dedupe && this.#key(at, message.dedupe.key);
+    const key = ref && view.look(ref);
+    if (isTaken(key, view.nowMs)) return { kind: "keep", answer: { kind: "duplicate", of: key } };
+    const next = this.#behindLast(view, at, message);
+    const writes = [this.created(view, at, next)];
+    if (ref !== undefined) writes.push(this.#keyEntered(view, ref, at, next));
+    if (next.group !== undefined) writes.push(this.#asLast(at, next.group));
+    return { kind: "write", writes, answer: { kind: "new", message: next } };
+  }
+
+  /** The write that creates a message, without group or dedupe records. */
+  created(view: View, at: MessageAt, message: Message): Write {
+    const write = create(this.#message(at), { message, etag: view.writeId });
+    return this.#unsure(at, { ...write, done: () => this.#directory.changed(at, message) });
+  }
+
+  /**
+   * Makes a staged message visible at commit, or deletes it if it is a duplicate. It joins its
+   * group only now, so that an open transaction does not block the group.
+   */
+  appeared(
+    view: View,
+    at: MessageAt,
+    { txnId, decidedAtMs }: { readonly txnId: string; readonly decidedAtMs: number },
+  ): Decision<undefined> {
+    const answer = undefined;
+    const seen = this.look(view, at);
+    const staged = seen.current?.message;
+    if (!isStagedBy(staged, txnId)) return { kind: "keep", answer };
+    const message = appeared(staged, decidedAtMs);
+    const { dedupe, group } = message;
+    const beside: Write[] = [];
+    if (dedupe !== undefined) {
+      const times = { decidedAtMs, windowEndMs: dedupe.untilMs };
+      const ref = this.#key(at, dedupe.key);
+      const verdict = keyVerdict(view.look(ref), times);
+      if (verdict === "second") return this.decided(view, seen, { kind: "delete", answer });
+      if (verdict === "enter") beside.push(this.#keyEntered(view, ref, at, message));
+    }
+    const next = this.#behindLast(view, at, message);
+    if (group !== undefined) beside.push(this.#asLast(at, group));
+    return also(this.decided(view, seen, { kind: "put", next, answer }), beside);
+  }
+
+  /** The message that currently holds a dedupe key. @throws store errors */
+  async keyHolder(target: QueueId, key: string): Promise<DedupeRecord | undefined> {
+    return this.change((view) => {
+      const held = view.look(this.#key(target, key));
+      return { kind: "keep", answer: isTaken(held, view.nowMs) ? held : undefined };
+    });
+  }
+
+  /** After a durable write: updates memory, publishes the event, discards a deleted payload. */
+  #written(
+    at: MessageAt,
+    before: Message | undefined,
+    decision: Exclude<MessageDecision<unknown>, { kind: "keep" }>,
+  ): void {
+    const { publish, discard, options } = this.#parts;
+    const after = decision.kind === "put" ? decision.next : undefined;
+    this.#directory.changed(at, after);
+    if (before === undefined) return;
+    const step = { kind: decision.kind, before, after };
+    publish(() => messageChange(at, step, options.clock.wallMs()));
+    if (decision.kind === "delete") discard(payloadObjects(before));
+  }
+
+  /** If the write's outcome is unknown, the queue may have a message that memory lacks. */
+  #unsure(at: QueueId, write: Write): Write {
+    return { ...write, unsure: () => this.#directory.peek(at)?.doubt() };
+  }
+
+  #behindLast(view: View, at: QueueId, message: Message): Message {
+    if (message.group === undefined) return message;
+    return { ...message, previous: view.look(this.#group(at, message.group))?.tail };
+  }
+
+  #asLast(at: MessageAt, group: string): Write {
+    return put(this.#group(at, group), { writeId: "", tail: at.messageId });
+  }
+
+  #keyEntered({ nowMs }: View, ref: Ref<DedupeRecord>, at: MessageAt, message: Message): Write {
+    const record = dedupeRecordOf(at, message, nowMs);
+    return put(ref, record, () => this.#expiredKeys.entered(at, record.untilMs));
+  }
+
+  #message(at: MessageAt): Ref<StoredMessage> {
+    return { kind: this.#messages, name: nameOf(messagePrefix, at, at.messageId) };
+  }
+
+  #group(at: QueueId, group: string) {
+    return { kind: this.#groups, name: groupName(at, group) };
+  }
+
+  #key(at: QueueId, key: string): Ref<DedupeRecord> {
+    return { kind: this.#keys, name: dedupeName(at, key) };
+  }
+}

@@ -1,0 +1,328 @@
+/**
+ * Validates and normalises queue requests. Checks run in a fixed order, so that every transport
+ * reports the same error first.
+ */
+import { acceptedCorrelationId } from "../../api/correlation-id.ts";
+import { parseDecimal } from "../../api/decimals.ts";
+import { failure } from "../../api/errors.ts";
+import { type Exact, msOfSeconds } from "../../api/exact-seconds.ts";
+import { printJson } from "../../api/json-text.ts";
+import { lastErrorOf } from "../../api/last-error.ts";
+import { stateKeyOf } from "../../api/message-keys.ts";
+import { type Key, normalizeNamespace, normalizeQueue } from "../../api/names.ts";
+import type { Caller } from "../../api/operations/operation.ts";
+import type * as api from "../../api/queues.ts";
+import { checkOwner, chosenTxnId, present, saysShared } from "../keys/checked-requests.ts";
+import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
+import {
+  instantMsMax,
+  isMessageId,
+  type MessageAt,
+  type QueueId,
+  type QueueName,
+} from "./message.ts";
+
+/** Bytes of attributes as JSON. Keeps a delivery's meta below the 4096 that C clients accept. */
+const attributesBytesMax = 2_048;
+
+/** Characters of a payload's content type, for the same reason. */
+const contentTypeLengthMax = 128;
+
+/** Failure budget of a message whose producer names none. */
+const maxAttemptsDefault = 5;
+
+/** Largest `maxAttempts` or `maxDeliveries`; fits a signed 32-bit integer in every client. */
+const attemptsMax = 2_147_483_647;
+
+/** Largest page of a dequeue, and largest window of a subscription. */
+const deliveryPageMax = 64;
+
+/** Priorities range from -priorityMax to priorityMax. */
+const priorityMax = 100;
+
+/** Bytes of the name of an ordered group, and of a dedupe key. */
+const groupBytesMax = 128;
+const dedupeKeyBytesMax = 256;
+
+/** Seconds a dedupe key is remembered: default, and longest. */
+const dedupeWindowSecondsDefault = 300;
+const dedupeWindowSecondsMax = 7 * 24 * 3600;
+
+/** Rows in a listing of queues or dead letters: default and maximum. */
+const queueRowsDefault = 100;
+const queueRowsMax = 1_000;
+
+const componentPattern = /^[A-Za-z0-9._-]+$/;
+
+/** Namespace and queue, normalised once. @throws invalid_namespace, missing_queue, invalid_queue */
+export function checkQueue(request: api.QueueAddress, defaultNamespace: string): QueueId {
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const text = present(request.queue);
+  if (text === "") throw failure("missing_queue", "no queue given");
+  return { namespace, queue: normalizeQueue(text) as QueueName };
+}
+
+/** Seconds, whole unless the request is exact; 0 when absent. @throws invalid_body */
+function secondsOf({ exact }: Exact, raw: number | undefined, what: string): number {
+  return exact === true && raw !== undefined && Number.isFinite(raw) ? raw : whole(raw, what);
+}
+
+/** A whole number; 0 when absent. @throws invalid_body */
+function whole(raw: number | undefined, what: string): number {
+  if (raw === undefined) return 0;
+  if (!Number.isInteger(raw)) throw failure("invalid_body", `${what} must be a whole number`);
+  return raw;
+}
+
+/** Converts seconds to milliseconds, clamped to 0..instantMsMax. */
+function durationMs(seconds: number): number {
+  return Math.min(msOfSeconds(Math.max(0, seconds)), instantMsMax);
+}
+
+export type CheckedDequeue = ReturnType<typeof checkDequeue>;
+
+/** @throws as checkQueue, missing_owner, invalid_txn, invalid_body */
+export function checkDequeue(
+  request: api.DequeueRequest,
+  defaultNamespace: string,
+  caller?: Caller,
+) {
+  const target = checkQueue(request, defaultNamespace);
+  const owner = checkOwner(present(request.owner), caller);
+  const txnId = chosenTxnId(request.txnId);
+  const wait = secondsOf(request, request.waitSeconds, "wait_seconds");
+  const page = whole(request.pageSize, "page_size");
+  return {
+    target,
+    owner,
+    caller,
+    txnId,
+    shared: saysShared(request),
+    /** If the delivery is lost, its transaction must roll back. */
+    txnBound: request.txnBound === true,
+    visibilitySeconds: secondsOf(
+      request,
+      request.visibilityTimeoutSeconds,
+      "visibility_timeout_seconds",
+    ),
+    /** Undefined: wait forever; 0: do not wait. */
+    waitMs: wait === 0 ? undefined : msOfSeconds(Math.max(0, wait)),
+    exact: request.exact === true,
+    pageSize: Math.min(page <= 0 ? 1 : page, deliveryPageMax),
+    withState: request.withState === true,
+  };
+}
+
+/** Identity of a delivery as its consumer presents it; a token of 0 never matches. */
+export type DeliveryClaim = MessageAt & Omit<LeaseClaim, "key">;
+
+export type CheckedSettle = ReturnType<typeof checkSettle>;
+
+/** @throws invalid_namespace, missing_fields, invalid_queue, invalid_queue_key */
+function checkSettle(request: api.AckRequest, defaultNamespace: string, needsMetaEtag: boolean) {
+  const namespace = normalizeNamespace(request.namespace, defaultNamespace);
+  const queue = present(request.queue);
+  const messageId = present(request.messageId);
+  const leaseId = present(request.leaseId);
+  const metaEtag = present(request.metaEtag);
+  if (queue === "" || messageId === "" || leaseId === "" || (needsMetaEtag && metaEtag === "")) {
+    const needed = { queue, message_id: messageId, lease_id: leaseId };
+    const fields = Object.entries(needsMetaEtag ? { ...needed, meta_etag: metaEtag } : needed);
+    const missing = fields.filter(([, text]) => text === "").map(([field]) => field);
+    throw failure("missing_fields", `missing: ${missing.join(", ")}`);
+  }
+  const name = normalizeQueue(queue) as QueueName;
+  const at = { namespace, queue: name, messageId: checkMessageId(messageId) };
+  const fencingToken = tokenOf(request.fencingToken, "the fencing token");
+  const txnId = present(request.txnId) || undefined;
+  const state: LeaseClaim = {
+    namespace,
+    key: stateKeyOf(at) as Key,
+    leaseId: present(request.stateLeaseId),
+    fencingToken: tokenOf(request.stateFencingToken, "the state's fencing token"),
+    txnId: undefined,
+  };
+  const claim: DeliveryClaim = { ...at, leaseId, fencingToken, txnId };
+  return {
+    claim,
+    /** "" when not given; likewise `stateEtag`. */
+    metaEtag,
+    stateEtag: present(request.stateEtag),
+    /** The claim on the lease of the message's state, if the consumer holds one. */
+    state: state.leaseId === "" ? undefined : state,
+  };
+}
+
+function tokenOf(raw: api.MessageAddress["fencingToken"], what: string): number {
+  return parseDecimal(raw, "invalid_body", what) ?? 0;
+}
+
+/**
+ * Checks only the characters: an id that is not a UUIDv7 is unknown rather than malformed.
+ * @throws invalid_queue_key
+ */
+export function checkMessageId(text: string): string {
+  if (!componentPattern.test(text) || text === "." || text === "..") {
+    throw failure("invalid_queue_key", `"${text.slice(0, 60)}" is not a message id`);
+  }
+  return text;
+}
+
+/** An id that is not a UUIDv7 cannot name a message. @throws not_found */
+function requireKnown({ namespace, queue, messageId }: MessageAt): void {
+  if (isMessageId(messageId)) return;
+  throw failure("not_found", `${namespace}/${queue} has no such message`);
+}
+
+export function checkAck(request: api.AckRequest, defaultNamespace: string): CheckedSettle {
+  const settle = checkSettle(request, defaultNamespace, false);
+  requireKnown(settle.claim);
+  return settle;
+}
+
+export type CheckedNack = ReturnType<typeof checkNack>;
+
+/** @throws as checkAck, invalid_nack_intent, invalid_nack_last_error */
+export function checkNack(request: api.NackRequest, defaultNamespace: string) {
+  const settle = checkSettle(request, defaultNamespace, true);
+  const intent = present(request.intent).toLowerCase();
+  if (intent !== "" && intent !== "failure" && intent !== "defer") {
+    throw failure("invalid_nack_intent", `the intent "${intent.slice(0, 40)}" is unknown`);
+  }
+  const lastError = lastErrorOf(request.lastError);
+  if (intent === "defer" && lastError !== undefined) {
+    throw failure("invalid_nack_last_error", "a deferred message takes no last_error");
+  }
+  const delayMs = durationMs(secondsOf(request, request.delaySeconds, "delay_seconds"));
+  requireKnown(settle.claim);
+  return { ...settle, delayMs, isFailure: intent !== "defer", lastError };
+}
+
+export type CheckedExtend = ReturnType<typeof checkExtend>;
+
+export function checkExtend(request: api.ExtendRequest, defaultNamespace: string) {
+  const settle = checkSettle(request, defaultNamespace, true);
+  const extendBySeconds = secondsOf(request, request.extendBySeconds, "extend_by_seconds");
+  requireKnown(settle.claim);
+  return { ...settle, extendBySeconds, exact: request.exact === true };
+}
+
+/**
+ * Byte length of a value as JSON. A value nested too deeply to serialise exceeds every limit here,
+ * because each level takes at least two bytes.
+ */
+function jsonBytes(value: object): number {
+  try {
+    return Buffer.byteLength(printJson(value));
+  } catch (error) {
+    if (error instanceof RangeError) return Number.POSITIVE_INFINITY;
+    throw error;
+  }
+}
+
+/** The caller's correlation id if it is acceptable, else a fresh one. */
+export function correlationOf(raw: string | undefined, fresh: () => string): string {
+  return acceptedCorrelationId(raw) ?? fresh();
+}
+
+export type CheckedEnqueue = ReturnType<typeof checkEnqueue>;
+
+/**
+ * @throws invalid_namespace, missing_queue, invalid_queue, invalid_txn, invalid_body,
+ *   invalid_queue_option
+ */
+export function checkEnqueue(request: api.EnqueueRequest, defaultNamespace: string) {
+  const target = checkQueue(request, defaultNamespace);
+  const ttl = secondsOf(request, request.ttlSeconds, "ttl_seconds");
+  const visibility = secondsOf(
+    request,
+    request.visibilityTimeoutSeconds,
+    "visibility_timeout_seconds",
+  );
+  const maxAttempts = whole(request.maxAttempts, "max_attempts");
+  const maxDeliveries = whole(request.maxDeliveries, "max_deliveries");
+  return {
+    target,
+    /** If set, the message is staged until this transaction commits. */
+    txnId: chosenTxnId(request.txnId),
+    shared: saysShared(request),
+    delayMs: durationMs(secondsOf(request, request.delaySeconds, "delay_seconds")),
+    /** 0: lives until it is settled. */
+    ttlMs: durationMs(ttl),
+    defaultVisibilitySeconds: visibility <= 0 ? undefined : Math.ceil(visibility),
+    maxAttempts: maxAttempts <= 0 ? maxAttemptsDefault : Math.min(maxAttempts, attemptsMax),
+    maxDeliveries: Math.min(Math.max(0, maxDeliveries), attemptsMax),
+    attributes: checkAttributes(request.attributes),
+    contentType: checkContentType(request.payloadContentType),
+    priority: checkPriority(request.priority),
+    group: checkName(request.group, groupBytesMax, "group"),
+    dedupe: checkDedupe(request),
+  };
+}
+
+function option(name: string, rule: string): Error {
+  return failure("invalid_queue_option", `${name}: ${rule}`);
+}
+
+function checkAttributes(attributes: api.EnqueueRequest["attributes"] | null) {
+  if (attributes === undefined || attributes === null) return undefined;
+  if (typeof attributes !== "object" || Array.isArray(attributes)) {
+    throw failure("invalid_body", "attributes must be a JSON object");
+  }
+  if (Object.keys(attributes).length === 0) return undefined;
+  if (jsonBytes(attributes) > attributesBytesMax) {
+    throw failure(
+      "invalid_body",
+      `the attributes are longer than ${attributesBytesMax} bytes of JSON; use the payload`,
+    );
+  }
+  return attributes;
+}
+
+function checkContentType(raw: string | undefined): string {
+  const text = present(raw);
+  if (text === "") return "application/octet-stream";
+  for (let at = 0; at < text.length; at += 1) {
+    const code = text.charCodeAt(at);
+    if (code < 0x20 || code === 0x7f) {
+      throw failure("invalid_body", "payload_content_type has control characters");
+    }
+  }
+  if (Buffer.byteLength(text) > contentTypeLengthMax) {
+    const detail = `payload_content_type is longer than ${contentTypeLengthMax} bytes`;
+    throw failure("invalid_body", detail);
+  }
+  return text;
+}
+
+function checkPriority(raw: number | undefined): number {
+  const priority = raw ?? 0;
+  if (!Number.isInteger(priority) || Math.abs(priority) > priorityMax) {
+    throw option("priority", `must be a whole number from -${priorityMax} to ${priorityMax}`);
+  }
+  return priority;
+}
+
+function checkName(raw: string | undefined, bytesMax: number, what: string): string | undefined {
+  const text = present(raw);
+  if (text === "") return undefined;
+  if (Buffer.byteLength(text) > bytesMax) throw option(what, `at most ${bytesMax} bytes`);
+  return text;
+}
+
+function checkDedupe(request: api.EnqueueRequest) {
+  const key = checkName(request.dedupeKey, dedupeKeyBytesMax, "dedupe_key");
+  if (key === undefined) return undefined;
+  const seconds = secondsOf(request, request.dedupeWindowSeconds, "dedupe_window_seconds");
+  if (seconds > dedupeWindowSecondsMax) {
+    throw option("dedupe_window_seconds", `at most ${dedupeWindowSecondsMax} (7 days)`);
+  }
+  return { key, windowMs: msOfSeconds(seconds <= 0 ? dedupeWindowSecondsDefault : seconds) };
+}
+
+/** The page size of a listing. @throws invalid_queue_option */
+export function rowLimit(raw: number | undefined): number {
+  const limit = raw ?? queueRowsDefault;
+  if (Number.isInteger(limit) && limit >= 1 && limit <= queueRowsMax) return limit;
+  throw option("limit", `must be a whole number from 1 to ${queueRowsMax}`);
+}

@@ -1,0 +1,155 @@
+/**
+ * Ack, nack and extend (`transitions.ts`), with their effects on the message's state and on the
+ * transaction that the delivery belongs to.
+ */
+import { failure } from "../../api/errors.ts";
+import type { LockdCall } from "../../api/lockd.ts";
+import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
+import type * as api from "../../api/queues.ts";
+import { exists } from "../keys/key-record.ts";
+import { claimError, endingAt, type LeaseClaim } from "../keys/leases/lease-rules.ts";
+import { committed } from "../keys/leases/release.ts";
+import type { Write } from "../records/decision.ts";
+import { keep, refuse, type Transition, write } from "../transition.ts";
+import { remove } from "./deliver.ts";
+import {
+  describeMessage,
+  isExhausted,
+  isOutlived,
+  type Message,
+  type MessageAt,
+  type MessageLease,
+  stateLeaseEnd,
+} from "./message.ts";
+import type { QueueParts } from "./queue-records.ts";
+import { type CheckedSettle, checkAck, checkExtend, checkNack } from "./requests.ts";
+import { ack, exactVisibility, extend, judgeRolledBack, nack } from "./transitions.ts";
+
+const nothing: readonly Write[] = [];
+
+/** @throws not_found, queue_message_lease_mismatch, lease_expired, cas_mismatch, store errors */
+export async function ackMessage(
+  parts: QueueParts,
+  request: api.AckRequest,
+  { caller }: LockdCall,
+): Promise<api.AckResult> {
+  const checked = checkAck(request, parts.options.defaultNamespace);
+  const { message, lease } = await parts.records.transact(checked.claim, (current, { nowMs }) =>
+    ack(current, checked, nowMs),
+  );
+  if (lease.explicit) await decideJointly(parts, { ...checked, caller }, lease, "commit");
+  return { acked: true, correlationId: message.correlationId };
+}
+
+/** @throws as ackMessage */
+export async function nackMessage(
+  parts: QueueParts,
+  request: api.NackRequest,
+  { caller }: LockdCall,
+): Promise<api.NackResult> {
+  const { records, options } = parts;
+  const checked = checkNack(request, options.defaultNamespace);
+  const { claim, state } = checked;
+  const held = await records.transact(
+    claim,
+    (current, view) => nack(current, checked, view),
+    (view) => (state === undefined ? nothing : records.stateChanged(view, claim, keepState(state))),
+  );
+  let settled: Partial<typeof held> | undefined = held;
+  if (held.lease.explicit) {
+    await decideJointly(parts, { ...checked, caller }, held.lease, "rollback");
+    settled = await records.transact(claim, (current, view) =>
+      judgeRolledBack(current, checked, view),
+    );
+  }
+  const { message, etag = "" } = settled ?? {};
+  if (message && (isExhausted(message) || isOutlived(message, options.clock.wallMs()))) {
+    // If this fails, the message is removed when it reaches the head of the queue.
+    await bestEffort(parts, remove(parts, claim));
+  }
+  return { requeued: true, metaEtag: etag, correlationId: message?.correlationId ?? "" };
+}
+
+/** @throws as ackMessage, and the errors of the state's lease */
+export async function extendDelivery(
+  parts: QueueParts,
+  request: api.ExtendRequest,
+): Promise<api.ExtendResult> {
+  const { records, transactions, options } = parts;
+  const checked = checkExtend(request, options.defaultNamespace);
+  const { claim, state } = checked;
+  const { message, lease, etag } = await records.transact(
+    claim,
+    (current, view) => extend(current, checked, view),
+    (view, extended) =>
+      state === undefined
+        ? nothing
+        : records.stateChanged(view, claim, extendState(claim, state, extended.message)),
+  );
+  const { txnId, expiresAtUnix } = lease;
+  if (lease.explicit) {
+    const places = [{ namespace: claim.namespace, key: messageKeyOf(claim) }];
+    // The extension stands even if the transaction cannot be extended.
+    await bestEffort(
+      parts,
+      transactions().joining.enlist(txnId, { places, expiresAtUnix, renewal: true }),
+    );
+  }
+  const endUnix = Math.floor(message.notVisibleUntilMs / 1000);
+  return {
+    leaseExpiresAtUnix: endUnix,
+    visibilityTimeoutSeconds: message.visibilitySeconds,
+    ...exactVisibility(message, checked.extendBySeconds, checked.exact),
+    metaEtag: etag,
+    stateLeaseExpiresAtUnix: state === undefined ? undefined : endUnix,
+    correlationId: message.correlationId,
+  };
+}
+
+/** Decides the delivery's whole transaction; the message is settled like any participant. */
+function decideJointly(
+  { transactions }: QueueParts,
+  { claim, state, caller }: CheckedSettle & Pick<LockdCall, "caller">,
+  { txnId, expiresAtUnix }: MessageLease,
+  outcome: "commit" | "rollback",
+): Promise<void> {
+  const { namespace } = claim;
+  const places = [{ namespace, key: messageKeyOf(claim) }];
+  if (state !== undefined) places.push({ namespace, key: stateKeyOf(claim) });
+  return transactions().settleDelivery(txnId, outcome, { places, expiresAtUnix, caller });
+}
+
+/** Sets the expiry of the state's lease. Refuses as for any key, or with state_not_found. */
+function extendState(at: MessageAt, claim: LeaseClaim, message: Message): Transition<undefined> {
+  return (current, nowUnix) => {
+    if (!exists(current)) {
+      const detail = `${describeMessage(at)} has no workflow state`;
+      return refuse(failure("state_not_found", detail));
+    }
+    const error = claimError(current, claim, nowUnix);
+    if (error !== undefined) return refuse(error);
+    if (current.lease === undefined) return keep(undefined);
+    const lease = endingAt(current.lease, stateLeaseEnd(message));
+    return write({ ...current, lease, updatedAtUnix: nowUnix }, undefined);
+  };
+}
+
+/**
+ * Ends the state's lease and keeps what it staged for the next delivery. A lease that is missing,
+ * expired or somebody else's is left alone.
+ */
+function keepState(claim: LeaseClaim): Transition<undefined> {
+  return (current, nowUnix) => {
+    if (claimError(current, claim, nowUnix) !== undefined) return keep(undefined);
+    const ended = committed(current, nowUnix);
+    return write(ended.record, undefined, ended.garbage);
+  };
+}
+
+async function bestEffort({ options }: QueueParts, work: Promise<unknown>): Promise<void> {
+  try {
+    await work;
+  } catch (error) {
+    options.telemetry.debug("queue.core", "queue.cleanup_failed", { error: String(error) });
+  }
+}

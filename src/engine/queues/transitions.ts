@@ -1,0 +1,332 @@
+/**
+ * The life cycle of a message, one pure function per step:
+ *
+ *     enqueued ──► ready ──── deliver ────► in flight ──── ack ────► gone
+ *                   ▲ ▲                      │ │  │
+ *                   │ └── its lease expires ─┘ │  └── nack, too often: `retired` ──► dead letter
+ *                   └── nack, giveBack ────────┘
+ *
+ * Each takes the stored record and the time, and returns what to write or throws the caller's
+ * error. `queue-records.ts` performs the write, and decides again on the fresh record if another
+ * writer was faster.
+ */
+
+import { failure, type LockdApiError } from "../../api/errors.ts";
+import { msOfSeconds } from "../../api/exact-seconds.ts";
+import type { Lease } from "../keys/key-record.ts";
+import type { GrantRequest } from "../keys/leases/grant.ts";
+import { leaseEnd, leaseEndMs } from "../keys/leases/lease-rules.ts";
+import type { EngineOptions } from "../options.ts";
+import type { ObjectStream } from "../ports/store.ts";
+import type { View } from "../records/decision.ts";
+import {
+  describeMessage,
+  instantMsMax,
+  isExhausted,
+  isLeased,
+  isLeaseOver,
+  isOutlived,
+  type Message,
+  type MessageLease,
+  type StoredMessage,
+} from "./message.ts";
+import type { CheckedExtend, CheckedNack, CheckedSettle, DeliveryClaim } from "./requests.ts";
+
+export type MessageDecision<Answer> =
+  /** Nothing to write. */
+  | { readonly kind: "keep"; readonly answer: Answer }
+  | { readonly kind: "put"; readonly next: Message; readonly answer: Answer }
+  /** Delete it with everything that belongs to it. */
+  | { readonly kind: "delete"; readonly answer: Answer }
+  /** Write the dead letter and delete the message. Payload and state are kept. */
+  | { readonly kind: "bury"; readonly letter: Message; readonly answer: Answer };
+
+export function keep<Answer>(answer: Answer): MessageDecision<Answer> {
+  return { kind: "keep", answer };
+}
+
+/** A message that is leased to a consumer. */
+export interface HeldMessage extends StoredMessage {
+  readonly lease: MessageLease;
+}
+
+export interface Delivered extends HeldMessage {
+  readonly kind: "delivered";
+  /** The lease on the message's state, if the consumer asked for the state. */
+  readonly stateLease?: Lease;
+}
+
+/** Why a message is not delivered now. */
+export type Obstacle =
+  /** The message does not exist, or has just been removed. */
+  | { readonly kind: "gone" }
+  /** Another message of its group comes first. */
+  | { readonly kind: "behind"; readonly messageId: string }
+  /** It is leased or not due yet. */
+  | { readonly kind: "later"; readonly untilMs: number }
+  /** It is due, but something it needs, such as its state, is unavailable. */
+  | { readonly kind: "held"; readonly untilMs: number };
+
+/** Results of the lookups needed before a message is delivered or removed. Most need none. */
+export interface Found {
+  /** The transaction it is to be delivered in. */
+  readonly txnId?: string;
+  /** Id of the expired lease whose transaction has been checked for a decision. */
+  asked?: string | undefined;
+  /** The same id, if the transaction was decided and the decision has been applied. */
+  followed?: string | undefined;
+  /** Id of the previous message in its group, once that is known to be gone. */
+  passed?: string | undefined;
+  payload?: ObjectStream | "lost";
+}
+
+/** A lookup that is still needed; the decision is repeated afterwards. */
+export interface Missing {
+  readonly kind: "missing";
+  readonly what: "decision of its transaction" | "turn in its group" | "payload";
+  readonly message: Message;
+}
+
+/** The terms of a delivery, from the consumer's request and the server's limits. */
+export interface DeliveryTerms extends Pick<EngineOptions, "defaultTtlSeconds" | "maxTtlSeconds"> {
+  readonly lease: Pick<MessageLease, "id" | "owner" | "txnId" | "explicit">;
+  /** If the delivery is lost, its transaction must roll back. */
+  readonly txnBound: boolean;
+  /** Whether the consumer says that its transaction may span islands. */
+  readonly shared?: boolean | undefined;
+  /** The requested lease length if > 0; else the message's or the server's default applies. */
+  readonly visibilitySeconds: number;
+  readonly exact?: boolean;
+  /** Set if the consumer wants the message's state: terms of that lease, and the initial etag. */
+  readonly state: (Pick<GrantRequest, "leaseId" | "tokenFloor"> & { etag: string }) | undefined;
+}
+
+/** Leases the message to a consumer; the fencing token increases with every delivery. */
+export function deliver(
+  current: StoredMessage | undefined,
+  terms: DeliveryTerms,
+  found: Found,
+  view: View,
+): MessageDecision<Delivered | Obstacle | Missing> {
+  const { nowMs } = view;
+  const left = retired(current, found, nowMs);
+  if (left !== undefined || current === undefined) return left ?? keep({ kind: "gone" });
+  const { message } = current;
+  if (message.notVisibleUntilMs > nowMs) {
+    return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
+  }
+  if (message.payload.place.kind === "object") {
+    if (found.payload === undefined) return keep({ kind: "missing", what: "payload", message });
+    if (found.payload === "lost") return buried(message, "payload_lost", nowMs);
+  }
+  const choice = message.defaultVisibilitySeconds ?? terms.defaultTtlSeconds;
+  const wanted = terms.visibilitySeconds > 0 ? terms.visibilitySeconds : choice;
+  const seconds = Math.min(wanted, terms.maxTtlSeconds);
+  const fencingToken = message.fencingToken + 1;
+  const notVisibleUntilMs = deliveryEndMs(
+    nowMs,
+    seconds,
+    terms.exact && terms.visibilitySeconds > 0,
+  );
+  const expiresAtUnix = Math.ceil(notVisibleUntilMs / 1000);
+  const lease: MessageLease = { ...terms.lease, fencingToken, expiresAtUnix };
+  // Delivered under the txn id that enqueued it: the next commit is a new one, not a replay.
+  const isOwnAgain = lease.explicit && message.committedBy === lease.txnId;
+  const next: Message = {
+    ...message,
+    attempts: message.attempts + 1,
+    fencingToken,
+    notVisibleUntilMs,
+    visibilitySeconds: Math.ceil(seconds),
+    lastError: undefined,
+    lease,
+    stateEtag: message.stateEtag ?? terms.state?.etag,
+    committedBy: isOwnAgain ? undefined : message.committedBy,
+  };
+  const answer = { kind: "delivered", message: next, lease, etag: view.writeId } as const;
+  return { kind: "put", next, answer };
+}
+
+/**
+ * Retires a message that must no longer be delivered: deletes it if its TTL has expired, and makes
+ * it a dead letter if its failures or deliveries are used up. Undefined if it may be delivered when
+ * due.
+ */
+export function retired(
+  current: StoredMessage | undefined,
+  found: Found,
+  nowMs: number,
+): MessageDecision<Obstacle | Missing> | undefined {
+  if (current === undefined || current.message.staged !== undefined) return keep({ kind: "gone" });
+  const { message } = current;
+  const { lease, previous } = message;
+  // A leased message is left alone, and so is its transaction, which is still live.
+  if (isLeased(message, nowMs)) return keep({ kind: "later", untilMs: message.notVisibleUntilMs });
+  // What a transaction has committed already must neither be delivered nor buried.
+  if (lease?.explicit === true && found.asked !== lease.id) {
+    return keep({ kind: "missing", what: "decision of its transaction", message });
+  }
+  // Removing a group member out of turn would break the group's chain.
+  if (previous !== undefined && found.passed !== previous) {
+    return keep({ kind: "missing", what: "turn in its group", message });
+  }
+  if (isOutlived(message, nowMs)) return { kind: "delete", answer: { kind: "gone" } };
+  if (!isExhausted(message)) return undefined;
+  const isFailed = message.failureAttempts >= message.maxAttempts;
+  return buried(message, isFailed ? "max_attempts_exceeded" : "max_deliveries_exceeded", nowMs);
+}
+
+/** Turns the message into a dead letter, without a lease and with the reason in `lastError`. */
+function buried(message: Message, reason: string, nowMs: number): MessageDecision<Obstacle> {
+  const time = new Date(nowMs).toISOString();
+  const previous = message.lastError === undefined ? {} : { previous: message.lastError };
+  const lastError = { reason, time_rfc3339: time, ...previous };
+  const letter = { ...message, lease: undefined, lastError, diedAtMs: nowMs };
+  return { kind: "bury", letter, answer: { kind: "gone" } };
+}
+
+/** Clamped to the latest timestamp that queues support. */
+function deliveryEndMs(nowMs: number, seconds: number, exact: boolean | undefined): number {
+  const endMs = leaseEndMs(leaseEnd(nowMs, seconds, exact));
+  return Math.min(endMs, Math.floor(instantMsMax / 1000) * 1000);
+}
+
+/** What the answer has in addition if the request named a lease time, and was exact. */
+export function exactVisibility(message: Message, askedSeconds: number, exact: boolean) {
+  if (!exact || askedSeconds <= 0) return {};
+  const visibilityMs = msOfSeconds(Math.min(askedSeconds, message.visibilitySeconds));
+  return { visibilityMs, leaseExpiresAtMs: message.notVisibleUntilMs };
+}
+
+/**
+ * Deletes the message on behalf of its holder and returns it. For a delivery in a transaction
+ * nothing is written, as in `nack`: the transaction's decision settles it.
+ */
+export function ack(
+  current: StoredMessage | undefined,
+  { claim, stateEtag }: CheckedSettle,
+  nowMs: number,
+): MessageDecision<HeldMessage> {
+  const held = heldMessage(current, claim, nowMs);
+  const { message, lease } = held;
+  // Only the state's tag is checked: the rightful holder may ack with a stale `meta_etag`.
+  if (stateEtag !== "" && message.stateEtag !== undefined && message.stateEtag !== stateEtag) {
+    throw staleTag(message, claim, "state_etag");
+  }
+  return lease.explicit ? keep(held) : { kind: "delete", answer: held };
+}
+
+/** Puts the message back; a failure counts against its budget, a deferral does not. */
+export function nack(
+  current: StoredMessage | undefined,
+  request: CheckedNack,
+  view: View,
+): MessageDecision<HeldMessage> {
+  const held = heldMessage(current, request.claim, view.nowMs, request.metaEtag);
+  if (held.lease.explicit) return keep(held);
+  const next = judged(held.message, request, view.nowMs + request.delayMs);
+  return { kind: "put", next, answer: { message: next, etag: view.writeId, lease: held.lease } };
+}
+
+/** Applies a nack to a message that a rollback has requeued, unless it was redelivered since. */
+export function judgeRolledBack(
+  current: StoredMessage | undefined,
+  request: CheckedNack,
+  view: View,
+): MessageDecision<StoredMessage | undefined> {
+  if (current === undefined || current.message.lease !== undefined) return keep(current);
+  const { message } = current;
+  const dueMs = request.delayMs > 0 ? view.nowMs + request.delayMs : message.notVisibleUntilMs;
+  const next = judged(message, request, dueMs);
+  return { kind: "put", next, answer: { message: next, etag: view.writeId } };
+}
+
+function judged(message: Message, { isFailure, lastError }: CheckedNack, dueMs: number): Message {
+  const failureAttempts = message.failureAttempts + (isFailure ? 1 : 0);
+  return { ...requeued(message, dueMs), failureAttempts, lastError };
+}
+
+/** Sets the lease to expire the given time from now, which may shorten it. */
+export function extend(
+  current: StoredMessage | undefined,
+  { claim, metaEtag, extendBySeconds, exact }: CheckedExtend,
+  view: View,
+): MessageDecision<HeldMessage> {
+  const held = heldMessage(current, claim, view.nowMs, metaEtag);
+  // Not capped by `maxTtlSeconds`.
+  const seconds = extendBySeconds > 0 ? extendBySeconds : held.message.visibilitySeconds;
+  const notVisibleUntilMs = deliveryEndMs(view.nowMs, seconds, exact && extendBySeconds > 0);
+  const lease = { ...held.lease, expiresAtUnix: Math.ceil(notVisibleUntilMs / 1000) };
+  const next = { ...held.message, lease, visibilitySeconds: Math.ceil(seconds), notVisibleUntilMs };
+  return { kind: "put", next, answer: { message: next, lease, etag: view.writeId } };
+}
+
+/** Requeues a delivery that never reached its consumer, unless that lease has ended. */
+export function giveBack(
+  current: StoredMessage | undefined,
+  leaseId: string,
+  nowMs: number,
+): MessageDecision<boolean> {
+  if (current?.message.lease?.id !== leaseId || !isLeased(current.message, nowMs)) {
+    return keep(false);
+  }
+  return { kind: "put", next: requeued(current.message, nowMs), answer: true };
+}
+
+/** The message without a lease, visible from `dueMs`; counters and visibility settings are kept. */
+export function requeued(message: Message, dueMs: number): Message {
+  return { ...message, lease: undefined, notVisibleUntilMs: Math.min(dueMs, instantMsMax) };
+}
+
+/**
+ * The message, if the claim matches its current delivery. The lease is part of the record, so it
+ * cannot get out of step with the fencing token. An expired lease is not cleared: a late call fails
+ * the same way until the message is redelivered.
+ * @throws not_found, queue_message_lease_mismatch, lease_expired, cas_mismatch
+ */
+function heldMessage(
+  current: StoredMessage | undefined,
+  claim: DeliveryClaim,
+  nowMs: number,
+  metaEtag?: string,
+): HeldMessage {
+  const name = describeMessage(claim);
+  // A staged message does not exist for consumers yet.
+  if (current === undefined || current.message.staged !== undefined) {
+    throw failure("not_found", `there is no ${name}`);
+  }
+  const { message, etag } = current;
+  const { lease, correlationId } = message;
+  const wrong = wrongPart(lease, claim);
+  if (lease === undefined || wrong !== undefined) {
+    throw failure("queue_message_lease_mismatch", `${name}: ${wrong}`, { correlationId });
+  }
+  if (isLeaseOver(message, nowMs)) {
+    const detail = `lease ${lease.id} of ${name} has expired`;
+    throw failure("lease_expired", detail, { correlationId });
+  }
+  if (metaEtag !== undefined && etag !== metaEtag) {
+    // Include the current etag: the holder may have lost the response that carried it.
+    throw staleTag(message, claim, "meta_etag", etag);
+  }
+  return { message, etag, lease };
+}
+
+function wrongPart(lease: MessageLease | undefined, claim: DeliveryClaim): string | undefined {
+  if (lease === undefined) return "the lease is missing; the message is not in flight";
+  const other = "mismatch; it was delivered under another lease";
+  if (lease.id !== claim.leaseId) return `lease id ${other}`;
+  if (lease.fencingToken !== claim.fencingToken) return `fencing token ${other}`;
+  if (claim.txnId !== undefined && lease.txnId !== claim.txnId) return `transaction ${other}`;
+  return undefined;
+}
+
+function staleTag(
+  { correlationId }: Message,
+  claim: DeliveryClaim,
+  what: string,
+  currentEtag?: string,
+): LockdApiError {
+  const detail = `${describeMessage(claim)}: the given ${what} is out of date`;
+  return failure("cas_mismatch", detail, { correlationId, currentEtag });
+}

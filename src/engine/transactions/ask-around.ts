@@ -1,0 +1,95 @@
+/** Asks all islands and voters what they know of one shared transaction. Changes nothing. */
+import { LockdApiError } from "../../api/errors.ts";
+import type { TxnVote, Voter, VoterConfig } from "../../api/islands.ts";
+import { txnCalls } from "../../api/operations/transactions.ts";
+import type { TxnExplanation } from "../../api/transactions.ts";
+import { firstBallot } from "../consensus/ballots.ts";
+import type { Island } from "../consensus/island.ts";
+import { majorityOf } from "../consensus/voters.ts";
+import { within } from "../ports/clock.ts";
+
+/** Milliseconds that anybody gets to answer: a person is waiting. */
+const answerMs = 1_500;
+
+/** With neither `found` nor `failure`: it has answered, and knows nothing of the transaction. */
+interface Answer<Found> {
+  readonly found?: Found | undefined;
+  readonly failure?: string | undefined;
+}
+
+export interface IslandAnswer extends Answer<TxnExplanation> {
+  readonly backendHash: string;
+}
+
+export interface VoterAnswer extends Answer<TxnVote> {
+  readonly voter: Voter;
+}
+
+export interface Answers {
+  /** This island first. */
+  readonly islands: readonly IslandAnswer[];
+  /** Without the witnesses, unless they were needed. */
+  readonly voters: readonly VoterAnswer[];
+}
+
+/** `own` is this island's part. Never rejects. */
+export async function askAround(
+  island: Island,
+  config: VoterConfig,
+  txnId: string,
+  own: TxnExplanation | undefined,
+): Promise<Answers> {
+  const { directory, parts } = island;
+  const askIsland = async (backendHash: string): Promise<IslandAnswer> => {
+    const request = { txnId, clusterId: config.clusterId };
+    const part = directory.callIsland(backendHash, txnCalls.explain, request).catch(unlessUnknown);
+    return { backendHash, ...(await briefly(island, part)) };
+  };
+  const others = config.islands.filter((hash) => hash !== parts.backendHash);
+  const [islands, voters] = await Promise.all([
+    Promise.all(others.map(askIsland)),
+    askVoters(island, config, txnId),
+  ]);
+  return { islands: [{ backendHash: parts.backendHash, found: own }, ...islands], voters };
+}
+
+async function askVoters(island: Island, { voters, epoch }: VoterConfig, txnId: string) {
+  const ask = async (voter: Voter): Promise<VoterAnswer> => {
+    // Without a state, the first ballot only reads.
+    const request = { storeId: voter.storeId, epoch, votes: [{ txnId, ballot: firstBallot }] };
+    const reading = island.directory.storeOf(voter).vote(request);
+    const vote = reading.then(({ votes }) => votes[0]);
+    return { voter, ...(await briefly(island, vote)) };
+  };
+  const answers = await Promise.all(voters.filter(({ store }) => store === undefined).map(ask));
+  const isTold = answers.some(({ found }) => found?.told !== undefined);
+  const blank = answers.filter(({ found, failure }) => failure === undefined && !found?.accepted);
+  // Each request to a witness is paid for.
+  if (isTold || (blank.length === answers.length && blank.length >= majorityOf(voters))) {
+    return answers;
+  }
+  const witnesses = voters.filter(({ store }) => store !== undefined);
+  return [...answers, ...(await Promise.all(witnesses.map(ask)))];
+}
+
+async function briefly<Found>(
+  { parts }: Island,
+  asking: Promise<Found | undefined>,
+): Promise<Answer<Found>> {
+  let answer: Answer<Found> = { failure: `no answer within ${answerMs} ms` };
+  const answering = asking.then(
+    (found) => {
+      answer = { found };
+    },
+    (error: unknown) => {
+      answer = { failure: error instanceof Error ? error.message : String(error) };
+    },
+  );
+  await within(parts.clock, answerMs, answering, parts.ended);
+  return answer;
+}
+
+function unlessUnknown(error: unknown): undefined {
+  if (error instanceof LockdApiError && error.code === "txn_not_found") return undefined;
+  throw error;
+}

@@ -1,0 +1,340 @@
+/** The story of a transaction over islands, put together from what each of them says. Pure. */
+import { failure } from "../../api/errors.ts";
+import {
+  type IslandTrouble,
+  islandName,
+  islandTroubles,
+  majorityOf,
+  noMajority,
+  type Quorum,
+  quorumText,
+  voterName,
+} from "../../api/island-health.ts";
+import type { IslandsStatus, Voter } from "../../api/islands.ts";
+import type * as api from "../../api/transactions.ts";
+import { compareBallots } from "../consensus/ballots.ts";
+import { forgotten } from "../consensus/refusals.ts";
+import type { Answers, IslandAnswer, VoterAnswer } from "./ask-around.ts";
+import { counted, restoredText, time } from "./explain-txn.ts";
+import { isSameParticipant, type Outcome } from "./txn-record.ts";
+
+export interface Inquiry extends Answers {
+  readonly txnId: string;
+  readonly status: IslandsStatus;
+  readonly nowUnix: number;
+}
+
+/** @throws txn_not_found if nobody who answers knows of it */
+export function explainShared(asked: Inquiry): api.TxnExplanation {
+  const inquiry = { ...asked, islands: asked.islands.map((one) => unlessReplaced(one, asked)) };
+  const { txnId, islands, voters, status } = inquiry;
+  const parts = islands.flatMap(({ found }) => found ?? []);
+  const hasVotes = voters.some(({ found }) => (found?.told ?? found?.accepted) !== undefined);
+  if (parts.length === 0 && !hasVotes) throw unknown(inquiry);
+  const outcome = outcomeOf(inquiry);
+  const state = outcome ?? unconfirmedState(inquiry);
+  const participants = participantsOf(islands, state);
+  const createdAtUnix = earliest(parts.map((part) => part.createdAtUnix));
+  const decidedAtUnix = earliest(parts.map((part) => part.decidedAtUnix));
+  const expiresAtUnix = earliest(
+    parts.filter((part) => part.state === state).map((part) => part.expiresAtUnix),
+  );
+  const end =
+    state === "pending"
+      ? undecidedEnd(inquiry, expiresAtUnix)
+      : decidedEnd(inquiry, { outcome: state, isSure: outcome !== undefined }, participants);
+  const count = counted(participants.length, "known participant");
+  const story = [
+    ...(createdAtUnix === undefined ? [] : [`began at ${time(createdAtUnix)} and has ${count}`]),
+    ...islands.map((answer) => islandSentence(answer, status)),
+    ...voters.map((answer) => `vote of ${voterName(answer.voter)}: ${voteText(answer)}`),
+    leaderSentence(inquiry),
+    ...end.story,
+  ];
+  return {
+    ...{ txnId, state, participants, createdAtUnix, story },
+    record: state !== "pending" && end.waitsFor === undefined ? "finished" : "recorded",
+    decidedAtUnix: state === "pending" ? undefined : decidedAtUnix,
+    expiresAtUnix: expiresAtUnix ?? 0,
+    tcTerm: Math.max(0, ...parts.map(({ tcTerm }) => tcTerm)),
+    shared: true,
+    waitsFor: end.waitsFor,
+    restoredFromUnix: islands[0]?.found?.restoredFromUnix,
+    islands: islands.map(({ backendHash, found, failure: error }) => {
+      return { backendHash, state: found?.state ?? (error ? "unknown" : "nothing"), error };
+    }),
+  };
+}
+
+/** What an undecided transaction waits for, given what keeps the islands from deciding. */
+export function awaitedOf(trouble: IslandTrouble | undefined): string {
+  if (trouble?.kind === "not served") return "a server with --self";
+  if (trouble?.kind === "not founded") return "the founding of the cluster";
+  if (trouble?.kind === "no majority") return "a majority of the voters";
+  return trouble?.kind === "no leader" ? "a leader" : "the voters' answer";
+}
+
+function unknown({ txnId, islands, voters }: Inquiry): Error {
+  if (voters.some(hasForgotten)) return forgotten(txnId);
+  const silent = islands.filter((one) => one.failure !== undefined).map(voterName);
+  const but = silent.length === 0 ? "" : `, but there is no answer from ${silent.join(", ")}`;
+  return failure("txn_not_found", `nothing is known of transaction ${txnId}${but}`);
+}
+
+function hasForgotten({ found, failure: error }: VoterAnswer): boolean {
+  return found === undefined && error === undefined;
+}
+
+/** The island whose server now answers at the address of this one, as after a move by backup. */
+function successorOf(backendHash: string, { islands }: IslandsStatus): string | undefined {
+  const { endpoint, reachable } = islands.find((one) => one.backendHash === backendHash) ?? {};
+  if (endpoint === undefined || reachable) return undefined;
+  return islands.find((one) => one.endpoint === endpoint && one.reachable)?.backendHash;
+}
+
+/** The answer of a successor says nothing about the island that was asked. */
+function unlessReplaced(answer: IslandAnswer, { status }: Inquiry): IslandAnswer {
+  const backendHash = successorOf(answer.backendHash, status);
+  if (backendHash === undefined) return answer;
+  const failure = `${voterName({ backendHash })} has taken its address`;
+  return { backendHash: answer.backendHash, failure };
+}
+
+/** A restore rolls back without asking the voters, so that says nothing about the outcome. */
+function isRolledBackByRestore(part: api.TxnExplanation | undefined): boolean {
+  return part?.state === "rollback" && part.restoredFromUnix !== undefined;
+}
+
+/** Without the voters' outcome: the state here, or anywhere once the votes are forgotten. */
+function unconfirmedState({ islands, voters, status }: Inquiry): api.TxnState {
+  const parts = islands.slice(0, voters.some(hasForgotten) ? undefined : 1).map((one) => one.found);
+  const mayAsk = status.selfEndpoint !== undefined && !voters.some(hasForgotten);
+  const decided = parts.filter((part) => part !== undefined && part.state !== "pending");
+  const trusted = decided.find((part) => !isRolledBackByRestore(part));
+  return (trusted ?? (mayAsk ? undefined : decided[0]))?.state ?? "pending";
+}
+
+/** By the votes alone: an island's own state may have been forced, or set by a restore. */
+function outcomeOf({ voters, status }: Inquiry): Outcome | undefined {
+  const told = voters.find(({ found }) => found?.told !== undefined)?.found?.told;
+  if (told !== undefined) return told;
+  const accepted = voters.flatMap(({ found }) => found?.accepted ?? []);
+  const needed = majorityOf(status.config?.voters ?? []);
+  return accepted.find(
+    ({ ballot }) =>
+      accepted.filter((other) => compareBallots(other.ballot, ballot) === 0).length >= needed,
+  )?.state;
+}
+
+/** Each participant as its own island describes it, or else as one that has heard of it. */
+function participantsOf(
+  islands: readonly IslandAnswer[],
+  state: api.TxnState,
+): readonly api.TxnParticipantStory[] {
+  const all = islands.flatMap(({ backendHash, found }) =>
+    (found?.participants ?? []).map((one) => ({
+      ...one,
+      backendHash: one.backendHash || backendHash,
+      applied: one.applied && found?.state === state,
+    })),
+  );
+  const seen = all.filter(({ now }) => now !== "elsewhere");
+  const unseen: api.TxnParticipantStory[] = [];
+  for (const one of all.filter(({ now }) => now === "elsewhere")) {
+    const isSame = (other: api.TxnParticipantStory): boolean => isSameParticipant(one, other);
+    if (!seen.some(isSame) && !unseen.some(isSame)) unseen.push(one);
+  }
+  return [...seen, ...unseen];
+}
+
+function earliest(times: readonly (number | undefined)[]): number | undefined {
+  const known = times.filter((one) => one !== undefined);
+  return known.length === 0 ? undefined : Math.min(...known);
+}
+
+function nameIn({ islands }: IslandsStatus, voter: Omit<Voter, "storeId">): string {
+  const island = islands.find(({ backendHash }) => backendHash === voter.backendHash);
+  return island === undefined ? voterName(voter) : islandName(island);
+}
+
+function islandSentence(answer: IslandAnswer, status: IslandsStatus): string {
+  const { backendHash, found, failure: error } = answer;
+  const isHere = backendHash === status.backendHash;
+  const name = isHere ? `${voterName(answer)} (here)` : nameIn(status, answer);
+  if (error !== undefined) return `${name} does not answer: ${error}`;
+  const own = found?.participants.filter(({ now }) => now !== "elsewhere") ?? [];
+  if (found === undefined || own.length === 0) return `${name} holds nothing of it`;
+  const count = counted(own.length, "participant");
+  if (found.state === "pending") return `${name} holds ${count}, and knows no outcome`;
+  if (found.restoredFromUnix !== undefined) {
+    return `${name} has recorded ${found.state}, but ${restoredText(found.restoredFromUnix)}`;
+  }
+  const applied = own.filter((one) => one.applied).length;
+  const some = applied === own.length ? "" : `${applied} of `;
+  return `${name} has applied ${found.state} to ${some}${count}`;
+}
+
+function voteText({ found, failure: error }: VoterAnswer): string {
+  if (error !== undefined) return `not known: ${error}`;
+  if (found === undefined) return "forgotten";
+  if (found.told !== undefined) return `knows that the outcome is ${found.told}`;
+  const { accepted } = found;
+  if (accepted === undefined) return "has accepted nothing";
+  return `has accepted ${accepted.state} in round ${accepted.ballot[0]}`;
+}
+
+/** By the answers just given; a witness that was not needed counts as last seen. */
+function quorumNow({ voters: answers, status }: Inquiry): Quorum {
+  const voters = status.config?.voters ?? [];
+  const missing = voters.filter((voter) => {
+    const answer = answers.find((one) => one.voter.storeId === voter.storeId);
+    if (answer !== undefined) return answer.failure !== undefined;
+    return !status.witnesses.some(({ store, reachable }) => store === voter.store && reachable);
+  });
+  return {
+    voters: voters.length,
+    answering: voters.length - missing.length,
+    needed: majorityOf(voters),
+    missing: missing.map((voter) => nameIn(status, voter)),
+  };
+}
+
+function leaderSentence(inquiry: Inquiry): string {
+  const { leaderEndpoint, term, config } = inquiry.status;
+  const leader = leaderEndpoint ? `${leaderEndpoint} leads in term ${term}` : "no leader is known";
+  const isAsked = config !== undefined && inquiry.voters.length > 0;
+  return isAsked ? `${leader}; ${quorumText(quorumNow(inquiry))}` : leader;
+}
+
+interface End {
+  readonly waitsFor: string | undefined;
+  readonly story: readonly string[];
+}
+
+function troubleOf(inquiry: Inquiry): IslandTrouble | undefined {
+  const quorum = quorumNow(inquiry);
+  const isAsked = inquiry.voters.length > 0;
+  if (isAsked && quorum.answering < quorum.needed) return noMajority(quorum);
+  return islandTroubles(inquiry.status).find(
+    ({ blocks, kind }) => blocks && kind !== "no majority",
+  );
+}
+
+function undecidedEnd(inquiry: Inquiry, deadline: number | undefined): End {
+  const { txnId, islands, nowUnix } = inquiry;
+  const isOverdue = deadline !== undefined && deadline <= nowUnix;
+  const { waitsFor, story } = awaitedStep(inquiry, deadline);
+  const early = islands
+    .filter(({ found }) => found !== undefined && found.state !== "pending")
+    .map((one) => {
+      const unless = `unless it ends with \`lockd txn ${one.found?.state} ${txnId}\``;
+      return `${voterName(one)} has ${one.found?.state} already, so it is split ${unless}`;
+    });
+  const overdue = isOverdue ? [`its time ran out at ${time(deadline)}`] : [];
+  return { waitsFor, story: [...overdue, ...story, ...early] };
+}
+
+function awaitedStep(inquiry: Inquiry, deadline: number | undefined): End {
+  const { txnId, islands, voters, status, nowUnix } = inquiry;
+  const trouble = troubleOf(inquiry);
+  const isBegun = voters.some(({ found }) => found?.accepted !== undefined);
+  const waitsFor = awaitedOf(trouble);
+  if (trouble !== undefined) {
+    const mayBeDecided = isBegun || trouble.kind !== "no leader";
+    const held = deadline === undefined ? "" : ", and its keys stay held meanwhile";
+    const lastResort =
+      `last resort: \`lockd txn resolve ${txnId} commit|rollback\` frees this island's keys, ` +
+      "but the others may end the other way";
+    const story = [
+      `${mayBeDecided ? "may be decided already" : "is not decided"}; it waits for ${waitsFor}` +
+        held,
+      `next: ${trouble.fix}`,
+      ...(trouble.kind === "no majority" ? [lastResort] : []),
+    ];
+    return { waitsFor, story };
+  }
+  if (!isBegun && (deadline === undefined || deadline > nowUnix)) {
+    const client = "is not decided; it waits for its client to commit or roll back";
+    const next =
+      deadline === undefined ? [] : [`unless renewed, it is due for rollback at ${time(deadline)}`];
+    return { waitsFor: "its client", story: [client, ...next] };
+  }
+  const leader = status.islands.find(({ endpoint }) => endpoint === status.leaderEndpoint);
+  const silent = islands.find((one) => one.backendHash === leader?.backendHash)?.failure;
+  const asked = isBegun ? "to finish the decision that was begun" : "to roll it back";
+  const next =
+    silent === undefined
+      ? "`lockd txn replay` tries that now"
+      : "this island asks through the leader, which does not answer it; check that link";
+  return { waitsFor, story: [`the voters have to be asked ${asked}: ${next}`] };
+}
+
+interface Decision {
+  readonly outcome: Outcome;
+  /** True if the voters have confirmed it. */
+  readonly isSure: boolean;
+}
+
+function decidedEnd(
+  inquiry: Inquiry,
+  decision: Decision,
+  participants: readonly api.TxnParticipantStory[],
+): End {
+  const { outcome, isSure } = decision;
+  const hashes = new Set([...inquiry.islands, ...participants].map((one) => one.backendHash));
+  const open = [...hashes].flatMap((backendHash) => {
+    const own = participants.filter((one) => one.backendHash === backendHash);
+    return openOn(backendHash, inquiry, decision, own) ?? [];
+  });
+  const unconfirmed = inquiry.voters.some(hasForgotten)
+    ? `an island has ${outcome}, and the voters have forgotten it`
+    : `it is ${outcome} here, and no voter confirms that now`;
+  const story = [
+    isSure ? `the outcome is ${outcome}` : unconfirmed,
+    ...open.flatMap((one) => one.story),
+    ...(open.length === 0 ? ["every known participant has followed"] : []),
+  ];
+  const awaited = new Set(open.flatMap(({ waitsFor }) => waitsFor ?? []));
+  return { waitsFor: awaited.size === 0 ? undefined : [...awaited].join(", "), story };
+}
+
+/** What remains to be done or checked on one island; undefined if it is known to have followed. */
+function openOn(
+  backendHash: string,
+  { islands, status }: Inquiry,
+  { outcome, isSure }: Decision,
+  own: readonly api.TxnParticipantStory[],
+): End | undefined {
+  const name = voterName({ backendHash });
+  const answer = islands.find((one) => one.backendHash === backendHash);
+  const { found, failure: error } = answer ?? {};
+  const isBehind = own.some(({ applied }) => !applied);
+  const waits = (...story: string[]): End => ({ waitsFor: name, story });
+  const doubt = (text: string): End => ({ waitsFor: undefined, story: [text] });
+  if (found !== undefined && found.state !== "pending" && found.state !== outcome) {
+    const forced = isSure ? "it was forced" : "one of them was forced";
+    const why = isRolledBackByRestore(found) ? "a restore rolled it back" : forced;
+    const story = [`${name} has ${found.state}; ${why}, and its keys have to be put right by hand`];
+    return { waitsFor: "an operator", story };
+  }
+  // After a rollback, a store that has lost the changes is as it should be.
+  const mayLack = outcome === "commit" && own.length > 0;
+  if (successorOf(backendHash, status) !== undefined) {
+    const text = `${name} was replaced by another store, which may lack its changes; check them`;
+    return mayLack ? doubt(text) : undefined;
+  }
+  if (answer === undefined || error !== undefined) {
+    if (!isBehind) return doubt(`${name} gave no answer, and may hold participants that wait`);
+    if (answer === undefined) return waits(`${name} has not confirmed it, and cannot be asked`);
+    const restored = `if ${name} is restored from a backup instead, it does not follow`;
+    return waits(`${name} follows when it is back; start it`, ...(mayLack ? [restored] : []));
+  }
+  if (found === undefined) {
+    const why = isBehind ? "nothing was staged there" : "its record has expired";
+    const text = `${name} has no record of it: ${why}, or its store was restored or emptied since`;
+    return mayLack ? doubt(`${text}; check its keys`) : undefined;
+  }
+  if (isBehind) return waits(`${name} has not followed yet: \`lockd txn replay\` there tries now`);
+  const isRestored = mayLack && found.restoredFromUnix !== undefined;
+  return isRestored ? doubt(`check the keys on ${name}, which was restored`) : undefined;
+}

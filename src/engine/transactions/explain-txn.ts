@@ -1,0 +1,125 @@
+/** Human-readable explanations of a transaction. Pure. */
+
+import type { TxnExplanation, TxnParticipantStory, TxnSummary } from "../../api/transactions.ts";
+import type { RestoreMark } from "../backup/restore-mark.ts";
+import { birthOf } from "../consensus/acceptor-state.ts";
+import type { KeyRecord } from "../keys/key-record.ts";
+import { heldUntilUnix } from "../keys/leases/lease-rules.ts";
+import type { ParticipantStanding } from "./txn-parts.ts";
+import { type DecisionMarker, isDecided, type Participant, type TxnRecord } from "./txn-record.ts";
+
+/** True if it needs attention: pending past its deadline, or decided but not fully applied. */
+export function isInDoubt(record: TxnRecord, nowUnix: number): boolean {
+  if (!isDecided(record)) return record.expiresAtUnix <= nowUnix;
+  return record.participants.some(({ applied }) => !applied);
+}
+
+export function summaryOf(record: TxnRecord, nowUnix: number): TxnSummary {
+  const { decidedAtMs: _decided, sends: _sends, ...shown } = record;
+  return { ...shown, inDoubt: isInDoubt(record, nowUnix) };
+}
+
+export function keyStanding(txnId: string, record: KeyRecord | undefined): ParticipantStanding {
+  if (record === undefined) return { now: "gone" };
+  const { lease, staged, fencingToken } = record;
+  const owner = staged?.txnId ?? lease?.txnId ?? txnId;
+  const own = staged !== undefined ? "staged" : lease !== undefined ? "leased" : "clean";
+  return {
+    now: owner === txnId ? own : "other transaction",
+    owner: lease?.owner,
+    leaseExpiresAtUnix: lease && heldUntilUnix(lease),
+    fencingToken: own === "clean" ? undefined : fencingToken,
+  };
+}
+
+export function participantStory(
+  participant: Participant,
+  { now, owner, leaseExpiresAtUnix, fencingToken }: ParticipantStanding,
+): TxnParticipantStory {
+  return { ...participant, now, owner, leaseExpiresAtUnix, fencingToken };
+}
+
+export function explainRecord(
+  record: TxnRecord,
+  participants: readonly TxnParticipantStory[],
+  nowUnix: number,
+): TxnExplanation {
+  const { txnId, state, createdAtUnix, expiresAtUnix, tcTerm } = record;
+  const decidedAtUnix = isDecided(record) ? Math.floor(record.decidedAtMs / 1000) : undefined;
+  const story = [
+    `began at ${time(createdAtUnix)} and has ${counted(participants.length, "participant")}`,
+  ];
+  if (decidedAtUnix !== undefined) {
+    story.push(`was decided at ${time(decidedAtUnix)}: ${state}`, ...missingText(participants));
+  } else if (expiresAtUnix <= nowUnix) {
+    story.push(`is not decided; its time ran out at ${time(expiresAtUnix)}`);
+    story.push("will be rolled back by the next recovery pass: `lockd txn replay` does it now");
+  } else {
+    story.push(
+      `is not decided; it is rolled back at ${time(expiresAtUnix)} unless it is decided first`,
+    );
+  }
+  const known = { txnId, state, participants, createdAtUnix, decidedAtUnix, expiresAtUnix, tcTerm };
+  return { ...known, ...(record.shared && { shared: true }), record: "recorded", story };
+}
+
+export function explainMarker(
+  marker: DecisionMarker,
+  participants: readonly TxnParticipantStory[],
+): TxnExplanation {
+  const missing = participants.filter(({ applied }) => !applied);
+  const story = [
+    `began at ${time(marker.createdAtUnix)}`,
+    `was decided at ${time(marker.decidedAtUnix)}: ${marker.state}`,
+    ...(missing.length === 0 ? ["every participant has applied it"] : []),
+    // An abandoned decision names those it never reached.
+    ...missing.map(
+      ({ namespace, key }) =>
+        `${namespace}/${key} never confirmed it before retries ended; check it by hand`,
+    ),
+    `is remembered until ${time(marker.expiresAtUnix)}`,
+  ];
+  return { ...marker, record: "finished", participants, story };
+}
+
+/**
+ * Notes that the store was restored while a transaction over islands was under way. What the store
+ * recorded from then on says nothing about the changes that the backup or the restore left out.
+ */
+export function afterRestore(txn: TxnExplanation, mark: RestoreMark | undefined): TxnExplanation {
+  if (mark === undefined) return txn;
+  const restoredAtUnix = Math.floor(mark.restoredAtMs / 1000);
+  const { txnId, decidedAtUnix = restoredAtUnix } = txn;
+  if (birthOf(txnId) > restoredAtUnix || decidedAtUnix < restoredAtUnix) return txn;
+  const restoredFromUnix = Math.floor(mark.createdAtMs / 1000);
+  const story = [...txn.story, `this store ${restoredText(restoredFromUnix)}`];
+  return { ...txn, restoredFromUnix, story };
+}
+
+export function restoredText(fromUnix: number): string {
+  return `was restored from a backup of ${time(fromUnix)}, and may lack its changes`;
+}
+
+/** Lists the participants that have not applied the decision, and how that will be retried. */
+function missingText(participants: readonly TxnParticipantStory[]): readonly string[] {
+  const missing = participants.filter(({ applied }) => !applied);
+  if (missing.length === 0) return ["every participant has applied it; it is finished soon"];
+  const reached = participants.length - missing.length;
+  return [
+    `${reached} of ${counted(participants.length, "participant")} confirmed it`,
+    ...missing.map(({ namespace, key, now }) =>
+      now === "staged"
+        ? `${namespace}/${key} has not applied it yet: its changes are still staged`
+        : `${namespace}/${key} has not confirmed it yet (${now})`,
+    ),
+    "it is retried in the background: `lockd txn replay` does it now",
+  ];
+}
+
+export function time(unixSeconds: number): string {
+  return new Date(unixSeconds * 1000).toISOString();
+}
+
+export function counted(count: number, noun: string): string {
+  return count === 1 ? `1 ${noun}` : `${count} ${noun}s`;
+}

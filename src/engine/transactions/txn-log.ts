@@ -1,0 +1,142 @@
+/**
+ * Stores transaction records and the markers that replace them.
+ *
+ * A process that is the only writer holds all records in memory after `load`, so looking up a
+ * transaction that does not exist costs no read. Other processes read the store.
+ */
+import { failure } from "../../api/errors.ts";
+import type { RecordShell } from "../keys/key-repository.ts";
+import type { Store } from "../ports/store.ts";
+import { overwrite, put, remove, type View, type Write } from "../records/decision.ts";
+import { RecordKind, type Ref } from "../records/record-kind.ts";
+import { scanPages } from "../store-failure.ts";
+import { markerCodec, txnCodec } from "./txn-codec.ts";
+import {
+  type DecisionMarker,
+  markerName,
+  type TxnRecord,
+  type TxnView,
+  txnName,
+  txnPrefix,
+} from "./txn-record.ts";
+
+/** Bytes of transactions kept in memory when this process is the only writer. */
+const knownBytesMax = 64 * 1024 * 1024;
+
+/** Records read in one page when a process starts. */
+const txnLoadPageSize = 1_000;
+
+export class TxnLog {
+  readonly #store: Store;
+  readonly #shell: RecordShell;
+  readonly #txns = new RecordKind(txnCodec, { bytesMax: knownBytesMax, isLasting: false });
+  readonly #markers = new RecordKind(markerCodec, { bytesMax: 0, isLasting: false });
+  /** True once this process has used a joint transaction. */
+  isUsed = false;
+  #unreadable = 0;
+
+  constructor(store: Store, shell: RecordShell) {
+    this.#store = store;
+    this.#shell = shell;
+  }
+
+  ref(txnId: string): Ref<TxnRecord> {
+    return { kind: this.#txns, name: txnName(txnId) };
+  }
+
+  markerRef(txnId: string): Ref<DecisionMarker> {
+    return { kind: this.#markers, name: markerName(txnId) };
+  }
+
+  /** The marker is read only if there is no record. */
+  look(view: View, txnId: string): TxnView {
+    this.isUsed = true;
+    const record = view.look(this.ref(txnId));
+    const marker = record === undefined ? view.look(this.markerRef(txnId)) : undefined;
+    return { record, marker };
+  }
+
+  /**
+   * The writes that store `next`. A new record is conditional on the marker being unchanged, or a
+   * transaction that was rolled back and finished meanwhile would start again.
+   */
+  recorded(view: View, next: TxnRecord, done?: () => void): readonly Write[] {
+    const { record, marker } = this.look(view, next.txnId);
+    const own = put(this.ref(next.txnId), next, done);
+    if (record !== undefined) return [own];
+    return [{ ref: this.markerRef(next.txnId), next: marker }, own];
+  }
+
+  /**
+   * The writes that replace the record with its marker. If there is no record, both writes are
+   * conditional, because another process may have decided meanwhile.
+   */
+  finished(view: View, marker: DecisionMarker, done?: () => void): readonly Write[] {
+    const isRecorded = this.look(view, marker.txnId).record !== undefined;
+    const ref = this.markerRef(marker.txnId);
+    const own = remove(this.ref(marker.txnId), done);
+    return [isRecorded ? overwrite(ref, marker) : put(ref, marker), own];
+  }
+
+  /** @throws store errors */
+  find(txnId: string): Promise<TxnRecord | undefined> {
+    return this.#shell.records.known(this.ref(txnId));
+  }
+
+  /** Undefined once the marker has expired. @throws store errors */
+  async findMarker(txnId: string): Promise<DecisionMarker | undefined> {
+    const marker = await this.#shell.records.known(this.markerRef(txnId));
+    return marker && marker.expiresAtUnix > this.#shell.nowUnix() ? marker : undefined;
+  }
+
+  /** As `findMarker`, but the marker must exist. @throws txn_not_found */
+  async remembered(txnId: string): Promise<DecisionMarker> {
+    const marker = await this.findMarker(txnId);
+    if (marker !== undefined) return marker;
+    throw failure("txn_not_found", `nothing is known of transaction ${txnId}`);
+  }
+
+  /** True when the transaction is recorded, as far as this process knows without reading. */
+  isKnown(txnId: string): boolean {
+    const cell = this.#txns.peek(txnName(txnId));
+    return cell !== undefined && (!cell.loaded || cell.value !== undefined);
+  }
+
+  /** See `RecordKind.all`. */
+  inMemory(): readonly TxnRecord[] | undefined {
+    return this.#txns.all();
+  }
+
+  /** Readable records in memory; also 0 before anything has been read. */
+  get size(): number {
+    return this.#txns.size - this.#unreadable;
+  }
+
+  /**
+   * Reads all transaction records. Only for a process that is the only writer; otherwise they would
+   * be stale at once. @throws store errors
+   */
+  async load(
+    found: (record: TxnRecord) => void,
+    unreadable: (name: string, error: unknown) => void,
+  ): Promise<void> {
+    await this.#txns.complete(async () => {
+      for await (const page of scanPages(this.#store, txnPrefix, { limit: txnLoadPageSize })) {
+        for (const { name, bytes, tag } of page) {
+          // An entry that is already in memory is newer than this page.
+          if (this.#txns.peek(name) !== undefined) continue;
+          try {
+            const { value, writeId } = txnCodec.decode(name, bytes);
+            const size = bytes.length;
+            this.#txns.found(name, { value, tag, writeId, damage: undefined, size });
+            found(value);
+          } catch (error) {
+            this.#txns.found(name, undefined);
+            this.#unreadable += 1;
+            unreadable(name, error);
+          }
+        }
+      }
+    });
+  }
+}

@@ -1,0 +1,166 @@
+/**
+ * Records of transactions. Plain immutable data.
+ *
+ * The record is authoritative: once its decision is durable, every participant follows it. When all
+ * have applied it, the record is replaced by a marker that remembers the outcome.
+ */
+import { byBytes } from "../../platform/bytes/byte-order.ts";
+import type { DecisionTimes } from "./decide-txn.ts";
+
+export type Outcome = "commit" | "rollback";
+
+export interface Participant {
+  /** The participant's island; empty while this island does not know its own hash. */
+  readonly backendHash: string;
+  readonly namespace: string;
+  /** A key, `q/<queue>/msg/<id>` or `q/<queue>/state/<id>`. */
+  readonly key: string;
+  /** True once the decision has been applied to it, or no longer needs to be. */
+  readonly applied: boolean;
+  /** Set for a message that the transaction enqueued, and for a state that it has changed. */
+  readonly staged?: true;
+}
+
+export interface TxnRecord {
+  readonly txnId: string;
+  readonly state: "pending" | Outcome;
+  /** Sorted by hash, namespace and key; unique. */
+  readonly participants: readonly Participant[];
+  /** Pending: when it is rolled back. Decided: when attempts to apply it are abandoned. */
+  readonly expiresAtUnix: number;
+  /** Highest term of any coordinator that wrote it; 0 if none did, as on a single island. */
+  readonly tcTerm: number;
+  readonly createdAtUnix: number;
+  readonly updatedAtUnix: number;
+  /**
+   * Milliseconds; 0 while pending. Recorded with the decision and never changed, so that a message
+   * is due at the same instant whenever, and however often, the decision is applied to it.
+   */
+  readonly decidedAtMs: number;
+  /**
+   * True if it has staged messages or a bound delivery: one with `txn_bound`, or any delivery of a
+   * shared transaction. Losing a delivery then rolls the transaction back: the results of
+   * processing a message must not appear while the message itself goes to another consumer.
+   */
+  readonly sends?: true;
+  /** True if votes decide it, because it may span islands. */
+  readonly shared?: true;
+}
+
+export interface DecidedRecord extends TxnRecord {
+  readonly state: Outcome;
+}
+
+/** A decision all participants have applied, remembered for late callers. */
+export interface DecisionMarker {
+  readonly txnId: string;
+  readonly state: Outcome;
+  readonly tcTerm: number;
+  readonly createdAtUnix: number;
+  readonly decidedAtUnix: number;
+  /** Seconds. From then on it counts as absent. */
+  readonly expiresAtUnix: number;
+  /** The first `markerParticipantsMax` participants, for `explain`. */
+  readonly participants: readonly Participant[];
+  readonly shared?: true;
+}
+
+export interface TxnView {
+  readonly record: TxnRecord | undefined;
+  readonly marker: DecisionMarker | undefined;
+}
+
+export function isDecided(record: TxnRecord): record is DecidedRecord {
+  return record.state !== "pending";
+}
+
+export const txnPrefix = "t/";
+export const markerPrefix = "td/";
+
+export function txnName(txnId: string): string {
+  return `${txnPrefix}${txnId}`;
+}
+
+export function markerName(txnId: string): string {
+  return `${markerPrefix}${txnId}`;
+}
+
+export const messagePart = /^(q\/[^/]+\/)(?:msg|state)(\/[^/]+)$/;
+
+/** True for an ordinary key, false for a message or its state. */
+export function isKey({ key }: Pick<Participant, "key">): boolean {
+  return !(key.startsWith("q/") && messagePart.test(key));
+}
+
+/** True when both name one participant: an empty hash stands for any. */
+export function isSameParticipant(one: Participant, other: Participant): boolean {
+  return (
+    one.key === other.key &&
+    one.namespace === other.namespace &&
+    (one.backendHash === other.backendHash || one.backendHash === "" || other.backendHash === "")
+  );
+}
+
+/** Both lists in one: sorted, each participant once, `applied` or `staged` if either is. */
+export function mergedParticipants(
+  known: readonly Participant[],
+  added: readonly Participant[],
+): readonly Participant[] {
+  const byKey = Map.groupBy(known, ({ key }) => key);
+  for (const participant of added) {
+    const merged = byKey.get(participant.key) ?? [];
+    byKey.set(participant.key, merged);
+    const at = merged.findIndex((other) => isSameParticipant(other, participant));
+    const before = merged[at];
+    if (before === undefined) merged.push(participant);
+    else {
+      merged[at] = {
+        ...participant,
+        ...before,
+        backendHash: before.backendHash === "" ? participant.backendHash : before.backendHash,
+        applied: before.applied || participant.applied,
+      };
+    }
+  }
+  return [...byKey.values()].flat().sort(byOrder);
+}
+
+function byOrder(one: Participant, other: Participant): number {
+  return (
+    byBytes(one.backendHash, other.backendHash) ||
+    byBytes(one.namespace, other.namespace) ||
+    byBytes(one.key, other.key)
+  );
+}
+
+/** Participants that a marker lists. */
+const markerParticipantsMax = 64;
+
+type MarkerTimes = Pick<DecisionTimes, "nowUnix" | "retentionSeconds">;
+
+/** The marker of a decision that all participants have applied. */
+export function markerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
+  const participants = record.participants.map((one) => ({ ...one, applied: true }));
+  return remembered({ ...record, participants }, times);
+}
+
+/** The marker of an abandoned decision: unreached participants come first and stay unapplied. */
+export function abandonedMarkerOf(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
+  const missing = record.participants.filter(({ applied }) => !applied);
+  const reached = record.participants.filter(({ applied }) => applied);
+  return remembered({ ...record, participants: [...missing, ...reached] }, times);
+}
+
+function remembered(record: DecidedRecord, times: MarkerTimes): DecisionMarker {
+  const { txnId, state, tcTerm, createdAtUnix, decidedAtMs, participants } = record;
+  return {
+    txnId,
+    state,
+    tcTerm,
+    createdAtUnix,
+    decidedAtUnix: Math.floor(decidedAtMs / 1000),
+    expiresAtUnix: Math.max(record.expiresAtUnix, times.nowUnix + times.retentionSeconds),
+    participants: participants.slice(0, markerParticipantsMax),
+    ...(record.shared === true ? { shared: true } : {}),
+  };
+}

@@ -1,0 +1,51 @@
+/**
+ * Who may join or decide a transaction. Every participant can end the whole transaction, so a
+ * caller needs the rights with which it could have made all of it: write access where something is
+ * staged, and any access where a key or a message is only held.
+ */
+import { failure, LockdApiError } from "../../api/errors.ts";
+import type { Caller } from "../../api/operations/operation.ts";
+import type { KeyRecord } from "../keys/key-record.ts";
+import type { LeaseClaim } from "../keys/leases/lease-rules.ts";
+import { isKey, type Participant } from "./txn-record.ts";
+
+/** What a transaction has in one namespace. */
+export interface Stake {
+  readonly namespace: string;
+  readonly access: "write" | "any";
+}
+
+/** One entry for each namespace. A key is a participant only once it has staged changes. */
+export function stakesOf(participants: readonly Participant[]): Stake[] {
+  const stakes = new Map<string, Stake["access"]>();
+  for (const participant of participants) {
+    const { namespace, staged } = participant;
+    if (staged === true || isKey(participant)) stakes.set(namespace, "write");
+    else if (!stakes.has(namespace)) stakes.set(namespace, "any");
+  }
+  return Array.from(stakes, ([namespace, access]) => ({ namespace, access }));
+}
+
+/** @throws namespace_forbidden */
+export function requireStakes(caller: Caller, txnId: string, stakes: readonly Stake[]): void {
+  try {
+    caller.require(stakes);
+  } catch (error) {
+    if (!(error instanceof LockdApiError) || error.code !== "namespace_forbidden") throw error;
+    const rule = `joining or deciding transaction ${txnId} takes rights wherever it has a part`;
+    throw failure(error.code, `${rule}, but ${error.detail}`, { cause: error });
+  }
+}
+
+/**
+ * Readers see the ids of a lease. They must not use them to commit what a writer has staged, or to
+ * discard it by releasing or shortening the lease. @throws namespace_forbidden
+ */
+export function requireWriter(
+  caller: Caller | undefined,
+  { staged, lease }: KeyRecord,
+  { namespace, leaseId }: LeaseClaim,
+): void {
+  if (staged === undefined || lease?.id !== leaseId) return;
+  caller?.require([{ access: "write", namespace }]);
+}

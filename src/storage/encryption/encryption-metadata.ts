@@ -1,0 +1,89 @@
+/** What an encrypted store says about itself, in plaintext. */
+import assert from "node:assert";
+import { createHmac, randomUUID } from "node:crypto";
+import { failure } from "../../api/errors.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import { crc32 } from "../../platform/bytes/checksums.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { derivedKey } from "./data-keys.ts";
+
+const formatVersion = 1;
+
+export interface KeyNote {
+  /** Random; the store's keys are derived with it, so nothing of another store decrypts here. */
+  readonly salt: string;
+  /** Every root key that something in the store may depend on; the first encrypts what is new. */
+  readonly keyIds: readonly string[];
+  /** True while the store may still hold plaintext; only `lockd encrypt` opens it then. */
+  readonly isConverting: boolean;
+  /** True if unused space may hold old data under a key that is no longer listed. */
+  readonly hasOldData: boolean;
+  /** On a shared log, if known: all old data lies in frames and checkpoints below this one. */
+  readonly oldDataBefore?: number | undefined;
+}
+
+export function newKeyNote(
+  keyId: string,
+  { isConverting }: Pick<KeyNote, "isConverting">,
+): KeyNote {
+  return { salt: randomUUID(), keyIds: [keyId], isConverting, hasOldData: false };
+}
+
+/** The note once new data is encrypted with this key. */
+export function withActiveKey(note: KeyNote, keyId: string): KeyNote {
+  if (note.keyIds[0] === keyId) return note;
+  return { ...note, keyIds: [...new Set([keyId, ...note.keyIds])], oldDataBefore: undefined };
+}
+
+/** The note once everything is encrypted with the active key. */
+export function settled(
+  { salt, keyIds }: KeyNote,
+  oldData: Pick<KeyNote, "hasOldData" | "oldDataBefore">,
+): KeyNote {
+  return { salt, keyIds: keyIds.slice(0, 1), isConverting: false, ...oldData };
+}
+
+/**
+ * Ends with a MAC under the active key, so that nobody else can declare a conversion and have
+ * plaintext of theirs encrypted, and with a checksum for readers that have no key.
+ */
+export function encodeKeyNote(note: KeyNote, roots: StorageKeys): string {
+  const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = note;
+  const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
+  assert(root !== undefined, "the keys of a note were found before");
+  const members = { v: formatVersion, salt, keyIds, isConverting, hasOldData, oldDataBefore };
+  const key = derivedKey(root.bytes, "lockd/note/v1", salt);
+  const mac = createHmac("sha256", key).update(JSON.stringify(members)).digest("hex");
+  return withChecksum({ ...members, mac });
+}
+
+function withChecksum(members: object): string {
+  return JSON.stringify({ ...members, crc: crc32(JSON.stringify(members)) });
+}
+
+/** Needs no key, and so cannot tell a forgery. @throws store_version_unknown, store_unusable */
+export function decodeKeyNote(text: string, label: string): KeyNote {
+  const { crc: _crc, ...members } = parsed(text);
+  const { v, mac: _mac, ...note } = members;
+  if (typeof v === "number" && v !== formatVersion) {
+    const known = `this lockd knows format ${formatVersion}`;
+    throw failure("store_version_unknown", `${label} is encrypted in format ${v}; ${known}`);
+  }
+  const hasKeys = Array.isArray(note.keyIds) && /^[0-9a-f,]+$/.test(note.keyIds.join());
+  if (!hasKeys || withChecksum(members) !== text) throw damagedNote(label);
+  return note as unknown as KeyNote;
+}
+
+/** `roots` must hold the note's keys. @throws store_unusable */
+export function refuseForgedNote(text: string, label: string, roots: StorageKeys): void {
+  if (encodeKeyNote(decodeKeyNote(text, label), roots) !== text) throw damagedNote(label);
+}
+
+function damagedNote(label: string): Error {
+  const problem = "its note of keys is damaged or was changed; restore it from a backup";
+  return failure("store_unusable", `${label} is encrypted, and ${problem}`);
+}
+
+function parsed(text: string): Readonly<Record<string, unknown>> {
+  return { ...orUndefined(() => JSON.parse(text)) };
+}

@@ -1,0 +1,181 @@
+/** Finds candidates in an index database. Does not need a thread: a lookup takes microseconds. */
+import { setImmediate as turn } from "node:timers/promises";
+import type Database from "better-sqlite3";
+import type { CandidateQuery, IndexStand } from "../../engine/query/candidates.ts";
+import { openForReading, placeOfStore, plannedOnce, UnusableIndex } from "./index-database.ts";
+import { indexFile, indexNumbers } from "./index-files.ts";
+import type { IndexPlan } from "./index-plan.ts";
+import { PlanLookup } from "./plan-lookup.ts";
+import { StoredPaths } from "./stored-paths.ts";
+
+/** How many times a namespace has been published, and when it last was. */
+export type Publication = Omit<IndexStand, "pending">;
+
+/** Keys in byte order; `incomplete` when the index has not seen all records yet. */
+export type FoundKeys = (
+  | { readonly kind: "keys"; readonly keys: readonly string[]; readonly more: boolean }
+  | { readonly kind: "incomplete" }
+) & {
+  /** The publication that was searched, never a later one. */
+  readonly publication: Publication;
+};
+
+export interface KeyLookup extends Omit<CandidateQuery, "selector"> {
+  readonly plan: IndexPlan;
+}
+
+/**
+ * Bounds on the candidates collected for one page. Within them the limit is the break-even point
+ * (the square root in `#collect`): with more candidates, it is faster to read documents in key
+ * order until the page is full.
+ */
+const collectedMin = 1_000;
+const collectedMax = 30_000;
+
+/** Cost of reading and matching one document, relative to collecting one candidate. */
+const checkCost = 8;
+
+/** Ids resolved to keys before yielding to the event loop. */
+const keySliceMax = 4_000;
+
+interface NamespaceRow {
+  readonly id: number;
+  readonly root: number;
+  readonly seq: number;
+  readonly updated_ms: number;
+  readonly docs: number;
+  /** 1 if some documents are not indexed and so are candidates for every query. */
+  readonly loose: number;
+}
+
+type Found =
+  /** Keys after `after` in byte order: a full page plus one, if there are that many. */
+  | { readonly keys: readonly string[] }
+  /** Unordered document ids that still have to be resolved to keys. */
+  | { readonly ids: readonly number[] };
+
+export class IndexReader {
+  readonly #db: Database.Database;
+  readonly #statements: ReturnType<typeof prepare>;
+  readonly #lookup: PlanLookup;
+
+  /** `paths` must be the writer's if it uses the same connection: a rollback frees path ids. */
+  constructor(db: Database.Database, paths = new StoredPaths(db)) {
+    this.#db = db;
+    this.#statements = prepare(db);
+    this.#lookup = new PlanLookup(db, paths);
+  }
+
+  /** Opens the newest complete index file; undefined when there is none. */
+  static newest(directory: string): { readonly file: string; reader: IndexReader } | undefined {
+    for (const number of indexNumbers(directory)) {
+      const file = indexFile(directory, number);
+      try {
+        return { file, reader: new IndexReader(openForReading(file, placeOfStore(directory))) };
+      } catch (error) {
+        if (!(error instanceof UnusableIndex)) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  async find(lookup: KeyLookup): Promise<Extract<FoundKeys, { kind: "keys" }>> {
+    const { namespace, after = "", limit, signal } = lookup;
+    const { row, found } = this.#inOneView(() => {
+      const row = this.#namespace(namespace);
+      return { row, found: row === undefined ? { keys: [] } : this.#collect(row, lookup, after) };
+    });
+    const keys = "keys" in found ? found.keys : await this.#keysOf(found.ids, after, limit, signal);
+    const publication = publicationOf(row);
+    return { kind: "keys", keys: keys.slice(0, limit), more: keys.length > limit, publication };
+  }
+
+  #collect(row: NamespaceRow, { plan, limit }: KeyLookup, after: string): Found {
+    const few = row.loose === 1 ? undefined : this.#lookup.fewKeys(plan, row);
+    if (few !== undefined) return { keys: few.filter((key) => key > after) };
+    const worthIt = Math.round(Math.sqrt(checkCost * limit * row.docs));
+    const documentsMax = Math.min(Math.max(worthIt, collectedMin), collectedMax);
+    const found = this.#lookup.documents(plan, {
+      ns: row.id,
+      root: row.root,
+      documentsMax,
+      lookups: 0,
+    });
+    const loose = row.loose === 0 ? [] : this.#statements.loose.all(row.id, documentsMax + 1);
+    if (found === undefined || loose.length > documentsMax) {
+      return { keys: this.#statements.walk.all(row.id, after, limit + 1) };
+    }
+    return { ids: loose.length === 0 ? [...found] : [...new Set([...found, ...loose])] };
+  }
+
+  /**
+   * Runs statements in one read transaction. Otherwise an update between two of them could move a
+   * document from the second one's result to the first one's, and both would miss it.
+   */
+  #inOneView<T>(look: () => T): T {
+    // A writer on the same connection has paused between two documents.
+    if (this.#db.inTransaction) return look();
+    const { begin, end } = this.#statements;
+    begin.run();
+    try {
+      return look();
+    } finally {
+      // An I/O error may have ended the transaction; a failing COMMIT would mask that error.
+      if (this.#db.inTransaction) end.run();
+    }
+  }
+
+  status(namespace: string): Publication {
+    return publicationOf(this.#namespace(namespace));
+  }
+
+  close(): void {
+    this.#db.close();
+  }
+
+  #namespace(name: string): NamespaceRow | undefined {
+    return this.#statements.namespace.get(name) as NamespaceRow | undefined;
+  }
+
+  /** The first `limit + 1` keys after `after` among the given documents. */
+  async #keysOf(
+    ids: readonly number[],
+    after: string,
+    limit: number,
+    signal: AbortSignal | undefined,
+  ): Promise<readonly string[]> {
+    let keys: string[] = [];
+    for (let at = 0; at < ids.length; at += keySliceMax) {
+      if (at > 0) await turn();
+      signal?.throwIfAborted();
+      const slice = JSON.stringify(ids.slice(at, at + keySliceMax));
+      const some = this.#statements.keys.all(slice, after, limit + 1);
+      // Keys are ASCII, so string order is byte order.
+      keys = at === 0 ? some : [...keys, ...some].sort().slice(0, limit + 1);
+    }
+    return keys;
+  }
+}
+
+function publicationOf(row: NamespaceRow | undefined): Publication {
+  return { seq: row?.seq ?? 0, updatedAtMs: row?.updated_ms };
+}
+
+function prepare(db: Database.Database) {
+  const column = <Value>(sql: string) => plannedOnce<Value>(db, sql).pluck();
+  return {
+    begin: db.prepare("BEGIN"),
+    end: db.prepare("COMMIT"),
+    namespace: db.prepare(
+      "SELECT id, root, seq, updated_ms, docs, " +
+        "EXISTS(SELECT 1 FROM docs WHERE ns = namespaces.id AND loose = 1) AS loose " +
+        "FROM namespaces WHERE name = ?",
+    ),
+    loose: column<number>("SELECT id FROM docs WHERE ns = ? AND loose = 1 LIMIT ?"),
+    walk: column<string>("SELECT key FROM docs WHERE ns = ? AND key > ? ORDER BY key LIMIT ?"),
+    keys: column<string>(
+      "SELECT key FROM docs WHERE id IN (SELECT value FROM json_each(?)) AND key > ? " +
+        "ORDER BY key LIMIT ?",
+    ),
+  };
+}

@@ -1,0 +1,199 @@
+/**
+ * Snapshots of an encrypted store's index: `index/<number>.sealed-v<format>`, sealed like a large
+ * body. A snapshot is replaced by renaming, so any number of processes may read and write it. The
+ * number changes only with a rebuild.
+ *
+ * The plaintext is a series of frames, each a length (u32 LE) and that many bytes: a header in
+ * JSON, then the image of each part.
+ */
+
+import { statSync } from "node:fs";
+import path from "node:path";
+import { StoreFailure } from "../../engine/ports/store.ts";
+import { ExactReads } from "../../platform/bytes/exact-reads.ts";
+import { freeBytes } from "../../platform/bytes/free-bytes.ts";
+import type { StorageKeys } from "../../security/storage-keys.ts";
+import { fileSystemOf } from "../disk/file-systems.ts";
+import { openBody } from "../disk/kept-bodies.ts";
+import { storeFailureOf } from "../disk/sqlite-failure.ts";
+import { removeAbandoned, writeWhole } from "../disk/whole-file.ts";
+import { BodyCipher } from "../encryption/body-cipher.ts";
+import { makeStorePart } from "../make-directory.ts";
+import { placeOfStore } from "./index-database.ts";
+import {
+  deleteFormerFormat,
+  deleteOlder,
+  deletePlaintext,
+  formatVersion,
+  indexDirectory,
+  indexFile,
+  indexNumbers,
+} from "./index-files.ts";
+import { type IndexSummary, MemoryIndex } from "./memory-index.ts";
+
+/** Version of the frames and the header, and of the tables. */
+const format = `1.${formatVersion}`;
+
+/** A snapshot leaves its own size free on the disk, up to this much, for the store's writes. */
+const sparedBytesMax = 64 * 1024 * 1024;
+
+/** With this many times the memory of a snapshot's writer, what it left out is tried again. */
+const moreMemoryFactor = 1.25;
+
+/** A frame is read in pieces of this size, between which the reading can be interrupted. */
+const pieceBytes = 16 * 1024;
+
+interface Header extends IndexSummary {
+  readonly format: string;
+  readonly place: string;
+  readonly keyId: string;
+  /** The writer's memory limit. */
+  readonly bytesMax: number;
+}
+
+interface SnapshotParts {
+  readonly directory: string;
+  readonly keys: StorageKeys;
+  readonly bytesMax: number;
+}
+
+interface Loaded {
+  readonly index: MemoryIndex;
+  readonly hasRetiredKey: boolean;
+}
+
+export class IndexSnapshots {
+  readonly #parts: SnapshotParts;
+  readonly #cipher: BodyCipher;
+  readonly #temporaries: string;
+  /** The version of the file that this process last read or wrote. */
+  #known: string | undefined;
+
+  constructor(parts: SnapshotParts) {
+    this.#parts = parts;
+    this.#cipher = new BodyCipher(parts.keys);
+    this.#temporaries = path.join(indexDirectory(parts.directory), "tmp");
+  }
+
+  /** Deletes the index files from before the store was encrypted, and half-written snapshots. */
+  async tidy(): Promise<void> {
+    deletePlaintext(this.#parts.directory);
+    await removeAbandoned(this.#temporaries, Date.now());
+  }
+
+  /** The highest number; 0 when there is no snapshot. */
+  newest(): number {
+    return indexNumbers(this.#parts.directory, "sealed")[0] ?? 0;
+  }
+
+  file(number: number): string {
+    return indexFile(this.#parts.directory, number, "sealed");
+  }
+
+  /** True when another process has written the snapshot since this one read or wrote it. */
+  wasReplaced(number: number): boolean {
+    const version = this.#versionOf(number);
+    return version !== undefined && version !== this.#known;
+  }
+
+  /** Undefined when there is none. @throws when it cannot be used; the message says why */
+  async read(number: number, signal: AbortSignal): Promise<Loaded | undefined> {
+    const { keys, bytesMax } = this.#parts;
+    this.#known = this.#versionOf(number);
+    const stored = await openBody(this.file(number));
+    if (stored === undefined) return undefined;
+    let index: MemoryIndex | undefined;
+    let hasRetiredKey = false;
+    try {
+      const plain = await this.#cipher.decrypt(contextOf(number), stored);
+      if (plain.size > bytesMax) throw new Error(`it needs more than ${bytesMax} bytes of memory`);
+      for await (const frame of framesOf(plain.body.lent?.() ?? plain.body, signal)) {
+        if (index === undefined) {
+          const header = this.#checked(JSON.parse(frame.toString()) as Header);
+          hasRetiredKey = header.keyId !== keys.active.id;
+          index = new MemoryIndex(header);
+        } else index.addPart(frame);
+      }
+      return index && { index, hasRetiredKey };
+    } catch (error) {
+      index?.close();
+      throw error;
+    } finally {
+      await stored.body.close();
+    }
+  }
+
+  /** The snapshot may be lost in a power failure; then the one before it is used. */
+  async write(number: number, index: MemoryIndex): Promise<void> {
+    const { directory, keys, bytesMax } = this.#parts;
+    const temporaries = this.#temporaries;
+    try {
+      makeStorePart(temporaries);
+    } catch (error) {
+      throw storeFailureOf(error, temporaries);
+    }
+    await this.tidy();
+    deleteFormerFormat(directory, "sealed");
+    const needed = index.bytes + Math.min(index.bytes, sparedBytesMax);
+    if ((await fileSystemOf(directory)).freeBytes < needed) {
+      throw new StoreFailure("full", `${this.file(number)} needs ${needed} free bytes`);
+    }
+    const { summary, images } = index.serialize();
+    const place = placeOfStore(directory);
+    const header: Header = { ...summary, format, place, keyId: keys.active.id, bytesMax };
+    const sealed = this.#cipher.encrypt(contextOf(number), framed(header, images));
+    await writeWhole({ target: this.file(number), temporaries }, sealed);
+    this.#known = this.#versionOf(number);
+    deleteOlder(directory, number, "sealed");
+  }
+
+  #checked(header: Header): Header {
+    const { directory, bytesMax } = this.#parts;
+    if (header.format !== format) throw new Error(`it has format ${header.format}`);
+    // A copy of the directory has the same keys, and its records may have diverged since.
+    if (header.place !== placeOfStore(directory)) throw new Error("it is of another store");
+    if (header.leftOut.length > 0 && bytesMax > header.bytesMax * moreMemoryFactor) {
+      throw new Error("it leaves out namespaces that may fit into memory now");
+    }
+    return header;
+  }
+
+  #versionOf(number: number): string | undefined {
+    const file = statSync(this.file(number), { throwIfNoEntry: false });
+    return file && `${file.ino} ${file.mtimeMs}`;
+  }
+}
+
+/** The keys are the store's own, so the context need not name the store. */
+function contextOf(number: number): string {
+  return `index/${number}.sealed`;
+}
+
+async function* framed(header: Header, images: AsyncIterable<Buffer>): AsyncGenerator<Uint8Array> {
+  function* frame(content: Buffer): Generator<Uint8Array> {
+    const length = Buffer.alloc(4);
+    length.writeUInt32LE(content.length);
+    yield length;
+    yield content;
+    freeBytes(content);
+  }
+  yield* frame(Buffer.from(JSON.stringify(header)));
+  for await (const image of images) yield* frame(image);
+}
+
+/** Each is valid until the next is asked for. The source is authenticated, so lengths are right. */
+async function* framesOf(
+  source: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
+  const reads = new ExactReads(source);
+  for (let length = await reads.take(4); length.length > 0; length = await reads.take(4)) {
+    const frame = Buffer.allocUnsafeSlow(length.readUInt32LE());
+    for (let at = 0; at < frame.length; at += pieceBytes) {
+      signal.throwIfAborted();
+      (await reads.take(Math.min(pieceBytes, frame.length - at))).copy(frame, at);
+    }
+    yield frame;
+    freeBytes(frame);
+  }
+}

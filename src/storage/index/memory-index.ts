@@ -1,0 +1,251 @@
+/**
+ * An index that is held in memory: the tables of the index file, in as many databases as it takes.
+ * Each document is in one of these parts, and a lookup asks all of them. SQLite copies a database
+ * whole to serialize it and lets it grow to 1 GiB at most, so small parts keep the pause and the
+ * extra memory of a snapshot small, however large the index is.
+ *
+ * Writer and readers share one thread. The writer pauses between documents, so a lookup may see
+ * part of a batch. That is harmless: these documents are committed already.
+ */
+import { setImmediate as turn } from "node:timers/promises";
+import type Database from "better-sqlite3";
+import { keyOfRecordName, namespaceOfRecord } from "../../engine/keys/key-record.ts";
+import type { NamedObject } from "../../engine/ports/store.ts";
+import type { OpenState } from "./document-terms.ts";
+import { openInMemory } from "./index-database.ts";
+import { type FoundKeys, IndexReader, type KeyLookup } from "./index-reader.ts";
+import { type IndexTables, inTransaction, isWasteful, writeRecords } from "./index-tables.ts";
+import { unpublished } from "./index-thread.ts";
+import type { RecordBatch } from "./index-writer.ts";
+import { StoredPaths } from "./stored-paths.ts";
+
+/** A part whose documents have grown to this size is too close to SQLite's limit. */
+const grownPartBytesMax = 768 * 1024 * 1024;
+
+/** Records per transaction. Lookups wait during a commit, which takes longer the more it holds. */
+const sliceRecords = 256;
+
+/** The writer lets lookups in after working for this long. */
+const writerTurnMs = 0.5;
+
+interface NamespaceState {
+  /**
+   * The store's sequence number of the namespace's latest record. A count of publications would
+   * go backwards whenever a process starts from an older snapshot; this is the same in all of them.
+   */
+  seq: number;
+  updatedAtMs: number | undefined;
+  /** About how much of the index belongs to the namespace. */
+  bytes: number;
+}
+
+/** Everything but the parts. */
+export interface IndexSummary {
+  readonly cursor?: string | undefined;
+  /** True when the index has seen all records once. */
+  readonly wasComplete?: boolean;
+  readonly namespaces?: readonly (readonly [string, NamespaceState])[];
+  /** Namespaces that are not indexed, for lack of memory. */
+  readonly leftOut: readonly string[];
+}
+
+interface Writing {
+  readonly openState: OpenState;
+  /** A part takes new documents until it has this size. */
+  readonly partBytes: number;
+  /** The batch ends early when the index exceeds this size. */
+  readonly bytesMax: number;
+  readonly signal: AbortSignal;
+}
+
+class Part implements IndexTables {
+  readonly db: Database.Database;
+  readonly paths: StoredPaths;
+  readonly reader: IndexReader;
+  readonly #has: Database.Statement;
+  readonly #bytes: Database.Statement;
+  readonly #freeBytes: Database.Statement;
+
+  constructor(image?: Buffer) {
+    const db = openInMemory(image);
+    this.db = db;
+    this.paths = new StoredPaths(db);
+    this.reader = new IndexReader(db, this.paths);
+    this.#has = db.prepare(
+      "SELECT 1 FROM namespaces JOIN docs ON ns = namespaces.id WHERE name = ? AND key = ?",
+    );
+    const bytesOf = (pages: string) =>
+      db.prepare(`SELECT ${pages} * page_size FROM pragma_${pages}, pragma_page_size`).pluck();
+    this.#bytes = bytesOf("page_count");
+    this.#freeBytes = bytesOf("freelist_count");
+  }
+
+  has(record: string): boolean {
+    return this.#has.get(namespaceOfRecord(record), keyOfRecordName(record)) !== undefined;
+  }
+
+  get bytes(): number {
+    return this.#bytes.get() as number;
+  }
+
+  get usedBytes(): number {
+    return this.bytes - (this.#freeBytes.get() as number);
+  }
+}
+
+export class MemoryIndex {
+  cursor: string | undefined;
+  wasComplete: boolean;
+  readonly leftOut: ReadonlySet<string>;
+  readonly #namespaces: Map<string, NamespaceState>;
+  readonly #parts: Part[] = [];
+  #transaction: Promise<unknown> = Promise.resolve();
+  #turnStartedMs = 0;
+  #isClosed = false;
+
+  constructor({ cursor, wasComplete = false, namespaces, leftOut }: IndexSummary) {
+    this.cursor = cursor;
+    this.wasComplete = wasComplete;
+    this.leftOut = new Set(leftOut);
+    this.#namespaces = new Map(namespaces);
+  }
+
+  /** Adds a copy of a serialized part. */
+  addPart(image: Buffer): void {
+    this.#parts.push(new Part(image));
+  }
+
+  get bytes(): number {
+    return this.#parts.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** True when the index should be replaced by a new one of the same documents. */
+  get isWorn(): boolean {
+    const isOvergrown = this.#parts.some(({ bytes }) => bytes > grownPartBytesMax);
+    return isOvergrown || isWasteful(this.#parts.map(({ db }) => db));
+  }
+
+  /** The largest namespaces that together take at least a third of the index. */
+  largest(): string[] {
+    const bySize = [...this.#namespaces].sort(([, one], [, other]) => other.bytes - one.bytes);
+    let missing = bySize.reduce((sum, [, { bytes }]) => sum + bytes, 0) / 3;
+    const names: string[] = [];
+    for (const [name, { bytes }] of bySize) {
+      if (missing <= 0) break;
+      names.push(name);
+      missing -= bytes;
+    }
+    return names;
+  }
+
+  /** False when the index became too large: the cursor stays, and it has to be replaced. */
+  async apply(batch: RecordBatch, writing: Writing): Promise<boolean> {
+    const byPart = new Map<Part | undefined, NamedObject[]>();
+    for await (const record of this.#paced(batch.records, writing.signal)) {
+      if (this.leftOut.has(namespaceOfRecord(record.name))) continue;
+      const part = this.#parts.find((one) => one.has(record.name));
+      if (byPart.get(part)?.push(record) === undefined) byPart.set(part, [record]);
+    }
+    for (const [own, records] of byPart) {
+      for (let at = 0; at < records.length; at += sliceRecords) {
+        const part = own ?? this.#partWithRoom(writing.partBytes);
+        await this.#write(
+          part,
+          { ...batch, records: records.slice(at, at + sliceRecords) },
+          writing,
+        );
+        if (this.bytes > writing.bytesMax || part.bytes > grownPartBytesMax) return false;
+        await turn();
+      }
+    }
+    for (const { name, tag } of batch.records) {
+      const state = this.#stateOf(namespaceOfRecord(name));
+      state.seq = Math.max(state.seq, Number(tag));
+    }
+    this.cursor = batch.cursor;
+    this.wasComplete ||= batch.complete;
+    return true;
+  }
+
+  async find(lookup: KeyLookup): Promise<FoundKeys> {
+    const publication = this.status(lookup.namespace);
+    if (this.leftOut.has(lookup.namespace)) return { kind: "incomplete", publication };
+    const all = new Set<string>();
+    let more = false;
+    for (const { reader } of this.#parts) {
+      const found = await reader.find(lookup);
+      for (const key of found.keys) all.add(key);
+      more ||= found.more;
+    }
+    // Keys are ASCII, so string order is byte order.
+    const keys = [...all].sort().slice(0, lookup.limit);
+    return { kind: "keys", keys, more: more || all.size > keys.length, publication };
+  }
+
+  status(namespace: string): FoundKeys["publication"] {
+    const { seq, updatedAtMs } = this.#namespaces.get(namespace) ?? unpublished;
+    return { seq, updatedAtMs };
+  }
+
+  /**
+   * The summary as it is now, and each part as it is when it is asked for. Parts may thus be ahead
+   * of the cursor, which does no harm: applying a change twice has no effect.
+   */
+  serialize(): { readonly summary: IndexSummary; readonly images: AsyncIterable<Buffer> } {
+    const { cursor, wasComplete } = this;
+    const namespaces = structuredClone([...this.#namespaces]);
+    const summary = { cursor, wasComplete, namespaces, leftOut: [...this.leftOut] };
+    return { summary, images: this.#images([...this.#parts]) };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const { db } of this.#parts) db.close();
+  }
+
+  async *#images(parts: readonly Part[]): AsyncGenerator<Buffer> {
+    for (const { db } of parts) {
+      while (db.inTransaction) await this.#transaction;
+      yield db.serialize();
+    }
+  }
+
+  async #write(part: Part, slice: RecordBatch, { openState, signal }: Writing): Promise<void> {
+    const { records, force, nowMs } = slice;
+    const bytesBefore = part.usedBytes;
+    const transaction = inTransaction(part, () =>
+      writeRecords(part, this.#paced(records, signal), { force, openState }),
+    );
+    this.#transaction = transaction.catch(() => {});
+    for (const namespace of await transaction) this.#stateOf(namespace).updatedAtMs = nowMs;
+    const share = (part.usedBytes - bytesBefore) / records.length;
+    for (const { name } of records) this.#stateOf(namespaceOfRecord(name)).bytes += share;
+  }
+
+  async *#paced(records: readonly NamedObject[], signal: AbortSignal): AsyncGenerator<NamedObject> {
+    for (const record of records) {
+      if (performance.now() - this.#turnStartedMs > writerTurnMs) {
+        await turn();
+        this.#turnStartedMs = performance.now();
+      }
+      signal.throwIfAborted();
+      yield record;
+    }
+  }
+
+  #partWithRoom(partBytes: number): Part {
+    const part = this.#parts.find(({ usedBytes }) => usedBytes < partBytes) ?? new Part();
+    if (!this.#parts.includes(part)) this.#parts.push(part);
+    return part;
+  }
+
+  #stateOf(namespace: string): NamespaceState {
+    const state = this.#namespaces.get(namespace) ?? { ...unpublished, bytes: 0 };
+    this.#namespaces.set(namespace, state);
+    return state;
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * The index of a disk store: written by a worker thread, read on the querying thread. It is derived
+ * from the records and can be rebuilt at any time, so losing it loses no data.
+ */
+import { existsSync } from "node:fs";
+import { codeOf } from "../disk/sqlite-failure.ts";
+import type { OpenState } from "./document-terms.ts";
+import { isDamage } from "./index-files.ts";
+import type { FoundKeys, IndexReader, KeyLookup, Publication } from "./index-reader.ts";
+import { IndexThread, packBatch, unpublished } from "./index-thread.ts";
+import type { BatchOutcome, IndexWriter, RecordBatch } from "./index-writer.ts";
+
+/** Holds the terms of an index and its position in the store's change feed. */
+export type TermStore = Pick<SqliteTermStore, keyof SqliteTermStore>;
+
+export class SqliteTermStore {
+  readonly #directory: string;
+  readonly #damaged: () => void;
+  readonly #thread: IndexThread<IndexWriter>;
+  #newest: typeof IndexReader.newest | undefined;
+  #open: ReturnType<typeof IndexReader.newest>;
+
+  /**
+   * @param damaged called when the index file turns out to be damaged or deleted
+   * @param openState for large states that are not files in the directory
+   */
+  constructor(directory: string, damaged: () => void, openState?: OpenState) {
+    this.#directory = directory;
+    this.#damaged = damaged;
+    this.#thread = new IndexThread({ directory }, openState);
+  }
+
+  /** Position in the change feed; undefined when nothing has been indexed yet. */
+  cursor(): Promise<string | undefined> {
+    return this.#thread.ask("cursor", []);
+  }
+
+  /**
+   * Atomically replaces the terms of the batch's documents and advances the cursor. An unreadable
+   * document becomes a candidate for every query.
+   */
+  apply(batch: RecordBatch): Promise<BatchOutcome> {
+    const { packed, buffer } = packBatch(batch);
+    return this.#thread.ask("apply", [packed], [buffer]);
+  }
+
+  /** Candidate keys after `after`, in byte order: a superset of the keys that match. */
+  async find(lookup: KeyLookup): Promise<FoundKeys> {
+    const found = await this.#read((reader) => reader.find(lookup));
+    return found ?? { kind: "incomplete", publication: unpublished };
+  }
+
+  async status(namespace: string): Promise<Publication> {
+    return (await this.#read(async (reader) => reader.status(namespace))) ?? unpublished;
+  }
+
+  /** Discards the index; used when it was built from another store. */
+  async renew(): Promise<void> {
+    await this.#thread.ask("renew", []);
+    this.#closeReader();
+  }
+
+  /** Claims the rebuild of a namespace until `untilMs`; false if it is already claimed. */
+  claimRebuild(namespace: string, nowMs: number, untilMs: number): Promise<boolean> {
+    return this.#thread.ask("claimRebuild", [namespace, nowMs, untilMs]);
+  }
+
+  endRebuild(namespace: string): Promise<void> {
+    return this.#thread.ask("endRebuild", [namespace]);
+  }
+
+  async close(): Promise<void> {
+    // Close the reader first: the last connection to close checkpoints the file.
+    this.#closeReader();
+    await this.#thread.stop();
+  }
+
+  /** Undefined when there is no complete index file. */
+  async #read<T>(run: (reader: IndexReader) => Promise<T>): Promise<T | undefined> {
+    try {
+      // Imported lazily because it loads SQLite, which memory stores do not need.
+      this.#newest ??= (await import("./index-reader.ts")).IndexReader.newest;
+      const reader = this.#reader(this.#newest);
+      return reader === undefined ? undefined : await run(reader);
+    } catch (error) {
+      // Another process is opening or closing the file; do without the index for this call.
+      if (codeOf(error).startsWith("SQLITE_BUSY")) return undefined;
+      if (!isDamage(error)) throw error;
+      this.#closeReader();
+      this.#damaged();
+      return undefined;
+    }
+  }
+
+  #reader(newest: typeof IndexReader.newest): IndexReader | undefined {
+    if (this.#open !== undefined && existsSync(this.#open.file)) return this.#open.reader;
+    const wasOpen = this.#open !== undefined;
+    this.#closeReader();
+    this.#open = newest(this.#directory);
+    if (wasOpen && this.#open === undefined) this.#damaged();
+    return this.#open?.reader;
+  }
+
+  #closeReader(): void {
+    this.#open?.reader.close();
+    this.#open = undefined;
+  }
+}

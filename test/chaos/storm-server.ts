@@ -1,0 +1,54 @@
+/** A server process that storms start and kill. Needs `npm run build` before. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
+import { TestCa } from "../support/certificates.ts";
+import { until } from "../support/until.ts";
+
+export const program = path.join(import.meta.dirname, "../../bin/lockd.js");
+
+/** A port nobody listens on at the moment. */
+export async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as { port: number };
+  await new Promise((resolve) => server.close(resolve));
+  return port;
+}
+
+/** The server's own config directory, so that the user's bundles and settings do not count. */
+const configDirectory = mkdtempSync(path.join(tmpdir(), "lockd-storm-config-"));
+process.on("exit", () => rmSync(configDirectory, { recursive: true, force: true }));
+
+/** Flags that make a new store an encrypted one. */
+export async function encrypting(): Promise<string[]> {
+  const bundle = path.join(configDirectory, "storm.pem");
+  writeFileSync(bundle, (await (await TestCa.make()).server()).pem, { mode: 0o600 });
+  return ["--bundle", bundle, "--disable-mtls"];
+}
+
+export function startServer(directory: string, port: number, flags: string[] = []): ChildProcess {
+  const args = ["serve", "--store", `disk://${directory}`, "--listen", `127.0.0.1:${port}`];
+  const child = spawn(process.execPath, [program, ...args, ...flags, "--log-level", "error"], {
+    env: { ...process.env, LOCKD_CONFIG_DIR: configDirectory },
+    stdio: ["ignore", "inherit", "inherit"],
+  });
+  child.on("exit", (code) => {
+    if (code !== null && code !== 0) throw new Error(`the server ended with ${code}`);
+  });
+  return child;
+}
+
+/** The cycles take turns: one over the wire, the next over HTTP. */
+export function clientOf(port: number, cycle: number): HttpLockd {
+  const wire = cycle % 2 === 0 ? "announced" : "never";
+  return new HttpLockd({ endpoints: `http://127.0.0.1:${port}`, failureRetries: 0, wire });
+}
+
+export async function untilServing(lockd: HttpLockd): Promise<void> {
+  await until(() => lockd.describe({ key: "probe" }));
+}

@@ -1,0 +1,35 @@
+/** Handles one message for longer than its lease without yielding, and prints what it saw. */
+
+import { startConsumers } from "../../../src/client/queue/consumer-group.ts";
+import { createClient, openLockd } from "../../../src/index.ts";
+import { until } from "../../support/until.ts";
+
+/** Milliseconds of the lease, and for how long the handler lets nothing else run. */
+const visibilityMs = 20_000;
+const blockedMs = 23_000;
+
+const [, , url = ""] = process.argv;
+const client = url.startsWith("disk:")
+  ? await openLockd({ store: url })
+  : createClient({ endpoints: url });
+await client.enqueue("q", "x");
+const seen: number[] = [];
+const errors: string[] = [];
+const group = startConsumers(client, [
+  {
+    queue: "q",
+    subscribe: { visibilityMs },
+    handler: ({ message }) => {
+      seen.push(message.attempts);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockedMs);
+    },
+    onError: ({ error }) => void errors.push(String(error)),
+  },
+]);
+await until(async () => {
+  const left = await Array.fromAsync(client.queues.list());
+  return seen.length > 0 && (left.length === 0 || errors.length > 0);
+});
+await group.stop();
+await client.close();
+console.log(JSON.stringify({ seen, errors }));

@@ -1,0 +1,140 @@
+/** Redrives under conflicts and races lose and duplicate nothing. */
+import { expect, test } from "vitest";
+import type { Namespace } from "../../../src/api/names.ts";
+import { Engine } from "../../../src/engine/engine.ts";
+import type { ApplyResult, Plan } from "../../../src/engine/ports/store.ts";
+import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
+import { LiveQueue, queueSettings } from "../../../src/engine/queues/live-queue.ts";
+import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
+import { identityOf } from "../../conformance/queue-story.ts";
+import { ManualClock, settled } from "../../support/manual-clock.ts";
+import { ScriptedStore } from "../../support/scripted-store.ts";
+import { countingRandom } from "../../support/test-engine.ts";
+
+const queue = "jobs";
+
+class WatchedStore extends ScriptedStore {
+  /** Replaces the next plan of that shape, once. */
+  instead: { shape: string; run: (plan: Plan) => Promise<ApplyResult> } | undefined;
+
+  constructor(exclusive = false) {
+    super({ exclusive });
+  }
+
+  override async apply(plan: Plan): Promise<ApplyResult> {
+    const { instead } = this;
+    const shape = plan.map(({ kind, name }) => `${kind} ${name.slice(0, 1)}`).join(", ");
+    if (instead?.shape !== shape) return super.apply(plan);
+    this.instead = undefined;
+    return instead.run(plan);
+  }
+}
+
+const redrive = "put m, delete x";
+
+function world(exclusive = false) {
+  const store = new WatchedStore(exclusive);
+  const clock = new ManualClock();
+  const random = countingRandom();
+  const engine = () =>
+    new Engine({
+      ...{ clock, random, store, telemetry: silentTelemetry },
+      ...{ defaultNamespace: "default", jsonBytesMax: 1024 * 1024 },
+      ...{ defaultTtlSeconds: 30, maxTtlSeconds: 1800, acquireBlockSeconds: 60 },
+    });
+  return { store, clock, engine: engine(), other: engine() };
+}
+
+async function take({ queues }: Engine, waitSeconds = -1) {
+  const [delivery] = await queues.dequeue({ queue, owner: "w", waitSeconds });
+  if (delivery === undefined) throw new Error("nothing there");
+  return delivery;
+}
+
+/** Creates a dead letter. */
+async function dead(
+  engine: Engine,
+  { bytes = 3, ...request }: { bytes?: number; group?: string } = {},
+) {
+  const { messageId } = await engine.queues.enqueue(
+    { queue, maxAttempts: 1, ...request },
+    Buffer.alloc(bytes, "x"),
+  );
+  const delivery = await take(engine);
+  await engine.queues.nack(identityOf(delivery));
+  return { messageId, delivery };
+}
+
+function namesIn(store: WatchedStore, prefix: string): readonly string[] {
+  return [...store.objects.keys()].filter((name) => name.startsWith(prefix));
+}
+
+test("a store conflict is retried, not mistaken for a finished redrive", async () => {
+  const { store, engine } = world();
+  const { messageId } = await dead(engine);
+  store.instead = { shape: redrive, run: async () => ({ kind: "conflict", step: 0 }) };
+  expect(await engine.queues.redrive({ queue, messageId })).toMatchObject({ changed: 1 });
+  expect((await take(engine)).messageId).toBe(messageId);
+});
+
+test("of two concurrent redrives of a group's letter only one creates a message", async () => {
+  const { store, clock, engine, other } = world();
+  const { messageId } = await dead(engine, { group: "g" });
+  let first: unknown;
+  store.instead = {
+    shape: "put m, put g, delete x",
+    run: async (plan) => {
+      first = await other.queues.redrive({ queue, messageId });
+      return store.apply(plan);
+    },
+  };
+  expect(await engine.queues.redrive({ queue, messageId })).toMatchObject({ changed: 0 });
+  expect(first).toMatchObject({ changed: 1 });
+  const again = take(engine, 5);
+  await clock.advance(6_000);
+  await engine.queues.ack(identityOf(await again));
+  const nothing = take(other, 5).catch((error: unknown) => error);
+  await clock.advance(6_000);
+  expect(await nothing).toMatchObject({ code: "waiting" });
+});
+
+test("a redrive waits for a concurrent read that found the message gone", async () => {
+  const { store, engine } = world(true);
+  const { messageId, delivery } = await dead(engine);
+  const read = Promise.withResolvers<void>();
+  const get = store.get.bind(store);
+  store.get = async (name) => {
+    const found = await get(name);
+    if (name.startsWith("m/")) await read.promise;
+    return found;
+  };
+  const late = engine.queues.ack(identityOf(delivery)).catch((error: unknown) => error);
+  const back = engine.queues.redrive({ queue, messageId });
+  await settled();
+  expect(namesIn(store, "m/")).toEqual([]);
+  read.resolve();
+  expect(await late).toMatchObject({ code: "not_found" });
+  expect(await back).toMatchObject({ changed: 1 });
+  expect((await take(engine)).messageId).toBe(messageId);
+});
+
+test("a late report of dead-lettering does not drop the redriven message from memory", () => {
+  const messageId = "00000000-0000-7000-8000-000000000001";
+  const target = { namespace: "default" as Namespace, queue: queue as QueueName };
+  const known = new LiveQueue(target, {
+    ...{ store: new ScriptedStore(), clock: new ManualClock(), random: countingRandom() },
+    ...{
+      settings: queueSettings(),
+      remove: async () => ({ kind: "gone" }),
+      telemetry: silentTelemetry,
+    },
+  });
+  const payload = { size: 0 };
+  const back = { notVisibleUntilMs: 0, maxAttempts: 1, failureAttempts: 0, payload } as Message;
+  known.changed(messageId, back);
+  expect(known.next()).toBe(messageId);
+  known.changed(messageId, undefined);
+  known.changed(messageId, back);
+  known.setAside(messageId, { kind: "gone" });
+  expect(known.next()).toBe(messageId);
+});

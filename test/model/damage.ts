@@ -1,0 +1,150 @@
+/** What happens to stores, and the operator's way out when too many voters are gone. */
+import type { Voter, VoterConfig } from "../../src/api/islands.ts";
+import type { Standing } from "../../src/engine/consensus/acceptor-state.ts";
+import { highest } from "../../src/engine/consensus/ballots.ts";
+import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
+import { isAlone, majorityOf, recovered } from "../../src/engine/consensus/voters.ts";
+import { Store } from "./store.ts";
+import type { World } from "./world.ts";
+
+export interface Backup {
+  readonly standing: Standing;
+  readonly votes: ReadonlyMap<string, StoredVote>;
+  readonly held: ReadonlySet<string>;
+}
+
+/** The other islands of its cluster. */
+export function matesOf({ world, name, clusterId }: Store): readonly Store[] {
+  if (clusterId === undefined) return [];
+  return world.islands.filter((one) => one.name !== name && one.clusterId === clusterId);
+}
+
+/** One store of a cluster is spared, and no copy hides it: or else the rest found a new one. */
+function mayBeDamaged(store: Store): boolean {
+  const { stores, recoveries } = store.world;
+  const isSound = (mate: Store): boolean =>
+    !mate.isAway && stores.every((one) => one === mate || one.name !== mate.name);
+  return recoveries === 0 && matesOf(store).some(isSound);
+}
+
+function damage(store: Store, what: string): void {
+  const { world, name } = store;
+  store.crash();
+  world.damages += 1;
+  for (const one of world.stores) if (one.name === name) one.isExcused = true;
+  world.note(() => `${name} ${what}`);
+}
+
+export function empty(store: Store): void {
+  if (!mayBeDamaged(store)) return;
+  damage(store, "is emptied");
+  [store.votes, store.held] = [new Map(), new Set()];
+  if (store.world.keeps("storeId")) store.change(undefined, () => store.opened(undefined));
+}
+
+/** Undefined while an island only names others: it may yet leave that cluster behind. */
+export function backUp(store: Store): Backup | undefined {
+  const { standing, votes, held } = store;
+  if (matesOf(store).length === 0 && !(standing.config && isAlone(standing.config)))
+    return undefined;
+  store.world.note(() => `${store.name} is backed up`);
+  return { standing, votes: new Map(votes), held: new Set(held) };
+}
+
+/** Puts the backup in the store's place or, `isBeside`, serves both. */
+export function restore(original: Store, backup: Backup, isBeside: boolean): void {
+  const { world, name, holder } = original;
+  if (!mayBeDamaged(original)) return;
+  const store = isBeside && holder.store === undefined ? new Store(world, name) : original;
+  if (store !== original) world.stores.push(store);
+  damage(store, store === original ? "is set back to its backup" : "is served from its backup too");
+  [store.votes, store.held] = [new Map(backup.votes), new Set(backup.held)];
+  const { standing } = backup;
+  const isOnly = !world.keeps("oldCopy") && holder.store === undefined;
+  store.change(undefined, () => (world.keeps("place") ? store.opened(standing, isOnly) : standing));
+}
+
+export function lose(store: Store): void {
+  if (!mayBeDamaged(store) || store.isAway) return;
+  damage(store, "is lost");
+  store.isAway = true;
+}
+
+/** A lost store is found again. Before a recovery has gone without it, that is just an outage. */
+export function bringBack(store: Store): void {
+  if (!store.isAway) return;
+  store.isAway = false;
+  store.world.note(() => `${store.name} is back`);
+}
+
+/** The newest configuration that a store of the cluster knows. */
+function newestConfig({ world, standing }: Store): VoterConfig | undefined {
+  let newest = standing.config;
+  for (const { isAway, standing: other } of world.stores) {
+    const { config } = other;
+    if (isAway || !newest || config?.clusterId !== newest.clusterId) continue;
+    if (config.epoch > newest.epoch) newest = config;
+  }
+  return newest;
+}
+
+/** The standings of those voters that still exist. */
+export function intact(world: World, config: VoterConfig, voters: readonly Voter[]): Standing[] {
+  return voters.flatMap(({ storeId }) => {
+    const store = world.stores.find((one) => one.standing.storeId === storeId && !one.isAway);
+    return store && (store.clusterId ?? config.clusterId) === config.clusterId
+      ? store.standing
+      : [];
+  });
+}
+
+/** True if the protocol does not promise that these voters will ever decide again. */
+function isHopeless(world: World, config: VoterConfig): boolean {
+  const { epoch, previous } = config;
+  const voters = intact(world, config, config.voters);
+  if (voters.length < majorityOf(config.voters)) return true;
+  // A first configuration that cannot begin is given up without an operator.
+  if (epoch === 1 || voters.some(({ votedEpoch }) => votedEpoch >= epoch)) return false;
+  const sources = intact(world, config, previous);
+  return sources.length < (config.recoveredAt === epoch ? previous.length : majorityOf(previous));
+}
+
+/**
+ * `lockd tc recover`, up to its handover, as one step. An operator comes long after the loss: of
+ * all that was under way, only votes and pages may still arrive.
+ */
+export function recover(home: Store): void {
+  const { world, clusterId } = home;
+  const config = newestConfig(home);
+  if (config === undefined || home.isOverruled || !isHopeless(world, config)) return;
+  const stores = world.stores.filter((one) => one.clusterId === clusterId);
+  const named = [
+    ...config.islands,
+    ...[...config.voters, ...config.previous].map((one) => one.store),
+  ];
+  const survivors = stores.filter(
+    (one) => !one.isAway && !one.isOverruled && named.includes(one.name),
+  );
+  if (!survivors.includes(home) || new Set(stores.map(({ name }) => name)).size < stores.length)
+    return;
+  world.kill(({ title }) => !["", "late vote", "late page"].includes(title));
+  for (const store of world.stores) store.crash();
+  for (const store of stores.filter((one) => !survivors.includes(one))) {
+    [store.isOverruled, store.isExcused] = [true, true];
+  }
+  world.recoveries += 1;
+  world.note(() => `an operator recovers from ${survivors.map(({ name }) => name).join(" ")}`);
+  world.judge.recovered(config.clusterId, survivors);
+  for (const txnId of new Set(survivors.flatMap(({ held }) => [...held]))) {
+    if (home.hasForgotten(txnId)) continue;
+    const votes = survivors.map((store) => store.voteOn(txnId));
+    const state = votes.find(({ told }) => told)?.told ?? highest(votes).accepted?.state;
+    const chosen = state ?? world.rng.pick(["commit", "rollback"] as const);
+    for (const store of survivors) store.follow(txnId, chosen);
+  }
+  const next = recovered(
+    config,
+    survivors.map(({ voter }) => voter),
+  );
+  for (const store of survivors) store.change(undefined, (now) => store.informed(now, next));
+}

@@ -1,0 +1,97 @@
+/** Sets a scene up, and lets its events happen. */
+import type { VoterConfig } from "../../src/api/islands.ts";
+import { founding } from "../../src/engine/consensus/voters.ts";
+import { type Backup, backUp, bringBack, empty, lose, recover, restore } from "./damage.ts";
+import { settle, stage } from "./proposer.ts";
+import type { Scene } from "./scenes.ts";
+import { forgetting, nameVoters, type Task, turn } from "./steward.ts";
+import { Store } from "./store.ts";
+import { configText, txnIdAt } from "./words.ts";
+import type { World } from "./world.ts";
+
+export type EventName = keyof ReturnType<typeof eventsOf>;
+
+/** These happen to witnesses too. */
+const ofAnyStore: readonly EventName[] = ["cut", "backUp", "empty", "lose", "bringBack"];
+
+export function setUp(world: World, { casts, events, txns, span }: Scene): void {
+  const { rng } = world;
+  for (const word of rng.pick(casts).split(" ")) cast(world, word);
+  const happen = eventsOf(world, txns);
+  const length = span * rng.between(0.3, 1);
+  for (const { name, most, within, at } of events) {
+    const event = (): void => {
+      const stores = ofAnyStore.includes(name) ? world.stores : world.islands;
+      const store = rng.pick(stores.filter((one) => at?.includes(one.name) ?? true));
+      if (!store.isAway || name === "bringBack") happen[name](store);
+    };
+    for (let left = Math.ceil(most * rng.between(0.3, 1)); left > 0; left -= 1) {
+      world.later("", event, length * rng.between(...within));
+    }
+  }
+}
+
+function cast(world: World, word: string): void {
+  const [islands = "", voters] = word.split("/");
+  const stores = [...new Set(islands + (voters ?? ""))].map((name) => new Store(world, name));
+  world.stores.push(...stores);
+  if (voters === undefined) return;
+  const chosen = stores.filter(({ name }) => voters.includes(name));
+  const config: VoterConfig = {
+    ...founding(stores.filter(({ name }) => islands.includes(name)).map(({ voter }) => voter)),
+    voters: chosen.map(({ voter }) => voter),
+    named: chosen.some(({ holder }) => holder.store !== undefined) || undefined,
+    // Alone, C has a past: its epoch is the one in which the others will give it a vote.
+    epoch: islands === "C" ? 3 : 1,
+  };
+  for (const store of stores) {
+    const votedEpoch = chosen.includes(store) ? config.epoch : 0;
+    store.standing = { ...store.standing, config, votedEpoch };
+  }
+  world.note(() => `at first: ${configText(config)}`);
+}
+
+/** A client asks at any island of the transaction's cluster; an island asks about what it holds. */
+export function ask(home: Store, txnId: string): void {
+  const { world, clusterId } = home;
+  const { homes } = world.judge;
+  // What an overruled island decides before it hears of the recovery is beyond any promise.
+  if (clusterId === undefined || home.isOverruled) return;
+  if (!homes.has(txnId)) stage(home, txnId);
+  if (homes.get(txnId) !== clusterId && !home.held.has(txnId)) return;
+  const wanted = world.rng.pick(["commit", "rollback"] as const);
+  world.start(`${home.name} asks ${wanted}`, home, settle(home, txnId, wanted));
+}
+
+function eventsOf(world: World, txns: number) {
+  const { rng } = world;
+  const backups = new Map<Store, Backup>();
+  const txn = (): string => txnIdAt(1 + rng.below(txns));
+  const work = (home: Store, title: string, task?: Task): void =>
+    world.start(`${home.name} ${title}`, home, turn(home, task));
+  return {
+    stage: (home: Store) => home.isOverruled || stage(home, txn()),
+    ask: (home: Store) => ask(home, txn()),
+    steward: (home: Store) => work(home, "keeps order"),
+    name: (home: Store) => work(home, "names voters", nameVoters),
+    forget: (home: Store) => work(home, "forgets", forgetting(2 + rng.below(txns))),
+    crash(store: Store) {
+      world.note(() => `${store.name} crashes and starts again`);
+      store.crash();
+    },
+    cut(store: Store) {
+      store.cutUntil = world.now + rng.between(1, 40);
+      world.note(() => `${store.name} is cut off for a while`);
+    },
+    backUp(store: Store) {
+      const backup = backUp(store);
+      if (backup !== undefined) backups.set(store, backup);
+    },
+    restore() {
+      if (backups.size === 0) return;
+      const [store, backup] = rng.pick([...backups]);
+      restore(store, backup, rng.chance(0.3));
+    },
+    ...{ empty, lose, recover, bringBack },
+  };
+}

@@ -1,0 +1,87 @@
+import { describe, expect, it } from "vitest";
+import { isRule, type Rule, rules } from "./rules.ts";
+import { type SceneName, scenes } from "./scenes.ts";
+import { search } from "./search.ts";
+
+/**
+ * The first seed that fails without each rule. After a change of the model the search goes
+ * on from there, and only takes longer.
+ */
+const firstFailures: Record<Rule, number> = {
+  majority: 5,
+  firstBallot: 5,
+  ownBallot: 692,
+  takeUp: 2,
+  keepPromise: 3,
+  onePlan: 50,
+  ask: 2,
+  storeId: 21,
+  place: 2,
+  oldCopy: 145,
+  nextBallot: 2,
+  oneConfig: 8,
+  closeBook: 13,
+  takeBooks: 17,
+  takePromises: 42,
+  takeMarks: 155,
+  begunSource: 17,
+  idleSource: 59,
+  difference: 20,
+  sameTargets: 2656,
+  barrier: 21,
+  founding: 68,
+  giveUp: 10,
+  mark: 3,
+  allDone: 1,
+  markVote: 97,
+  markRaises: 33,
+  ownVoters: 5,
+  newId: 177,
+  alone: 60,
+  sameEpoch: 89,
+  named: 5,
+  outcomes: 1,
+  readAgain: 1620,
+  pause: 107,
+  marks: 8,
+  unName: 3,
+  allSurvivors: 3,
+  voidLost: 1063,
+  latePage: 1111,
+};
+
+describe("with all rules, nothing goes wrong", () => {
+  it.each(Object.keys(scenes) as SceneName[])("in the scene %s", (scene) => {
+    const { shortest, runs } = search({ scene, seed: 1, runs: 300, failuresMax: 1 });
+    expect(shortest?.story).toBeUndefined();
+    expect(runs).toBe(300);
+  });
+});
+
+describe("the search finds a failure", () => {
+  it.each(Object.keys(rules).filter(isRule))("without the rule %s", (without) => {
+    const { scene } = rules[without];
+    const seed = firstFailures[without];
+    const { shortest } = search({ scene, without, seed, runs: 50_000, failuresMax: 1 });
+    expect(shortest).toBeDefined();
+    // The missing rule is to blame: with it, the same seed passes.
+    const again = search({ scene, seed: shortest?.seed ?? seed, runs: 1, failuresMax: 1 });
+    expect(again.shortest?.story).toBeUndefined();
+  });
+});
+
+it("tells the shortest of the failures that it has found", () => {
+  const lines = (failuresMax: number): readonly string[] => {
+    const { shortest } = search({
+      scene: "contest",
+      without: "ask",
+      seed: 1,
+      runs: 999,
+      failuresMax,
+    });
+    return shortest?.story.split("\n") ?? [];
+  };
+  expect(lines(20).length).toBeLessThan(lines(1).length);
+  expect(lines(20).join("\n")).toMatch(/applies rollback to its part of t1/);
+  expect(lines(20).at(-1)).toMatch(/two outcomes: t1 is/);
+});
