@@ -14,7 +14,7 @@ export interface AcquireBackoff {
  * Extra call options for the HTTP client. Other implementations ignore them, so sessions can pass
  * them to any `Lockd`.
  */
-export interface CarrierCall extends LockdCall {
+export interface TransportCall extends LockdCall {
   /** URL of the endpoint to try first: the one that granted the lease. */
   readonly preferEndpoint?: string | undefined;
   /** Called with the endpoint that gave the answer. */
@@ -33,6 +33,6 @@ export function closedError(): LockdConfigError {
 }
 
 /** For a look that may fail: the call that follows it does the retrying. */
-export function withoutRetries(call: LockdCall): CarrierCall {
+export function withoutRetries(call: LockdCall): TransportCall {
   return { ...call, backoff: { failureRetries: 0 } };
 }

@@ -2,7 +2,7 @@
 
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
 import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
 import { HeldLease } from "./held-lease.ts";
@@ -104,7 +104,7 @@ export async function checkJoined(
   lockd: Lockd,
   lease: Omit<AcquireResult, "state">,
   txnId: string | undefined,
-  call: CarrierCall,
+  call: TransportCall,
 ): Promise<void> {
   const named = txnId?.trim() ?? "";
   if (named === "" || lease.txnId === named) return;

@@ -1,11 +1,11 @@
 import { callerCorrelationId } from "../api/correlation-id.ts";
 import { LockdConfigError } from "../api/errors.ts";
 import type { Lockd } from "../api/lockd.ts";
-import { type CarrierCall, closedError } from "../api/transport-call.ts";
+import { closedError, type TransportCall } from "../api/transport-call.ts";
 import { BusyMap, BusySet } from "../platform/bytes/busy-map.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
-import { type ExtendingCarrier, ExtendingThread } from "./queue/extending-thread.ts";
+import { ExtendingThread, type ExtendingTransport } from "./queue/extending-thread.ts";
 import type { Session } from "./session.ts";
 import type { Call, LockdClient } from "./types.ts";
 
@@ -33,7 +33,7 @@ export class ClientShared {
   constructor(
     open: (onDraining: DrainListener) => Lockd,
     options: ResolvedSessionOptions,
-    extending?: ExtendingCarrier,
+    extending?: ExtendingTransport,
   ) {
     this.options = options;
     this.extending = extending === undefined ? undefined : new ExtendingThread(extending);
@@ -73,14 +73,14 @@ export class ClientBase {
   }
 
   /** The carrier's form of a call's options. @throws LockdConfigError on a closed client */
-  carrierCall(given: Call<object> | undefined): CarrierCall {
+  carrierCall(given: Call<object> | undefined): TransportCall {
     if (this.shared.isOver) throw closedError();
     const { signal, timeoutMs, correlationId = this.correlationId } = callOptions(given);
     return { signal, timeoutMs, correlationId };
   }
 
   /** As `carrierCall`; `endpoint` is set to the server that answers. */
-  notingCall(given: Call<object> | undefined): CarrierCall & { readonly endpoint: string } {
+  notingCall(given: Call<object> | undefined): TransportCall & { readonly endpoint: string } {
     const noting = {
       ...this.carrierCall(given),
       endpoint: "",

@@ -9,7 +9,7 @@ const forUpdateTimeoutMsDefault = 900_000;
 /** Milliseconds for an automatic release where it may have to wait for a takeover. */
 const takeoverReleaseMs = 20_000;
 
-export interface CarrierFacts {
+export interface TransportInfo {
   /** True if another server, or this process, may go on when a server is lost. */
   readonly mayFailOver?: boolean;
 }
@@ -26,7 +26,7 @@ const silentLogger: ClientLogger = { debug() {}, warn() {} };
 
 /** @throws LockdConfigError for values that make no sense */
 export function resolveSessionOptions(
-  options: SessionOptions & CarrierFacts,
+  options: SessionOptions & TransportInfo,
 ): ResolvedSessionOptions {
   const common = resolveCommonOptions(options);
   const { mayFailOver = false } = options;

@@ -5,7 +5,7 @@ import { acquireForUpdate, startForUpdate } from "./acquire-for-update.ts";
 import { attachmentReader } from "./attachments.ts";
 import { callOptions } from "./call-options.ts";
 import { ClientShared, type DrainListener, insideOf } from "./client-base.ts";
-import { type CarrierFacts, checkedNamespace, resolveSessionOptions } from "./client-options.ts";
+import { checkedNamespace, resolveSessionOptions, type TransportInfo } from "./client-options.ts";
 import { guard } from "./guard/guard.ts";
 import {
   atOnce,
@@ -19,7 +19,7 @@ import { HeldLease } from "./held-lease.ts";
 import { observationOf } from "./observation/follow-changes.ts";
 import { Snapshot } from "./once-body.ts";
 import { QueryCalls } from "./query/query-calls.ts";
-import type { ExtendingCarrier } from "./queue/extending-thread.ts";
+import type { ExtendingTransport } from "./queue/extending-thread.ts";
 import { keyDescription } from "./results.ts";
 import { Session } from "./session.ts";
 import { documentOf } from "./state-calls.ts";
@@ -44,8 +44,8 @@ import { leaseCall, openSession, trySession, tryWithLease, withLease } from "./w
  */
 export function clientOver(
   open: (onDraining: DrainListener) => Lockd,
-  options: SessionOptions & CarrierFacts,
-  extending?: ExtendingCarrier,
+  options: SessionOptions & TransportInfo,
+  extending?: ExtendingTransport,
 ): LockdClient {
   // The thread uses the system clock, so a custom clock rules it out.
   const beside = options.clock === undefined ? extending : undefined;

@@ -1,7 +1,7 @@
 import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
 import type { BodyOut, LeaseAddress, Lockd } from "../api/lockd.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
@@ -95,7 +95,7 @@ export class HeldLease {
   }
 
   /** The carrier's form of a call's options. */
-  carrierCall(given?: Call<object>): CarrierCall {
+  carrierCall(given?: Call<object>): TransportCall {
     const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(given);
     return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
   }

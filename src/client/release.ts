@@ -6,7 +6,7 @@ import {
   LockdApiError,
   LockdTransportError,
 } from "../api/errors.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { pause } from "../platform/pause.ts";
 import { isTransient } from "./call-options.ts";
 import { type HeldLease, isOutcomeUnknown } from "./held-lease.ts";
@@ -30,7 +30,7 @@ interface ReleaseTry {
  */
 export async function releaseLease(
   lease: HeldLease,
-  call: CarrierCall,
+  call: TransportCall,
   { rollback = false, triedBefore = false } = {},
 ): Promise<void> {
   const { clock } = lease.options;

@@ -3,7 +3,7 @@
 import { LockdError } from "../api/errors.ts";
 import type { LeaseAddress, Lockd } from "../api/lockd.ts";
 import type { Delivery } from "../api/queues.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import type { ClientClock } from "../platform/client-ports.ts";
 import type { ResolvedSessionOptions } from "./client-options.ts";
 import { roundedMs } from "./lease-keeper.ts";
@@ -37,7 +37,7 @@ export async function shortenedTo(
   // A store whose clock is ahead hides a cut. That is worth a request only for a long lease.
   const looksLong = askedMs > clocksApartMsMax && leftMs >= askedMs + 2 * roundedMs;
   if (!looksShort && !looksLong) return undefined;
-  const call: CarrierCall = { timeoutMs: askMsMax };
+  const call: TransportCall = { timeoutMs: askMsMax };
   const status = await lockd.status({ namespace, key }, call).catch((error: unknown) => {
     if (!(error instanceof LockdError)) throw error;
   });

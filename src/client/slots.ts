@@ -11,7 +11,7 @@
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
 import type { AcquireRequest, AcquireResult, Lockd } from "../api/lockd.ts";
 import { acquiredKeyText, type Namespace, normalizeKey } from "../api/names.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { type ClientClock, systemClientRandom } from "../platform/client-ports.ts";
 import { pause, timerMsMax, untilAborted } from "../platform/pause.ts";
 import { anySignal, isTransient, limitedSignal } from "./call-options.ts";
@@ -48,7 +48,7 @@ type SlotRequest = AcquireRequest & { readonly key: string };
 
 interface Caller {
   readonly request: SlotRequest;
-  readonly call: CarrierCall;
+  readonly call: TransportCall;
   /** Aborts when the wait is over; absent for a caller that does not wait. */
   readonly over?: AbortSignal;
 }
@@ -72,7 +72,7 @@ export async function acquireSlot(
   lockd: Lockd,
   asked: AcquireRequest,
   terms: SlotTerms,
-  { timeoutMs, ...given }: CarrierCall,
+  { timeoutMs, ...given }: TransportCall,
 ): Promise<SlotGrant> {
   const { clock, slots } = terms;
   // The idempotency key finds a grant again whose answer was lost.

@@ -6,7 +6,7 @@ import type {
   UpdateResult as Updated,
   UpdateRequest,
 } from "../api/lockd.ts";
-import type { CarrierCall } from "../api/transport-call.ts";
+import type { TransportCall } from "../api/transport-call.ts";
 import { jsonBody, oneShotBody, plainJsonBytes, replayableBody } from "./body-input.ts";
 import { callOptions } from "./call-options.ts";
 import { guard } from "./guard/guard.ts";
@@ -83,7 +83,7 @@ export class StateCalls implements StateAccess {
   }
 
   /** The lost answer of an update, if the state under the lease is exactly these bytes. */
-  async #landed(request: UpdateRequest, body: BodyIn, call: CarrierCall) {
+  async #landed(request: UpdateRequest, body: BodyIn, call: TransportCall) {
     const { lease } = this;
     const { ifVersion, ifStateEtag, queryHidden } = request;
     // Conditions of the caller's own may have failed at the first attempt, too.

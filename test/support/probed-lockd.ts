@@ -1,5 +1,5 @@
 import type { BodyIn, Lockd, LockdCall } from "../../src/api/lockd.ts";
-import type { CarrierCall } from "../../src/api/transport-call.ts";
+import type { TransportCall } from "../../src/api/transport-call.ts";
 
 type Facet = "queues" | "queries" | "attachments" | "observation" | "transactions" | "backups";
 export type Verb = Exclude<keyof Lockd, "close" | Facet>;
@@ -7,7 +7,7 @@ export type Verb = Exclude<keyof Lockd, "close" | Facet>;
 export interface ProbedCall {
   readonly verb: Verb;
   readonly request: Readonly<Record<string, unknown>>;
-  readonly call: CarrierCall;
+  readonly call: TransportCall;
 }
 
 /** Intercepts a call; calling `through` runs the real one. */

@@ -8,7 +8,7 @@ import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/er
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { LeaseKeeper } from "../../client/lease-keeper.ts";
 import { asUnknown, mayHaveTakenEffect } from "../../client/outcome.ts";
 import { HolderDecision, type HolderStep } from "../../client/txn/holder-decision.ts";
@@ -196,7 +196,7 @@ export class CommandTransaction {
 
   /** Releases the keys one by one; see `ReleaseRequest.decide`. @throws what release throws */
   async #release(leases: readonly Held[], rollback: boolean, decide?: true): Promise<void> {
-    const call: CarrierCall = { timeoutMs: rollbackMsMax };
+    const call: TransportCall = { timeoutMs: rollbackMsMax };
     const keys = [...this.keys.keys, ...leases];
     const released = await Promise.allSettled(
       keys.map(async (key) =>

@@ -6,7 +6,7 @@
 
 import { LockdError } from "../../api/errors.ts";
 import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import {
   clockRateShare,
   type Hold,
@@ -225,7 +225,7 @@ class JudgedLease {
     const { lockd, clock } = this.#parts;
     const sentAt = clock.nowMs();
     const { expiresAtUnix } = await this.#length.send(timing, async (ttlSeconds) => {
-      const call: CarrierCall = { signal, onLostAnswer: this.#length.onLostAnswer };
+      const call: TransportCall = { signal, onLostAnswer: this.#length.onLostAnswer };
       const answer = await lockd.keepAlive({ ...this.address, ttlSeconds }, call);
       this.#extraSeconds = ttlSeconds - timing.ttlSeconds;
       return answer;

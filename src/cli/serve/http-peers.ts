@@ -2,7 +2,7 @@
 import type { Credentials } from "../../api/credentials.ts";
 import { apiErrorOf, LockdApiError, LockdTransportError } from "../../api/errors.ts";
 import { type PlainOperation, permissionsFor } from "../../api/operations/operation.ts";
-import { HttpCarrier } from "../../client/transports/http/http-transport.ts";
+import { HttpTransport } from "../../client/transports/http/http-transport.ts";
 import { namesakeAdvice, TlsRefusal } from "../../client/transports/http/tls-refusal.ts";
 import type { PeerCall, Peers } from "../../engine/ports/peers.ts";
 
@@ -83,13 +83,13 @@ export class HttpPeers implements Peers {
 class Link {
   readonly #endpoint: string;
   readonly #credentials: PeerCredentials | undefined;
-  readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpCarrier>>;
+  readonly #carriers: Readonly<Record<keyof PeerCredentials, HttpTransport>>;
   #hasAnswered = false;
   #refused: { readonly error: Error; readonly untilMs: number } | undefined;
 
   constructor(endpoint: string, credentials: PeerCredentials | undefined, httpTimeoutMs: number) {
     const carrier = (role: keyof PeerCredentials) =>
-      new HttpCarrier({
+      new HttpTransport({
         wire: "never",
         endpoints: endpoint,
         credentials: credentials?.[role],
@@ -105,7 +105,7 @@ class Link {
   async call<Answer>(
     role: keyof PeerCredentials,
     { timeoutMs, signal }: PeerCall,
-    send: (carrier: HttpCarrier, call: PeerCall) => Promise<Answer>,
+    send: (carrier: HttpTransport, call: PeerCall) => Promise<Answer>,
   ): Promise<Answer> {
     const carrier = this.#carriers[role];
     const { clock } = carrier.options;

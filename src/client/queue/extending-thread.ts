@@ -13,7 +13,7 @@ import { OfferedRuns } from "./offered-runs.ts";
 import { isNotOurs } from "./queue-terms.ts";
 
 /** How the thread reaches the queues by itself. */
-export type ExtendingCarrier =
+export type ExtendingTransport =
   | (Pick<ClientOptions, "endpoints" | "shuffle" | "disableMtls"> & {
       readonly kind: "http";
       readonly credentials?: Credentials | undefined;
@@ -29,7 +29,7 @@ export type ExtendingCarrier =
     };
 
 export interface ExtendingData {
-  readonly carrier: ExtendingCarrier;
+  readonly carrier: ExtendingTransport;
   /** The memory of `OfferedRuns`. */
   readonly offers: SharedArrayBuffer;
 }
@@ -128,14 +128,14 @@ interface Run {
 export class ExtendingThread {
   /** True once the thread was needed and its file was not there. */
   isMissing = false;
-  readonly #carrier: ExtendingCarrier;
+  readonly #carrier: ExtendingTransport;
   readonly #runs = new BusyMap<number, Run>();
   #count = 0;
   #worker: Worker | undefined;
   #offers: OfferedRuns | undefined;
   #isGone = false;
 
-  constructor(carrier: ExtendingCarrier) {
+  constructor(carrier: ExtendingTransport) {
     this.#carrier = carrier;
   }
 

@@ -10,7 +10,7 @@ import type {
   Queues,
 } from "../../api/queues.ts";
 import type { TxnState } from "../../api/transactions.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { pause } from "../../platform/pause.ts";
 import { callOptions, secondsOf } from "../call-options.ts";
 import type { ClientBase } from "../client-base.ts";
@@ -47,7 +47,7 @@ const visibilityMsUnknown = 30_000;
 interface MessageHost {
   readonly lockd: { readonly queues: Pick<Queues, "ack" | "nack" | "extend"> };
   readonly options: Pick<ResolvedSessionOptions, "clock" | "random" | "closeTimeoutMs">;
-  readonly carrierCall: (given: Call<object> | undefined) => CarrierCall;
+  readonly carrierCall: (given: Call<object> | undefined) => TransportCall;
 }
 
 interface MessageParts {
@@ -57,7 +57,7 @@ interface MessageParts {
   /** By the client's clock, from before the message was asked for. */
   readonly sentAt?: number;
   /** Of a delivery in the caller's transaction: asks for the state of that. */
-  readonly txnState?: ((call: CarrierCall) => Promise<TxnState>) | undefined;
+  readonly txnState?: ((call: TransportCall) => Promise<TxnState>) | undefined;
 }
 
 /** Wraps a delivery for library users, with its state if that was requested. */
@@ -70,7 +70,7 @@ export function receivedMessage(
   const granted = deliveryShortenedTo(delivery, asked);
   warnOfShort(client.options, "a message", { granted, asked });
   const { state } = delivery;
-  const txnState = async (call: CarrierCall): Promise<TxnState> =>
+  const txnState = async (call: TransportCall): Promise<TxnState> =>
     (await client.lockd.transactions.replay({ txnId: delivery.txnId }, call)).state;
   const parts = txnId === undefined ? given : { ...given, txnState };
   if (state === undefined) return new Message(client, parts);
@@ -176,7 +176,7 @@ export class Message implements QueueMessage {
    * A message that is gone after an ack of unknown outcome was removed by that ack, unless another
    * consumer can have had it: after its lease, after a nack, or after a rollback.
    */
-  async #isAckedDespite(error: unknown, call: CarrierCall): Promise<boolean> {
+  async #isAckedDespite(error: unknown, call: TransportCall): Promise<boolean> {
     if (statedOutcome(error) === "commit") return true;
     if (!(error instanceof LockdApiError) || error.code !== "not_found") return false;
     if (!error.outcomeUnknown && !this.mayBeAcked) return false;
@@ -318,7 +318,7 @@ export class Message implements QueueMessage {
   async #settle(
     how: Settling,
     o: Call<object> | undefined,
-    work: (call: CarrierCall) => Promise<void>,
+    work: (call: TransportCall) => Promise<void>,
   ): Promise<void> {
     await this.#withoutExtender(() =>
       this.#calls.run(async () => {
@@ -349,7 +349,7 @@ export class Message implements QueueMessage {
     }
   }
 
-  #carrierCall(o: Call<object> | undefined): CarrierCall {
+  #carrierCall(o: Call<object> | undefined): TransportCall {
     const { correlationId = this.correlationId } = callOptions(o);
     const { endpoint: preferEndpoint } = this.#parts;
     return { ...this.#host.carrierCall(o), correlationId, preferEndpoint };

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { isReplayable } from "../../api/bodies.ts";
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { EnqueueRequest } from "../../api/queues.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { pause } from "../../platform/pause.ts";
 import { streamedBody } from "../body-input.ts";
 import { callOptions, isStreamLost, secondsOf } from "../call-options.ts";
@@ -40,7 +40,7 @@ export class QueueCalls extends ClientBase implements QueueClient {
     const body = payload === null ? new Uint8Array(0) : streamedBody(payload);
     const isRepeatable = dedupeKey === undefined && isReplayable(body);
     const repeatKey = isRepeatable ? randomUUID() : undefined;
-    const keyed: CarrierCall = { ...call, repeatKey };
+    const keyed: TransportCall = { ...call, repeatKey };
     return answers.enqueued(await this.lockd.queues.enqueue(request, body, keyed));
   };
 

@@ -1,20 +1,20 @@
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 
 /** Shares one timeout among the several requests that make up a call. */
 export class CallLimit {
   readonly #clock: ClientClock;
-  readonly #call: CarrierCall;
+  readonly #call: TransportCall;
   readonly #endMs: number;
 
-  constructor(clock: ClientClock, call: CarrierCall) {
+  constructor(clock: ClientClock, call: TransportCall) {
     this.#clock = clock;
     this.#call = call;
     this.#endMs = clock.monotonicMs() + (call.timeoutMs ?? Number.POSITIVE_INFINITY);
   }
 
   /** The call with its remaining timeout, which is never 0: that would not be a valid limit. */
-  get left(): CarrierCall {
+  get left(): TransportCall {
     const { timeoutMs } = this.#call;
     if (timeoutMs === undefined) return this.#call;
     const leftMs = this.#endMs - this.#clock.monotonicMs();

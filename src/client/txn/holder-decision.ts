@@ -7,11 +7,11 @@
 import { ForbiddenError, failure, LockdApiError } from "../../api/errors.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import type { DecideRequest, Transactions, TxnResult } from "../../api/transactions.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { isRefusal, mayPass } from "./own-txn.ts";
 
 /** A release, ack or nack that may decide the transaction. */
-export type HolderStep = (call: CarrierCall) => Promise<unknown>;
+export type HolderStep = (call: TransportCall) => Promise<unknown>;
 
 /** What a transaction holds on one island. */
 export interface Holding {
@@ -35,7 +35,7 @@ export class HolderDecision {
   }
 
   /** @throws the island's refusal if there is no step to take */
-  async decide(request: DecideRequest, call: CarrierCall = {}): Promise<TxnResult> {
+  async decide(request: DecideRequest, call: TransportCall = {}): Promise<TxnResult> {
     const { transactions, participants, steps } = this.#holding;
     try {
       if (this.#refusal === undefined) return await transactions.decide(request, call);

@@ -6,7 +6,7 @@
 import { LockdApiError, LockdConfigError } from "../../api/errors.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 
 /** Milliseconds for which a status is used again: less than it takes to replace a server. */
@@ -38,7 +38,7 @@ export class OneCluster {
    * Await this before anything of the transaction is sent to `lockd`. `name` is for errors.
    * @throws LockdConfigError `not_one_cluster`; what `islands.status` throws
    */
-  async admit(lockd: Carrier, call: CarrierCall, name = "the store"): Promise<ClusterMember> {
+  async admit(lockd: Carrier, call: TransportCall, name = "the store"): Promise<ClusterMember> {
     const atMs = this.#clock.monotonicMs();
     const last = seen.get(lockd);
     const isFresh = last !== undefined && atMs - last.atMs < statusMsMax;
@@ -55,7 +55,7 @@ export class OneCluster {
   }
 }
 
-async function statusOf(lockd: Carrier, call: CarrierCall, name: string): Promise<IslandsStatus> {
+async function statusOf(lockd: Carrier, call: TransportCall, name: string): Promise<IslandsStatus> {
   try {
     return await lockd.islands.status({}, call);
   } catch (cause) {

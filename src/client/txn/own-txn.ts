@@ -8,7 +8,7 @@ import { LockdApiError, LockdError, LockdTransportError } from "../../api/errors
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import type { DecideRequest, Transactions, TxnState } from "../../api/transactions.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { pause } from "../../platform/pause.ts";
 import { encodeXid } from "../../platform/xid.ts";
@@ -27,7 +27,7 @@ export interface SureDecision {
   readonly transactions: Transactions;
   readonly clock: ClientClock;
   readonly request: DecideRequest & { readonly txnId: string; readonly state: string };
-  readonly call: CarrierCall;
+  readonly call: TransportCall;
   /** Milliseconds for all tries together. */
   readonly msMax: number;
 }

@@ -9,7 +9,7 @@ import {
 import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { MessageAddress } from "../../api/queues.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { anySignal, callOptions, ttlMsDefault } from "../call-options.ts";
 import { type Hold, heldSince, LeaseKeeper } from "../lease-keeper.ts";
 import { loopExtender } from "../queue/extending-thread.ts";
@@ -33,7 +33,7 @@ interface MessageTerms {
   /** True once the body has ended. */
   readonly isOver: () => boolean;
   /** Of a transaction over islands: refuses a store that is not of their cluster. */
-  readonly admit: ((call: CarrierCall) => Promise<void>) | undefined;
+  readonly admit: ((call: TransportCall) => Promise<void>) | undefined;
 }
 
 type DequeueTerms = DequeueOptions & CallOptions & { readonly signal: AbortSignal };

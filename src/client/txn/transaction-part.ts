@@ -2,7 +2,7 @@ import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
-import type { CarrierCall } from "../../api/transport-call.ts";
+import type { TransportCall } from "../../api/transport-call.ts";
 import { acquireLease } from "../acquire.ts";
 import { anySignal, callOptions } from "../call-options.ts";
 import { checkOptions } from "../guard/argument-checks.ts";
@@ -55,7 +55,7 @@ export class TransactionPart implements TransactionCalls {
   constructor(client: QueueCalls, terms: PartTerms) {
     this.client = client;
     this.#terms = terms;
-    const admit = terms.cluster && ((call: CarrierCall) => this.#admit(call));
+    const admit = terms.cluster && ((call: TransportCall) => this.#admit(call));
     this.messages = new TransactionMessages(client, { ...terms, admit }, terms.lost);
     guard<TransactionPart>(this, transactionSignatures);
   }
@@ -117,7 +117,7 @@ export class TransactionPart implements TransactionCalls {
     const releases = [...this.#granted.values()]
       .filter(({ lease }) => rollback || lease.dirty)
       .map(({ lease }) => ({ ...lease.address(), rollback }))
-      .map((request) => (call: CarrierCall) => lockd.release(request, call));
+      .map((request) => (call: TransportCall) => lockd.release(request, call));
     const steps = [...this.messages.settlings(state), ...releases];
     const participants = this.participants();
     return new HolderDecision({ transactions: lockd.transactions, participants, steps });
@@ -220,7 +220,7 @@ export class TransactionPart implements TransactionCalls {
     if (this.#terms.isOver()) throw transactionOver(this.#terms.txnId, operation);
   }
 
-  async #admit(call: CarrierCall): Promise<void> {
+  async #admit(call: TransportCall): Promise<void> {
     const { lockd } = this.client;
     this.member = await this.#terms.cluster?.admit(lockd, call, "the store of one of its clients");
   }

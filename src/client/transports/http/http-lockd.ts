@@ -26,7 +26,7 @@ import { carried } from "../../../api/operations/operation.ts";
 import { carriedTransactions } from "../../../api/operations/transactions.ts";
 import type { Queries } from "../../../api/queries.ts";
 import type { Transactions } from "../../../api/transactions.ts";
-import type { CarrierCall } from "../../../api/transport-call.ts";
+import type { TransportCall } from "../../../api/transport-call.ts";
 import { isRepeatableMutate } from "../../../lql/mutation/repeatable.ts";
 import { withIdempotencyKey } from "../../retry/repeats.ts";
 import type { HttpAnswer } from "./exchange.ts";
@@ -34,7 +34,7 @@ import { httpObservation } from "./http-observation.ts";
 import type { HttpLockdOptions } from "./http-options.ts";
 import { httpQueries } from "./http-queries.ts";
 import { type HttpQueues, httpQueues } from "./http-queues.ts";
-import { HttpCarrier, haProbe, renewalProbe } from "./http-transport.ts";
+import { HttpTransport, haProbe, renewalProbe } from "./http-transport.ts";
 import { OutgoingBody } from "./outgoing-body.ts";
 import { collectedStateBytesMax, jsonAnswerBytesMax } from "./outgoing-call.ts";
 import {
@@ -64,11 +64,11 @@ export class HttpLockd implements Lockd {
   readonly observation: Observation;
   readonly queries: Queries;
   readonly backups: Backups;
-  readonly #carrier: HttpCarrier;
+  readonly #carrier: HttpTransport;
 
   /** Makes no request. @throws LockdConfigError */
   constructor(options: HttpLockdOptions) {
-    this.#carrier = new HttpCarrier(options);
+    this.#carrier = new HttpTransport(options);
     this.observation = httpObservation(this.#carrier);
     this.queues = httpQueues(this.#carrier);
     this.attachments = httpAttachments(this.#carrier);
@@ -79,7 +79,7 @@ export class HttpLockd implements Lockd {
     this.islands = carried(islandCalls, this.#carrier.carry);
   }
 
-  readonly acquire: Lockd["acquire"] = async (given, call: CarrierCall = {}) => {
+  readonly acquire: Lockd["acquire"] = async (given, call: TransportCall = {}) => {
     const { options, closing, longPolls } = this.#carrier;
     const request = options.isStoresOwn ? given : withIdempotencyKey(given);
     const { blockSeconds, idempotencyKey } = request;
@@ -192,19 +192,19 @@ export class HttpLockd implements Lockd {
   };
 
   /** Resolves if a lockd that takes calls answers in time. @throws as any call */
-  ready(call: CarrierCall): Promise<void> {
+  ready(call: TransportCall): Promise<void> {
     return this.#carrier.ready(call);
   }
 
   /** Like `ready`, with the number of a frame that the owner of a shared log has just written. */
-  renewedFrame(call: CarrierCall): Promise<number | undefined> {
+  renewedFrame(call: TransportCall): Promise<number | undefined> {
     const read = (answer: HttpAnswer): number | undefined =>
       smallBody(answer).byteLength === 0 ? undefined : readAnswer(haProbe.answer, answer).frame;
     return this.#carrier.call(renewalProbe, {}, call, { read });
   }
 
   /** Who owns the server's store; a standby answers too. @throws as any call */
-  haStatus(call?: CarrierCall): Promise<HaStatus> {
+  haStatus(call?: TransportCall): Promise<HaStatus> {
     return this.#carrier.call(haProbe, {}, call);
   }
 
@@ -279,7 +279,7 @@ function statusOfDescription(description: DescribeResult, wallMs: number): Statu
 }
 
 /** Attachments over HTTP; bodies are streamed both ways and never kept. */
-function httpAttachments(carrier: HttpCarrier): Attachments {
+function httpAttachments(carrier: HttpTransport): Attachments {
   const { attach, retrieve } = attachmentCalls;
   return {
     ...carried(attachmentCalls, carrier.carry),
@@ -318,7 +318,7 @@ function retrieved(
   return { attachment, body };
 }
 
-function httpBackups(carrier: HttpCarrier): Backups {
+function httpBackups(carrier: HttpTransport): Backups {
   return {
     save: async (request, call) =>
       await carrier.send(backupCalls.save, request, {

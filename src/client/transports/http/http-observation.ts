@@ -11,7 +11,7 @@ import { carried } from "../../../api/operations/operation.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import type { FrameStream } from "../websocket/frame-stream.ts";
 import { EventDecoder } from "./event-decoder.ts";
-import type { HttpCarrier } from "./http-transport.ts";
+import type { HttpTransport } from "./http-transport.ts";
 import { type Json, jsonObject, readMembers } from "./read-response.ts";
 
 /** A change stream that is silent for this long, keepalives included, counts as broken. */
@@ -21,7 +21,7 @@ const changeSilenceMsMax = 60_000;
  * Servers without the monitoring endpoints answer `not_found`. A request for all namespaces, which
  * few certificates allow, asks for those that ours may read.
  */
-export function httpObservation(carrier: HttpCarrier): Observation {
+export function httpObservation(carrier: HttpTransport): Observation {
   const readable = carrier.options.credentials?.readable;
   return {
     ...carried(observationCalls, carrier.carry),

@@ -11,7 +11,7 @@ import type {
   QueryKeys,
 } from "../../../api/queries.ts";
 import type { HttpAnswer } from "./exchange.ts";
-import type { HttpCarrier } from "./http-transport.ts";
+import type { HttpTransport } from "./http-transport.ts";
 import {
   type AnswerHeaders,
   headerDecimal,
@@ -23,7 +23,7 @@ import {
 import { AnswerStream } from "./response-stream.ts";
 import { RowReader } from "./row-reader.ts";
 
-export function httpQueries(carrier: HttpCarrier): Queries {
+export function httpQueries(carrier: HttpTransport): Queries {
   const keys: Queries["keys"] = async (request, call) => {
     const asked = { ...request, returnMode: request.returnMode ?? "keys" };
     return await carrier.call(queryCalls.keys, asked, call, { read: keysResult });

@@ -15,7 +15,7 @@ import type {
   Queues,
   QueueWatchEvent,
 } from "../../../api/queues.ts";
-import type { CarrierCall } from "../../../api/transport-call.ts";
+import type { TransportCall } from "../../../api/transport-call.ts";
 import { mintRepeatKey, repeatMsMax, withRepeatKey } from "../../retry/repeats.ts";
 import type { FrameStream } from "../websocket/frame-stream.ts";
 import {
@@ -27,7 +27,7 @@ import {
 import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
 import { EventDecoder } from "./event-decoder.ts";
 import type { HttpAnswer } from "./exchange.ts";
-import type { HttpCarrier } from "./http-transport.ts";
+import type { HttpTransport } from "./http-transport.ts";
 import type { Wait } from "./long-polls.ts";
 import { type Envelope, OutgoingBody } from "./outgoing-body.ts";
 import { allPairs, collectedPayloadBytesMax, onlyPair, PairReader } from "./pair-reader.ts";
@@ -39,7 +39,7 @@ const giveBackMsMax = 5_000;
 
 export type HttpQueues = Queues & StreamedCalls;
 
-export function httpQueues(carrier: HttpCarrier): HttpQueues {
+export function httpQueues(carrier: HttpTransport): HttpQueues {
   const plain = carried(queueCalls, (operation, request, call) => {
     // Commands know nothing of a lease but its id, so the server must recognize a repetition.
     const isKeyed = operation.changes && carrier.options.insistence !== undefined;
@@ -51,12 +51,12 @@ export function httpQueues(carrier: HttpCarrier): HttpQueues {
 
 /** The calls that send or receive payloads or events. */
 class StreamedCalls {
-  readonly #carrier: HttpCarrier;
+  readonly #carrier: HttpTransport;
   readonly #plain: Pick<Queues, "nack" | "list">;
   /** Whether the servers support dedupe keys; undefined until a response shows it. */
   #dedupes: boolean | undefined;
 
-  constructor(carrier: HttpCarrier, plain: Pick<Queues, "nack" | "list">) {
+  constructor(carrier: HttpTransport, plain: Pick<Queues, "nack" | "list">) {
     this.#carrier = carrier;
     this.#plain = plain;
   }
@@ -65,7 +65,7 @@ class StreamedCalls {
   async enqueue(
     given: EnqueueRequest,
     payload: BodyIn,
-    call: CarrierCall = {},
+    call: TransportCall = {},
   ): Promise<EnqueueResult> {
     const progress = this.#carrier.begin(call);
     const { clock, endpoints, insistence, isStoresOwn, failureRetries } = this.#carrier.options;

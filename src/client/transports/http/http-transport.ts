@@ -4,7 +4,7 @@ import type { HaStatus } from "../../../api/observation.ts";
 import { haStatus } from "../../../api/operations/observation.ts";
 import type { Carry, Operation } from "../../../api/operations/operation.ts";
 import { renewalPath } from "../../../api/owner-path.ts";
-import { type CarrierCall, closedError } from "../../../api/transport-call.ts";
+import { closedError, type TransportCall } from "../../../api/transport-call.ts";
 import { wireHeader, wireProtocol } from "../../../api/websocket/protocol.ts";
 import { pause } from "../../../platform/pause.ts";
 import { traceHeaders } from "../../../platform/trace-context.ts";
@@ -65,7 +65,7 @@ export const haProbe: Operation<object, HaStatus> = {
 
 export const renewalProbe: Operation<object, HaStatus> = { ...haProbe, path: renewalPath };
 
-export class HttpCarrier {
+export class HttpTransport {
   readonly options: ResolvedHttpOptions;
   readonly longPolls: LongPolls;
   readonly #connections: Connections;
@@ -108,7 +108,7 @@ export class HttpCarrier {
   }
 
   /** Checks a call's options and creates its retry state. @throws LockdConfigError */
-  begin(call: CarrierCall = {}, closing?: AbortController): CallProgress {
+  begin(call: TransportCall = {}, closing?: AbortController): CallProgress {
     if (this.#closed !== undefined) throw closedError();
     const correlationId = callerCorrelationId(call.correlationId);
     const { signal, timeoutMs } = call;
@@ -130,7 +130,7 @@ export class HttpCarrier {
   }
 
   /** Resolves if a lockd that takes calls answers in time. @throws as any call */
-  ready(call: CarrierCall): Promise<void> {
+  ready(call: TransportCall): Promise<void> {
     const read = ({ body }: HttpAnswer): void => {
       if (body instanceof Uint8Array && body.byteLength === 0) return;
       throw new LockdProtocolError("protocol", "something other than lockd answers there");
@@ -145,7 +145,7 @@ export class HttpCarrier {
   async call<Request, Answer, Result = Answer>(
     operation: Operation<Request, Answer>,
     request: Request,
-    call: CarrierCall | undefined,
+    call: TransportCall | undefined,
     details: Partial<Sending<Result>> = {},
   ): Promise<Result> {
     return await this.send(operation, request, {
@@ -274,7 +274,7 @@ export class HttpCarrier {
   }
 
   /** Also tells those who want to know which endpoint answered, and whether it drains. */
-  #answerOf({ url }: Endpoint, answer: Answer, call: CarrierCall): HttpAnswer {
+  #answerOf({ url }: Endpoint, answer: Answer, call: TransportCall): HttpAnswer {
     const { status, headers, body, frame } = answer;
     const draining = headerText(headers, "shutdown-imminent");
     if (draining && /^\s*(1|true|yes|on)\s*$/i.test(draining)) this.options.onDraining?.(url);

@@ -37,7 +37,7 @@ import {
   LockdTimeoutError,
   LockdTransportError,
 } from "../../../api/errors.ts";
-import type { AcquireBackoff, CarrierCall } from "../../../api/transport-call.ts";
+import type { AcquireBackoff, TransportCall } from "../../../api/transport-call.ts";
 import { pause } from "../../../platform/pause.ts";
 import { AcquirePauses, updatePauseMs } from "../../retry/backoff.ts";
 import { isLeaving } from "../../retry/repeats.ts";
@@ -53,7 +53,7 @@ const election = { msMax: 60_000, pollMs: 1_000 };
 
 /** The state of one call across all its attempts. */
 export interface CallProgress {
-  readonly call: CarrierCall;
+  readonly call: TransportCall;
   /** Aborts with the caller's signal or when the client closes. */
   readonly signal: AbortSignal | undefined;
   /** Aborts when the client closes: a running request may finish, but nothing is retried. */

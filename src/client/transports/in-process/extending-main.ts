@@ -6,17 +6,17 @@ import type { Lockd } from "../../../api/lockd.ts";
 import { SystemClock } from "../../../platform/clock.ts";
 import { heldSince, LeaseKeeper } from "../../lease-keeper.ts";
 import type {
-  ExtendingCarrier,
   ExtendingData,
   ExtendingNews,
   ExtendingOrder,
+  ExtendingTransport,
 } from "../../queue/extending-thread.ts";
 import { OfferedRuns } from "../../queue/offered-runs.ts";
 import { isNotOurs, visibilityOf, withNewestTag } from "../../queue/queue-terms.ts";
 import { HttpLockd } from "../http/http-lockd.ts";
 import { LocalLockd } from "./local-lockd.ts";
 
-function carrierOf(data: ExtendingCarrier): Lockd {
+function carrierOf(data: ExtendingTransport): Lockd {
   if (data.kind === "http") return new HttpLockd(data);
   // The thread that started this one has warned already.
   return new LocalLockd({ ...data, log: { settings: { ...data.log?.settings, onEndpoint() {} } } });

@@ -70,7 +70,7 @@ type Route = HttpLockd | InlineEngine;
  * this process. The choice is made per call, so servers may come and go. A call of unknown outcome
  * is retried only if its `repeatable` allows it.
  */
-export class LocalCarrier {
+export class InProcessTransport {
   readonly #options: LocalLockdOptions;
   readonly #clock: ClientClock;
   readonly inline: InlineCalls;

@@ -16,7 +16,7 @@ import type { DocumentRow, Queries, QueryDocuments } from "../../../api/queries.
 import type { Queues } from "../../../api/queues.ts";
 import type { Transactions } from "../../../api/transactions.ts";
 import { withIdempotencyKey } from "../../retry/repeats.ts";
-import { LocalCarrier } from "./in-process-transport.ts";
+import { InProcessTransport } from "./in-process-transport.ts";
 import type { LocalLockdOptions } from "./local-options.ts";
 import { localQueues } from "./local-queues.ts";
 
@@ -41,11 +41,11 @@ export class LocalLockd implements Lockd {
   declare readonly updateMetadata: Lockd["updateMetadata"];
   declare readonly describe: Lockd["describe"];
   declare readonly status: Lockd["status"];
-  readonly #carrier: LocalCarrier;
+  readonly #carrier: InProcessTransport;
 
   /** Opens nothing yet; a wrong URL shows with the first call. */
   constructor(options: LocalLockdOptions) {
-    const carrier = new LocalCarrier(options);
+    const carrier = new InProcessTransport(options);
     this.#carrier = carrier;
     Object.assign(this, carried(keyCalls, carrier.carry));
     this.queues = localQueues(carrier);
@@ -100,7 +100,7 @@ export class LocalLockd implements Lockd {
   }
 }
 
-function localAttachments(carrier: LocalCarrier): Attachments {
+function localAttachments(carrier: InProcessTransport): Attachments {
   return {
     ...carried(attachmentCalls, carrier.carry),
     attach: (request, body, call) =>
@@ -114,7 +114,7 @@ function localAttachments(carrier: LocalCarrier): Attachments {
   };
 }
 
-function localBackups(carrier: LocalCarrier): Backups {
+function localBackups(carrier: InProcessTransport): Backups {
   return {
     save: (request, call) =>
       carrier.read("backup", call, ({ backups }, limited) => backups.save(request, limited)),
@@ -125,7 +125,7 @@ function localBackups(carrier: LocalCarrier): Backups {
   };
 }
 
-function localObservation(carrier: LocalCarrier): Observation {
+function localObservation(carrier: InProcessTransport): Observation {
   return {
     ...carried(observationCalls, carrier.carry),
     /** Ends when a server takes the store over or leaves it; call again to continue. */
@@ -139,7 +139,7 @@ function localObservation(carrier: LocalCarrier): Observation {
   };
 }
 
-function localQueries(carrier: LocalCarrier): Queries {
+function localQueries(carrier: InProcessTransport): Queries {
   return {
     ...carried(queryCalls, carrier.carry),
     keys: (request, call) =>
@@ -163,7 +163,7 @@ function localQueries(carrier: LocalCarrier): Queries {
 
 /** Keeps the process alive while a row is being read. */
 async function* awakeRows(
-  { inline }: LocalCarrier,
+  { inline }: InProcessTransport,
   documents: QueryDocuments,
 ): AsyncGenerator<DocumentRow> {
   const rows = documents[Symbol.asyncIterator]();

@@ -4,17 +4,17 @@ import type { LockdCall } from "../../../api/lockd.ts";
 import { carried } from "../../../api/operations/operation.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
 import type { Delivery, DeliveryStream, DequeueRequest, Queues } from "../../../api/queues.ts";
-import type { CarrierCall } from "../../../api/transport-call.ts";
+import type { TransportCall } from "../../../api/transport-call.ts";
 import { anySignal } from "../../call-options.ts";
 import { mintRepeatKey, withRepeatKey } from "../../retry/repeats.ts";
-import type { LocalCarrier } from "./in-process-transport.ts";
+import type { InProcessTransport } from "./in-process-transport.ts";
 
 /** The queues of one store on this machine: through its owner, or in this process. */
-export function localQueues(carrier: LocalCarrier): Queues {
+export function localQueues(carrier: InProcessTransport): Queues {
   return {
     ...carried(queueCalls, carrier.carry),
     /** Not repeated after a lost answer unless a dedupe key makes that harmless. */
-    async enqueue(request, payload, given: CarrierCall = {}) {
+    async enqueue(request, payload, given: TransportCall = {}) {
       const isKeyless = given.repeatKey === undefined && isReplayable(payload);
       const repeatKey = isKeyless && (await carrier.isLog()) ? mintRepeatKey() : given.repeatKey;
       const call = { ...given, repeatKey };
@@ -53,7 +53,7 @@ export function localQueues(carrier: LocalCarrier): Queues {
 
 /** A subscription that continues when a server takes the store over or leaves it. */
 async function subscribe(
-  carrier: LocalCarrier,
+  carrier: InProcessTransport,
   request: DequeueRequest,
   given: LockdCall,
 ): Promise<DeliveryStream> {
@@ -85,7 +85,7 @@ async function subscribe(
 
 /** A call that takes messages; a retry waits only for the rest of the original time. */
 function take<Operation extends "dequeue" | "subscribe">(
-  carrier: LocalCarrier,
+  carrier: InProcessTransport,
   operation: Operation,
   request: DequeueRequest,
   call: LockdCall | undefined,

@@ -4,7 +4,7 @@ import {
   LockdApiError,
   LockdTransportError,
 } from "../../../../src/api/errors.ts";
-import type { CarrierCall } from "../../../../src/api/transport-call.ts";
+import type { TransportCall } from "../../../../src/api/transport-call.ts";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { cut, failed, hang, ok, refusingUrl, type Step } from "../../../support/scripted-server.ts";
 import { until } from "../../../support/until.ts";
@@ -116,7 +116,7 @@ describe("acquire", () => {
   it("resets the failure count after any response", async () => {
     const clock = new JumpingClock({ jumpBelowMs: 6_000 });
     const server = await serve([cut, cut, waiting, cut, cut, granted]);
-    const call: CarrierCall = { backoff: { failureRetries: 2 } };
+    const call: TransportCall = { backoff: { failureRetries: 2 } };
     await carrier(server.url, { clock }).acquire(request, call);
     expect(server.requests).toHaveLength(6);
   });

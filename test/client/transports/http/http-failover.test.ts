@@ -8,7 +8,7 @@ import {
   NodePassiveError,
   ThrottledError,
 } from "../../../../src/api/errors.ts";
-import type { CarrierCall } from "../../../../src/api/transport-call.ts";
+import type { TransportCall } from "../../../../src/api/transport-call.ts";
 import { JumpingClock } from "../../../support/jumping-clock.ts";
 import { cut, failed, hang, ok, refusingUrl } from "../../../support/scripted-server.ts";
 import { carrier, failureOf, lease, serve, updateAnswer } from "./http-fixture.ts";
@@ -52,7 +52,7 @@ describe("failover", () => {
   it("tells the caller of a request that was sent in vain, but not of a refused one", async () => {
     const [a, b] = [await serve([cut]), await serve([ok(described)])];
     let lost = 0;
-    const call: CarrierCall = { onLostAnswer: () => (lost += 1) };
+    const call: TransportCall = { onLostAnswer: () => (lost += 1) };
     await carrier([await refusingUrl(), a.url, b.url]).describe({ key: "k" }, call);
     expect(lost).toBe(1);
   });
@@ -69,7 +69,7 @@ describe("failover", () => {
     const a = await serve(() => ok(described));
     const b = await serve(() => ok(described));
     const preferring = carrier([a.url, b.url]);
-    const call: CarrierCall = { preferEndpoint: b.url };
+    const call: TransportCall = { preferEndpoint: b.url };
     await preferring.describe({ key: "k" }, call);
     expect(b.requests).toHaveLength(1);
     const places = [0.7, 0.2];
