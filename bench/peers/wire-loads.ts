@@ -1,6 +1,11 @@
 /** The library's cycles as bare frames: what the server does for a client as cheap as a peer's. */
 import assert from "node:assert/strict";
-import { Outbox, windowDefault, wirePath, wireProtocol } from "../../src/api/websocket/protocol.ts";
+import {
+  Outbox,
+  webSocketPath,
+  webSocketProtocol,
+  windowDefault,
+} from "../../src/api/websocket/protocol.ts";
 import { pad } from "../support/cycles.ts";
 import type { Workload } from "../support/load.ts";
 
@@ -17,7 +22,7 @@ async function openWire(url: string): Promise<Wire> {
   // Imported when used, so that the loads of the yardsticks do not carry it.
   const { WebSocket } = await import("ws");
   const options = { perMessageDeflate: false };
-  const socket = new WebSocket(new URL(wirePath, url), wireProtocol, options);
+  const socket = new WebSocket(new URL(webSocketPath, url), webSocketProtocol, options);
   const outbox = new Outbox((message) => socket.send(message));
   const takers = new Map<number, (value: Members) => void>();
   socket.on("message", (data: Buffer) => {

@@ -4,12 +4,12 @@
  */
 import { parseJson } from "../json-text.ts";
 
-export const wirePath = "/v1/wire";
+export const webSocketPath = "/v1/wire";
 
-export const wireProtocol = "lockd.1";
+export const webSocketProtocol = "lockd.1";
 
 /** A client sends this header to ask for the wire, and a server that has it says so in the same. */
-export const wireHeader = "x-lockd-wire";
+export const webSocketHeader = "x-lockd-wire";
 
 /** Longer bodies go by HTTP, where they hold up no other call. */
 export const frameBodyBytesMax = 64 * 1024;
@@ -24,7 +24,7 @@ export const frameLengthMax = 128 * 1024;
 export const closedInOrder = 4000;
 
 /** What a call has besides its arguments. */
-export interface FrameContext {
+export interface MessageContext {
   readonly correlation_id?: string;
   readonly traceparent?: string;
   readonly tracestate?: string;
@@ -47,13 +47,13 @@ export interface Notice {
   readonly closing?: true;
 }
 
-export type Frame = readonly [id: number, ...rest: unknown[]];
+export type WebSocketMessage = readonly [id: number, ...rest: unknown[]];
 
 /** Members whose values lockd only passes on. */
 export const callersMembers = ["attributes", "last_error"];
 
 /** The frames of a message; undefined if it is anything else. */
-export function framesIn(text: string): readonly Frame[] | undefined {
+export function messagesIn(text: string): readonly WebSocketMessage[] | undefined {
   try {
     const frames = parseJson(text, callersMembers);
     return Array.isArray(frames) && frames.every(isFrame) ? frames : undefined;
@@ -62,7 +62,7 @@ export function framesIn(text: string): readonly Frame[] | undefined {
   }
 }
 
-function isFrame(value: unknown): value is Frame {
+function isFrame(value: unknown): value is WebSocketMessage {
   return Array.isArray(value) && Number.isSafeInteger(value[0]) && value[0] >= 0;
 }
 

@@ -8,8 +8,8 @@ import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeMembers } from "../../api/operations/fields.ts";
 import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
 import {
-  type FrameContext,
   frameBodyBytesMax,
+  type MessageContext,
   windowDefault,
 } from "../../api/websocket/protocol.ts";
 import { errorAnswer } from "../error-answer.ts";
@@ -18,15 +18,15 @@ import type { ObservedRequest } from "../observe/request-observer.ts";
 import { requestOfFrame } from "../operation-endpoint.ts";
 import type { OpenCall, Router } from "../router.ts";
 import type { FrameRoute } from "./frame-routes.ts";
-import type { WireSession } from "./websocket-session.ts";
+import type { WebSocketSession } from "./websocket-session.ts";
 
 interface CallParts {
   readonly id: number;
   /** As it came: any member may be of any type. */
-  readonly context: { readonly [Name in keyof FrameContext]?: unknown };
+  readonly context: { readonly [Name in keyof MessageContext]?: unknown };
   readonly request: IncomingMessage;
   readonly router: Router;
-  readonly session: WireSession;
+  readonly session: WebSocketSession;
 }
 
 export class FrameCall implements LockdCall, AnswerReader, OpenCall {

@@ -2,11 +2,11 @@
 import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
 import { failure } from "../../api/errors.ts";
-import { wirePath, wireProtocol } from "../../api/websocket/protocol.ts";
+import { webSocketPath, webSocketProtocol } from "../../api/websocket/protocol.ts";
 import type { Pipelines } from "../pipelines.ts";
 import { foreignOrigin } from "../request-guard.ts";
 import type { Router } from "../router.ts";
-import type { WireServer } from "./websocket-server.ts";
+import type { WebSocketEndpoint } from "./websocket-server.ts";
 
 /** Open calls of one connection, unless the server's limit for HTTP/2 streams is set. */
 const callsMaxDefault = 1024;
@@ -21,12 +21,12 @@ interface UpgradeParts {
 export function offerWire(server: Server, { router, pipelines, callsMax }: UpgradeParts) {
   // Before Node.js 22.21 a listener would get every upgrade, and `h2c` could not be ignored.
   if (!("shouldUpgradeCallback" in server)) return (): void => {};
-  let loading: Promise<WireServer> | undefined;
+  let loading: Promise<WebSocketEndpoint> | undefined;
   let isClosing = false;
   router.hasWire = true;
   server.shouldUpgradeCallback = (request: IncomingMessage): boolean =>
     asksForWire(request) &&
-    router.targetOf(request) === wirePath &&
+    router.targetOf(request) === webSocketPath &&
     pipelines.isFree(request.socket) &&
     foreignOrigin(request) === undefined &&
     !isClosing;
@@ -34,7 +34,8 @@ export function offerWire(server: Server, { router, pipelines, callsMax }: Upgra
     // Node has removed its own listeners; a connection reset must not crash the process.
     socket.on("error", () => socket.destroy());
     loading ??= import("./websocket-server.ts").then(
-      ({ WireServer }) => new WireServer(router, callsMax || callsMaxDefault),
+      ({ WireServer: WebSocketEndpoint }) =>
+        new WebSocketEndpoint(router, callsMax || callsMaxDefault),
     );
     loading.then((wire) => wire.accept(request, socket, head)).catch(() => socket.destroy());
   });
@@ -48,11 +49,11 @@ function asksForWire({ method, httpVersion, headers }: IncomingMessage): boolean
   if (method !== "GET" || httpVersion !== "1.1") return false;
   if ("content-length" in headers || "transfer-encoding" in headers) return false;
   const protocols = headers["sec-websocket-protocol"]?.split(",").map((one) => one.trim());
-  return headers.upgrade?.toLowerCase() === "websocket" && !!protocols?.includes(wireProtocol);
+  return headers.upgrade?.toLowerCase() === "websocket" && !!protocols?.includes(webSocketProtocol);
 }
 
 /** The answer to a request for the wire's path that was not upgraded. */
 export function notUpgraded(): Error {
-  const how = `GET over HTTP/1.1 with Upgrade: websocket and the subprotocol ${wireProtocol}`;
+  const how = `GET over HTTP/1.1 with Upgrade: websocket and the subprotocol ${webSocketProtocol}`;
   return failure("use_http", `the wire was not opened; it takes ${how}`);
 }

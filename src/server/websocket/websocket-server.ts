@@ -2,22 +2,22 @@
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { type ServerOptions, WebSocketServer } from "ws";
-import { messageBytesMax, wireProtocol } from "../../api/websocket/protocol.ts";
+import { messageBytesMax, webSocketProtocol } from "../../api/websocket/protocol.ts";
 import { lingerMs } from "../limits.ts";
 import type { Router } from "../router.ts";
-import { WireSession } from "./websocket-session.ts";
+import { WebSocketSession } from "./websocket-session.ts";
 
-export class WireServer {
+export class WebSocketEndpoint {
   readonly #router: Router;
   readonly #callsMax: number;
-  readonly #sessions = new Set<WireSession>();
+  readonly #sessions = new Set<WebSocketSession>();
   readonly #server = new WebSocketServer({
     noServer: true,
     clientTracking: false,
     perMessageDeflate: false,
     maxPayload: messageBytesMax,
     closeTimeout: lingerMs,
-    handleProtocols: () => wireProtocol,
+    handleProtocols: () => webSocketProtocol,
   } as ServerOptions);
 
   constructor(router: Router, callsMax: number) {
@@ -29,7 +29,7 @@ export class WireServer {
   accept(request: IncomingMessage, socket: Socket, head: Buffer): void {
     this.#server.handleUpgrade(request, socket, head, (webSocket) => {
       const parts = { webSocket, request, router: this.#router, callsMax: this.#callsMax };
-      const session = new WireSession(parts);
+      const session = new WebSocketSession(parts);
       this.#sessions.add(session);
       webSocket.once("close", () => this.#sessions.delete(session));
     });

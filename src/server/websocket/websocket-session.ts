@@ -6,10 +6,10 @@ import { isJsonObject } from "../../api/json-text.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import {
   closedInOrder,
-  type Frame,
-  framesIn,
+  messagesIn,
   type Notice,
   Outbox,
+  type WebSocketMessage,
 } from "../../api/websocket/protocol.ts";
 import { BusyMap } from "../../platform/bytes/busy-map.ts";
 import { checkOutline } from "../json-outline.ts";
@@ -41,7 +41,7 @@ interface SessionParts {
   readonly callsMax: number;
 }
 
-export class WireSession {
+export class WebSocketSession {
   isRetired = false;
   /** True while the client does not take what it is sent. */
   isClogged = false;
@@ -106,10 +106,10 @@ export class WireSession {
   };
 
   /** Undefined for a message that is no array of frames, or exceeds a limit. */
-  #framesOf(message: Buffer): readonly Frame[] | undefined {
+  #framesOf(message: Buffer): readonly WebSocketMessage[] | undefined {
     const frames = orUndefined(() => {
       checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
-      return framesIn(message.toString());
+      return messagesIn(message.toString());
     });
     const calls = frames?.filter(([, what]) => typeof what === "string").length ?? 0;
     return calls <= Math.max(messageCallsMax, this.#parts.callsMax) ? frames : undefined;
@@ -129,7 +129,7 @@ export class WireSession {
   }
 
   /** False for a frame that cannot be understood. */
-  #take([id, what, args, context = {}]: Frame): boolean {
+  #take([id, what, args, context = {}]: WebSocketMessage): boolean {
     const open = this.#calls.get(id);
     if (what === undefined) open?.cancel();
     else if (Number.isSafeInteger(what)) open?.widen(what as number);

@@ -6,9 +6,9 @@ import type { Credentials } from "../../../api/credentials.ts";
 import { LockdConfigError } from "../../../api/errors.ts";
 import { ownerPath } from "../../../api/owner-path.ts";
 import { closedError } from "../../../api/transport-call.ts";
-import { wirePath } from "../../../api/websocket/protocol.ts";
+import { webSocketPath } from "../../../api/websocket/protocol.ts";
 import { pause, untilAborted } from "../../../platform/pause.ts";
-import { WireLink } from "../websocket/websocket-link.ts";
+import { WebSocketLink } from "../websocket/websocket-link.ts";
 import { addressOf, type Endpoint } from "./endpoints.ts";
 import type { ExchangeFault, ExchangeLimits, RequestDispatcher } from "./exchange.ts";
 import type { ResolvedHttpOptions } from "./http-options.ts";
@@ -40,7 +40,7 @@ export class Connections {
   readonly #secureContext: SecureContext | undefined;
   readonly #opened = new Map<string, Promise<RequestDispatcher>>();
   readonly #tls = new Map<string, MutualTls>();
-  readonly #links = new Map<Endpoint, WireLink>();
+  readonly #links = new Map<Endpoint, WebSocketLink>();
   /** The connections that undici is still making; to destroy its pool does not end them. */
   readonly #connecting = new Set<Socket>();
   /** Ends the probes. */
@@ -75,15 +75,15 @@ export class Connections {
   }
 
   /** The wire to an endpoint; undefined if this client uses only HTTP. */
-  wireTo(endpoint: Endpoint): WireLink | undefined {
+  wireTo(endpoint: Endpoint): WebSocketLink | undefined {
     let link = this.#links.get(endpoint);
     const { wire, clock } = this.#options;
     if (link !== undefined || wire === "never") return link;
-    link = new WireLink({
+    link = new WebSocketLink({
       clock,
       isExpected: wire === "first",
       host: new URL(endpoint.origin).host,
-      path: this.prefixAt(endpoint) + wirePath,
+      path: this.prefixAt(endpoint) + webSocketPath,
       connector: async () => {
         const tls = await this.#tlsTo(endpoint);
         return () => tls?.connect() ?? plainSocket(endpoint);

@@ -21,7 +21,7 @@ import type { FrameStream } from "../websocket/frame-stream.ts";
 import {
   deliveryIn,
   serversReason,
-  WireDeliveries,
+  WebSocketDeliveries,
   withStateMember,
 } from "../websocket/websocket-deliveries.ts";
 import { deliveryFacts, HttpDeliveries, type UnreadDelivery } from "./deliveries.ts";
@@ -193,7 +193,8 @@ class StreamedCalls {
       // So nothing is leased for a consumer that has not got to the messages before.
       window: Math.max(1, request.pageSize ?? 1),
       read: (answer) => new HttpDeliveries(new PairReader(answer), giveBack),
-      framed: (frames: FrameStream) => new WireDeliveries(frames, { clock, giveBack, overHttp }),
+      framed: (frames: FrameStream) =>
+        new WebSocketDeliveries(frames, { clock, giveBack, overHttp }),
     });
     if (deliveries instanceof HttpDeliveries) await deliveries.awaitFirst();
     return deliveries;

@@ -5,11 +5,11 @@ import { haStatus } from "../../../api/operations/observation.ts";
 import type { Carry, Operation } from "../../../api/operations/operation.ts";
 import { renewalPath } from "../../../api/owner-path.ts";
 import { closedError, type TransportCall } from "../../../api/transport-call.ts";
-import { wireHeader, wireProtocol } from "../../../api/websocket/protocol.ts";
+import { webSocketHeader, webSocketProtocol } from "../../../api/websocket/protocol.ts";
 import { pause } from "../../../platform/pause.ts";
 import { traceHeaders } from "../../../platform/trace-context.ts";
 import type { FrameOutcome } from "../websocket/frame-exchange.ts";
-import type { WireLink } from "../websocket/websocket-link.ts";
+import type { WebSocketLink } from "../websocket/websocket-link.ts";
 import { limitsLeft } from "./call-limits.ts";
 import { Connections } from "./connections.ts";
 import { EndpointWatch } from "./endpoint-watch.ts";
@@ -305,16 +305,16 @@ export class HttpTransport {
     }
     const dispatcher = await this.#connections.to(endpoint);
     const request = outgoing.asHttp(this.#connections.prefixAt(endpoint), correlationId);
-    if (link?.isAnnounced === false) request.headers.push(wireHeader, wireProtocol);
+    if (link?.isAnnounced === false) request.headers.push(webSocketHeader, webSocketProtocol);
     const outcome = await exchange(dispatcher, request, left);
-    if ("headers" in outcome && wireHeader in outcome.headers && link) link.isAnnounced = true;
+    if ("headers" in outcome && webSocketHeader in outcome.headers && link) link.isAnnounced = true;
     return outcome;
   }
 }
 
 /** Opens the wire first where that is worth it. */
 async function overWire(
-  link: WireLink,
+  link: WebSocketLink,
   outgoing: OutgoingCall,
   limits: ExchangeLimits,
   correlationId: string | undefined,

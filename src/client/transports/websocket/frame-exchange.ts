@@ -1,7 +1,7 @@
 /** One try of a call over the wire, from its frame to its last answer. */
 import { LockdTransportError } from "../../../api/errors.ts";
 import { isJsonObject } from "../../../api/json-text.ts";
-import type { Frame } from "../../../api/websocket/protocol.ts";
+import type { WebSocketMessage } from "../../../api/websocket/protocol.ts";
 import { type CallLimits, type Interruptible, LimitWatch } from "../http/call-limits.ts";
 import type { Answer, ExchangeFault } from "../http/exchange.ts";
 import { FrameStream } from "./frame-stream.ts";
@@ -55,7 +55,7 @@ export class FrameExchange implements Interruptible {
   }
 
   /** Takes a frame from the server; true if it is the call's last. */
-  take([, value, error]: Frame): boolean {
+  take([, value, error]: WebSocketMessage): boolean {
     const window = this.#window;
     const isLast = window === undefined || value === undefined || error !== undefined;
     if (this.#isGivenUp && this.#stream === undefined) {

@@ -4,11 +4,11 @@ import { type ClientOptions, WebSocket } from "ws";
 import { isJsonObject } from "../../../api/json-text.ts";
 import {
   closedInOrder,
-  type Frame,
-  framesIn,
+  messagesIn,
   type Notice,
   Outbox,
-  wireProtocol,
+  type WebSocketMessage,
+  webSocketProtocol,
 } from "../../../api/websocket/protocol.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import type { ClientClock } from "../../../platform/client-ports.ts";
@@ -49,7 +49,7 @@ export interface ConnectionParts {
   readonly clock: ClientClock;
 }
 
-export class WireConnection implements FrameLine {
+export class WebSocketConnection implements FrameLine {
   isDraining = false;
   /** Resolves when the server has greeted, or with the reason why the connection ended before. */
   readonly greeted: Promise<Error | undefined>;
@@ -62,7 +62,7 @@ export class WireConnection implements FrameLine {
   readonly #cancelled = new Set<number>();
   readonly #greeting = Promise.withResolvers<Error | undefined>();
   readonly #end = Promise.withResolvers<Ending>();
-  #arrived: Frame[] = [];
+  #arrived: WebSocketMessage[] = [];
   #lastId = 0;
   /** The last call that was sent before the server was last heard. */
   #heardAfterId = 0;
@@ -80,7 +80,7 @@ export class WireConnection implements FrameLine {
     this.greeted = this.#greeting.promise;
     this.ended = this.#end.promise;
     // The socket is ours, and encrypted where it has to be, so the address only names the path.
-    this.#webSocket = new WebSocket(`ws://lockd${path}`, wireProtocol, {
+    this.#webSocket = new WebSocket(`ws://lockd${path}`, webSocketProtocol, {
       createConnection: () => socket,
       headers: { host },
       perMessageDeflate: false,
@@ -142,7 +142,7 @@ export class WireConnection implements FrameLine {
 
   #read(text: string): void {
     this.#heard();
-    const frames = framesIn(text);
+    const frames = messagesIn(text);
     if (frames === undefined)
       this.destroy(new Error("the server sent something other than frames"));
     const isWorking = this.#arrived.length > 0;

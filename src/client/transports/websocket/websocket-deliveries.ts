@@ -21,7 +21,7 @@ interface WirePorts {
  * The deliveries of a subscription on the wire. From the first message that is too long for a frame
  * they come over HTTP. Closing returns the unread ones to the queue.
  */
-export class WireDeliveries implements DeliveryStream {
+export class WebSocketDeliveries implements DeliveryStream {
   readonly #frames: FrameStream;
   readonly #ports: WirePorts;
   readonly #closing = new AbortController();

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import type { ClientClock } from "../../../platform/client-ports.ts";
 import { pause } from "../../../platform/pause.ts";
 import type { CallLimits } from "../http/call-limits.ts";
-import type { Ending, WireConnection } from "./websocket-connection.ts";
+import type { Ending, WebSocketConnection } from "./websocket-connection.ts";
 
 /** How long calls wait for a connection that is opening, at most; then they go by HTTP. */
 const openingMsMax = 1_000;
@@ -28,11 +28,11 @@ interface Opening {
   refusal?: Error | undefined;
 }
 
-export class WireLink {
+export class WebSocketLink {
   /** True once the server is known, or expected, to have the wire. */
   isAnnounced: boolean;
   readonly #parts: LinkParts;
-  #connection: WireConnection | undefined;
+  #connection: WebSocketConnection | undefined;
   /** While a connection is being opened. */
   #opening: Opening | undefined;
   /** From the first step of a connection to its end. */
@@ -46,7 +46,7 @@ export class WireLink {
   }
 
   /** The connection, if it takes a call now. */
-  get ready(): WireConnection | undefined {
+  get ready(): WebSocketConnection | undefined {
     return this.#connection?.takesCalls === true ? this.#connection : undefined;
   }
 
@@ -102,11 +102,11 @@ export class WireLink {
 
   /** Resolves as the connection's `greeted`. */
   async #connect(): Promise<Error | undefined> {
-    const { WireConnection } = await import("./websocket-connection.ts");
+    const { WireConnection: WebSocketConnection } = await import("./websocket-connection.ts");
     const connect = await this.#parts.connector();
     // `ws` gets the socket while it connects: Node.js drops one with unread bytes.
     const socket = connect();
-    this.#connection = new WireConnection({ ...this.#parts, socket });
+    this.#connection = new WebSocketConnection({ ...this.#parts, socket });
     // Callers who wait for it keep the process alive themselves.
     socket.unref();
     if (this.#isClosed) this.#connection.close();
