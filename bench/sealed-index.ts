@@ -8,7 +8,7 @@ import path from "node:path";
 import { Engine } from "../src/engine/engine.ts";
 import { absentRecord, recordName } from "../src/engine/keys/key-record.ts";
 import { encodeRecord } from "../src/engine/keys/record-codec.ts";
-import type { Step, Store } from "../src/engine/ports/store.ts";
+import type { BatchStep, Store } from "../src/engine/ports/store.ts";
 import { silentTelemetry } from "../src/engine/ports/telemetry.ts";
 import { checkSelector } from "../src/lql/selector/check-selector.ts";
 import { SystemClock } from "../src/platform/clock.ts";
@@ -49,7 +49,7 @@ async function open(kind: Kind, role: "server" | "inline") {
 
 /** Each version has other documents under the same keys. */
 async function putDocuments(store: Store, count: number, version: number): Promise<void> {
-  const steps: Step[] = [];
+  const steps: BatchStep[] = [];
   for (let n = 0; n < count; n += 1) {
     const bytes = Buffer.from(documentOf(n + version - 1));
     const etag = `${n}-${version}`.padStart(64, "0");

@@ -1,10 +1,10 @@
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, LockdError } from "../api/errors.ts";
 import {
+  type BatchStep,
   type NamedObject,
   type ObjectStream,
   type PageOptions,
-  type Step,
   type Store,
   StoreFailure,
   type StoreFailureKind,
@@ -79,7 +79,7 @@ export async function deleteUnchanged(
   records: readonly NamedObject[],
 ): Promise<boolean> {
   const steps = records.map(
-    ({ name, tag }): Step => ({ kind: "delete", name, when: { kind: "tag", tag } }),
+    ({ name, tag }): BatchStep => ({ kind: "delete", name, when: { kind: "tag", tag } }),
   );
   return (await callStore(() => store.apply(steps))).kind === "applied";
 }

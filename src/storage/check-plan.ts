@@ -1,4 +1,4 @@
-import type { Plan, Precondition, VersionTag } from "../engine/ports/store.ts";
+import type { Precondition, VersionTag, WriteBatch } from "../engine/ports/store.ts";
 
 /** Stands for the tag that an earlier step of the same plan will assign; equals no real tag. */
 const tagToCome = "?" as VersionTag;
@@ -8,7 +8,7 @@ const tagToCome = "?" as VersionTag;
  * `stored` knows the tag of a name before the plan, undefined when it is absent.
  */
 export function firstFailingStep(
-  plan: Plan,
+  plan: WriteBatch,
   stored: (name: string) => VersionTag | undefined,
 ): number {
   const only = plan.length === 1 ? plan[0] : undefined;

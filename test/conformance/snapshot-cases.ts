@@ -2,12 +2,12 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
-import type { Plan, Snapshot, Store } from "../../src/engine/ports/store.ts";
+import type { Snapshot, Store, WriteBatch } from "../../src/engine/ports/store.ts";
 import { chunksOf, streamBytes } from "./store-streams.ts";
 
 const any = { kind: "any" } as const;
 
-function put(name: string, text: string): Plan[number] {
+function put(name: string, text: string): WriteBatch[number] {
   return { kind: "put", name, bytes: Buffer.from(text), when: any };
 }
 

@@ -2,7 +2,7 @@
 
 import { type KeyRecord, referencedObjects } from "../../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../../src/engine/keys/record-codec.ts";
-import type { Plan, Store } from "../../src/engine/ports/store.ts";
+import type { Store, WriteBatch } from "../../src/engine/ports/store.ts";
 import type { Mutant } from "./mutant.ts";
 import { withApply } from "./with-apply.ts";
 
@@ -14,7 +14,7 @@ interface Change {
 }
 
 /** The change that a plan makes to an existing record; undefined if it creates the record. */
-async function changeOf(store: Store, plan: Plan): Promise<Change | undefined> {
+async function changeOf(store: Store, plan: WriteBatch): Promise<Change | undefined> {
   const step = plan[0];
   if (step?.kind !== "put") return undefined;
   const stored = await store.get(step.name);

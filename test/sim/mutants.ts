@@ -1,11 +1,11 @@
 /** The seeded bugs which the simulator must find within its usual budget. */
 import { WaitingRoom } from "../../src/engine/keys/leases/waiting-room.ts";
-import type { Plan, Store, StoredObject, VersionTag } from "../../src/engine/ports/store.ts";
+import type { Store, StoredObject, VersionTag, WriteBatch } from "../../src/engine/ports/store.ts";
 import { fileMutants } from "./file-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { type Apply, withApply } from "./with-apply.ts";
 
-function unconditional(plan: Plan): Plan {
+function unconditional(plan: WriteBatch): WriteBatch {
   return plan.map((step) => ({ ...step, when: { kind: "any" } }));
 }
 

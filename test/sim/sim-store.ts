@@ -13,13 +13,13 @@ import {
   type ObjectPage,
   type ObjectStream,
   type PageOptions,
-  type Plan,
   type Snapshot,
   type Store,
   type StoreCapabilities,
   type StoredObject,
   StoreFailure,
   type StreamPage,
+  type WriteBatch,
 } from "../../src/engine/ports/store.ts";
 import { snapshotOf } from "../support/snapshot-of.ts";
 import type { FaultKind, Faults } from "./faults.ts";
@@ -128,7 +128,7 @@ export class SimStore implements Store {
     return { size: bytes.length, body };
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
+  async apply(plan: WriteBatch): Promise<ApplyResult> {
     this.calls += 1;
     const fate = this.#drawFate();
     if (fate !== "works") this.#note(`${fate} ${plan[0]?.name ?? ""}`);
@@ -246,7 +246,7 @@ export class SimStore implements Store {
   }
 
   /** Applies the whole plan atomically, then syncs. */
-  async #perform(plan: Plan): Promise<ApplyResult> {
+  async #perform(plan: WriteBatch): Promise<ApplyResult> {
     const { truth, exclusive } = this.#parts;
     const result = truth.stage(plan);
     if (result.kind === "conflict") return result;
@@ -259,7 +259,7 @@ export class SimStore implements Store {
   }
 
   /** The write takes effect some time after its sender got an unknown outcome. */
-  #landLate(plan: Plan): void {
+  #landLate(plan: WriteBatch): void {
     const { scheduler, truth, rng } = this.#parts;
     scheduler.after(rng.between(1, storeTimeoutMs * 2), () => {
       if (truth.stage(plan).kind === "conflict") return;

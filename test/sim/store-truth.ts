@@ -7,9 +7,9 @@ import {
   type ChangePage,
   changesPrefix,
   type NamedObject,
-  type Plan,
   type StoredObject,
   type VersionTag,
+  type WriteBatch,
 } from "../../src/engine/ports/store.ts";
 import type { Rng } from "./rng.ts";
 
@@ -30,7 +30,7 @@ export class StoreTruth {
   #landed = 0;
 
   /** Puts a plan into the volatile cache if its preconditions hold there. */
-  stage(plan: Plan): Exclude<ApplyResult, { kind: "unknown" }> {
+  stage(plan: WriteBatch): Exclude<ApplyResult, { kind: "unknown" }> {
     const writes: PendingWrite[] = [];
     for (const [at, step] of plan.entries()) {
       const { name, when } = step;

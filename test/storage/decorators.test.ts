@@ -1,6 +1,6 @@
 /** What metrics and traces see of a store. */
 import { expect, test } from "vitest";
-import type { Plan } from "../../src/engine/ports/store.ts";
+import type { WriteBatch } from "../../src/engine/ports/store.ts";
 import type { RunningSpan, SpanStart, Tracing } from "../../src/engine/ports/tracing.ts";
 import {
   observedStore,
@@ -9,7 +9,7 @@ import {
 } from "../../src/storage/decorators/observed-store.ts";
 import { MemoryStore } from "../../src/storage/memory/memory-store.ts";
 
-const plan: Plan = [
+const plan: WriteBatch = [
   { kind: "put", name: "a", bytes: Buffer.from("1"), when: { kind: "absent" } },
   { kind: "put", name: "b", bytes: Buffer.from("22"), when: { kind: "absent" } },
 ];

@@ -4,7 +4,6 @@ import type {
   ObjectPage,
   ObjectStream,
   PageOptions,
-  Plan,
   Snapshot,
   Store,
   StoreCapabilities,
@@ -12,6 +11,7 @@ import type {
   StoreFailure,
   StreamPage,
   VersionTag,
+  WriteBatch,
 } from "../../src/engine/ports/store.ts";
 import { snapshotOf } from "./snapshot-of.ts";
 
@@ -46,7 +46,7 @@ export class ScriptedStore implements Store {
   applies = 0;
   gets = 0;
   #sequence = 0;
-  #late: Plan | undefined;
+  #late: WriteBatch | undefined;
 
   constructor(capabilities: Partial<StoreCapabilities> = {}) {
     this.capabilities = {
@@ -77,7 +77,7 @@ export class ScriptedStore implements Store {
     return { size: bytes.length, body };
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
+  async apply(plan: WriteBatch): Promise<ApplyResult> {
     this.applies += 1;
     const late = this.#late;
     this.#late = undefined;
@@ -85,7 +85,7 @@ export class ScriptedStore implements Store {
     return this.#follow(this.scripts.shift() ?? { kind: "work" }, plan);
   }
 
-  async #follow(script: Script, plan: Plan): Promise<ApplyResult> {
+  async #follow(script: Script, plan: WriteBatch): Promise<ApplyResult> {
     switch (script.kind) {
       case "lose-answer":
         this.#perform(plan);
@@ -115,7 +115,7 @@ export class ScriptedStore implements Store {
     }
   }
 
-  #perform(plan: Plan): ApplyResult {
+  #perform(plan: WriteBatch): ApplyResult {
     for (const [step, { name, when }] of plan.entries()) {
       const stored = this.objects.get(name);
       const holds =

@@ -9,7 +9,7 @@ import { shown } from "../../api/names.ts";
 import { BulkWriter } from "../ports/bulk-writer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
-import { type Cipher, planStepsMax, type Store } from "../ports/store.ts";
+import { batchStepsMax, type Cipher, type Store } from "../ports/store.ts";
 import { callStore, unlessDamaged } from "../store-failure.ts";
 import {
   type BackupHeader,
@@ -157,13 +157,13 @@ async function writeMark(writer: BulkWriter, mark: RestoreMark): Promise<void> {
 /** Deletes what an interrupted restore left behind. */
 async function empty(store: Store, writer: BulkWriter): Promise<void> {
   for (;;) {
-    const names = await firstNames(store, planStepsMax);
+    const names = await firstNames(store, batchStepsMax);
     for (const name of names) await writer.add({ kind: "delete", name, when: { kind: "any" } });
     await writer.flush();
     if (names.length === 0) break;
   }
   for (;;) {
-    const { names } = await callStore(() => store.listStreams("", { limit: planStepsMax }));
+    const { names } = await callStore(() => store.listStreams("", { limit: batchStepsMax }));
     for (const name of names) await callStore(() => store.deleteStream(name));
     if (names.length === 0) return;
   }

@@ -4,7 +4,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { ServedLockd } from "../../api/lockd.ts";
-import { refuseUnreadable, type Step, type Store, StoreFailure } from "../ports/store.ts";
+import { type BatchStep, refuseUnreadable, type Store, StoreFailure } from "../ports/store.ts";
 import { callStore } from "../store-failure.ts";
 
 const markName = ".lockd/restored";
@@ -33,7 +33,7 @@ export async function readRestoreMark(store: Pick<Store, "get">): Promise<Restor
   throw new StoreFailure("corrupt", `${markName}: format ${v} is unknown to this lockd`);
 }
 
-export function markStep(mark: RestoreMark): Step {
+export function markStep(mark: RestoreMark): BatchStep {
   const bytes = Buffer.from(JSON.stringify({ v: formatVersion, ...mark }));
   return { kind: "put", name: markName, bytes, when: { kind: "any" } };
 }

@@ -5,7 +5,7 @@
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import { listLimitMax } from "../ports/store.ts";
-import { PlanParts, type View, type Write } from "../records/decision.ts";
+import { BatchBuilder, type View, type Write } from "../records/decision.ts";
 import {
   begun,
   informed,
@@ -161,7 +161,7 @@ export class Book {
         view,
         known.map(({ txnId }) => txnId),
       );
-      const plan = new PlanParts(view);
+      const plan = new BatchBuilder(view);
       const answer: api.TxnVote[] = [];
       for (const entry of known) {
         const vote = this.votes.vote(plan, standing, entry.txnId);
@@ -194,7 +194,7 @@ export class Book {
         view,
         known.map(({ txnId }) => txnId),
       );
-      const plan = new PlanParts(view);
+      const plan = new BatchBuilder(view);
       for (const vote of known) {
         const own = this.votes.vote(plan, standing, vote.txnId);
         plan.add(this.#changed(standing, own, takenOver(own, vote)));

@@ -6,7 +6,7 @@
  * it from memory, and whoever changes it then waits for the plans that may have seen the old one.
  */
 import type { Outcome, TxnVote } from "../../api/islands.ts";
-import { listLimitMax, planStepsMax, type Store } from "../ports/store.ts";
+import { batchStepsMax, listLimitMax, type Store } from "../ports/store.ts";
 import { put, remove, type View, type Write } from "../records/decision.ts";
 import { jsonCodec } from "../records/frame.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
@@ -28,7 +28,7 @@ export const standingCodec = jsonCodec<Standing>({ letter: "I", noun: "standing"
 export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
 /** Votes in one plan, which leaves room for the standing. */
-export const votesPerPlanMax = planStepsMax - 1;
+export const votesPerPlanMax = batchStepsMax - 1;
 
 export class VoteRecords {
   readonly records: Records;

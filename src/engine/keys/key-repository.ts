@@ -2,9 +2,9 @@
 import { failure, LeaseLostError } from "../../api/errors.ts";
 import type { EngineOptions } from "../options.ts";
 import {
+  BatchBuilder,
+  BatchTooLarge,
   type Decision,
-  PlanParts,
-  PlanTooLarge,
   put,
   remove,
   type View,
@@ -106,7 +106,7 @@ export class RecordShell {
       try {
         return await this.records.change((view) => this.decide(view, name, decide, extras));
       } catch (error) {
-        if (error instanceof PlanTooLarge && extras.sequel !== undefined) {
+        if (error instanceof BatchTooLarge && extras.sequel !== undefined) {
           return this.transact(name, decide, { ...extras, sequel: undefined });
         }
         if (!(error instanceof InDoubt) || asked >= resolveAttemptsMax) throw error;
@@ -143,7 +143,7 @@ export class RecordShell {
     if (also !== undefined) writes.push(...also(view, decision.next));
     const hasSequel = sequel !== undefined && decision.next.lease !== undefined;
     if (!hasSequel) return { kind: "write", answer: decision.answer, writes };
-    const plan = new PlanParts(view);
+    const plan = new BatchBuilder(view);
     plan.add(writes);
     plan.add(sequel(plan));
     return { kind: "write", answer: decision.answer, writes: plan.writes };

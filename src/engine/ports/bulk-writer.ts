@@ -1,9 +1,9 @@
 /** Fills a store that nobody else uses, with several writes on their way at once. */
 import {
+  type BatchStep,
+  batchBytesMax,
+  batchStepsMax,
   nameBytesMax,
-  planBytesMax,
-  planStepsMax,
-  type Step,
   type Store,
   StoreFailure,
   unknownOutcomeText,
@@ -25,7 +25,7 @@ export class BulkWriter {
   readonly #running = new Set<Promise<void>>();
   #runningBytes = 0;
   #failed: { readonly error: unknown } | undefined;
-  #steps: Step[] = [];
+  #steps: BatchStep[] = [];
   #stepBytes = 0;
 
   constructor(store: Store) {
@@ -33,10 +33,10 @@ export class BulkWriter {
   }
 
   /** @throws StoreFailure */
-  async add(step: Step): Promise<void> {
+  async add(step: BatchStep): Promise<void> {
     checkName(step.name);
     const bytes = step.kind === "put" ? step.bytes.length : 0;
-    const isFull = this.#steps.length === planStepsMax || this.#stepBytes + bytes > planBytesMax;
+    const isFull = this.#steps.length === batchStepsMax || this.#stepBytes + bytes > batchBytesMax;
     if (isFull) await this.#sendSteps();
     this.#steps.push(step);
     this.#stepBytes += bytes;
@@ -93,7 +93,7 @@ export class BulkWriter {
     this.#runningBytes += bytes;
   }
 
-  async #apply(steps: readonly Step[]): Promise<void> {
+  async #apply(steps: readonly BatchStep[]): Promise<void> {
     for (let attempt = 1; ; attempt += 1) {
       const result = await this.#store.apply(steps);
       if (result.kind === "applied") return;

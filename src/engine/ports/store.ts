@@ -43,8 +43,8 @@ export type Precondition =
   | { readonly kind: "absent" }
   | { readonly kind: "tag"; readonly tag: VersionTag };
 
-/** One change inside a {@link Plan}. Deleting an absent object with precondition `any` succeeds. */
-export type Step =
+/** One change inside a {@link WriteBatch}. Deleting an absent object with precondition `any` succeeds. */
+export type BatchStep =
   | {
       readonly kind: "put";
       readonly name: string;
@@ -54,19 +54,19 @@ export type Step =
   | { readonly kind: "delete"; readonly name: string; readonly when: Precondition };
 
 /**
- * Steps in the order in which they take effect, at most {@link planStepsMax}. A plan is atomic on
+ * Steps in the order in which they take effect, at most {@link batchStepsMax}. A plan is atomic on
  * every store, for concurrent readers and across crashes.
  */
-export type Plan = readonly Step[];
+export type WriteBatch = readonly BatchStep[];
 
 /** Max steps in a plan: enough for the largest transaction that the engine writes at once. */
-export const planStepsMax = 256;
+export const batchStepsMax = 256;
 
 /**
  * Max bytes of all records in a plan; a plan of one step may have {@link recordBytesMax}.
  * Adapters take 128 bytes more for each step, which leaves room for encryption.
  */
-export const planBytesMax = 4 * 1024 * 1024;
+export const batchBytesMax = 4 * 1024 * 1024;
 
 /** Max bytes of one record: with its name and headers it fits into a segment of the journal. */
 export const recordBytesMax = 8 * 1024 * 1024 - 4 * 1024;
@@ -248,7 +248,7 @@ export interface Store {
    * Nothing of the plan is visible to `get` before that, except after `unknown`.
    * @throws StoreFailure when certainly nothing of the plan took effect
    */
-  apply(plan: Plan): Promise<ApplyResult>;
+  apply(plan: WriteBatch): Promise<ApplyResult>;
 
   /**
    * Writes a new immutable object from a stream; durable when it resolves with its size in bytes.

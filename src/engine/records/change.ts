@@ -14,17 +14,17 @@
 import { failure } from "../../api/errors.ts";
 import {
   type ApplyResult,
+  type BatchStep,
+  batchBytesMax,
+  batchStepsMax,
   type Precondition,
-  planBytesMax,
-  planStepsMax,
   recordBytesMax,
-  type Step,
   StoreFailure,
   unknownOutcomeText,
   type VersionTag,
 } from "../ports/store.ts";
 import { engineErrorOf } from "../store-failure.ts";
-import { type Decide, type Decision, PlanTooLarge, type View, type Write } from "./decision.ts";
+import { BatchTooLarge, type Decide, type Decision, type View, type Write } from "./decision.ts";
 import {
   type Cell,
   looksMax,
@@ -42,7 +42,7 @@ const attemptsMax = 64;
 interface Attempt<Answer> {
   readonly writeId: string;
   readonly decision: Exclude<Decision<Answer>, { kind: "keep" }>;
-  readonly steps: readonly Step[];
+  readonly steps: readonly BatchStep[];
   readonly cells: readonly Cell<unknown>[];
 }
 
@@ -125,7 +125,7 @@ export class Change<Answer> implements View {
       if (decision.kind === "keep") return decision;
       const { writes } = decision;
       if (writes === undefined || writes.length === 0) return endedBy(decision);
-      const steps: Step[] = [];
+      const steps: BatchStep[] = [];
       for (const write of writes) {
         const { ref, unseen } = write;
         // A new record is not held: others may find it before this write is acknowledged.
@@ -134,7 +134,7 @@ export class Change<Answer> implements View {
         cells.push(cell);
         steps.push(this.#step(write, cell));
       }
-      if (!isWithinBounds(steps)) throw new PlanTooLarge(this.#names());
+      if (!isWithinBounds(steps)) throw new BatchTooLarge(this.#names());
       return { writeId: this.writeId, decision, steps, cells };
     } catch (error) {
       forgetNew(cells);
@@ -270,7 +270,7 @@ export class Change<Answer> implements View {
     for (const cell of this.#held) cell.loaded = false;
   }
 
-  #step({ next, unseen }: Write, cell: Cell<unknown>): Step {
+  #step({ next, unseen }: Write, cell: Cell<unknown>): BatchStep {
     const { kind, name } = cell;
     const when = unseen === undefined ? asSeen(cell) : unseen === "new" ? absent : any;
     if (next === undefined) return { kind: "delete", name, when };
@@ -292,7 +292,7 @@ export class Change<Answer> implements View {
 }
 
 /** True if the record still has the version that the step was based on. */
-function isUntouched({ kind }: Ref<unknown>, { tag }: Stored<unknown>, step?: Step): boolean {
+function isUntouched({ kind }: Ref<unknown>, { tag }: Stored<unknown>, step?: BatchStep): boolean {
   if (step?.when.kind === "tag") return step.when.tag === tag;
   return step?.kind === "put" && step.when.kind === "absent" && tag === undefined && kind.isLasting;
 }
@@ -306,11 +306,11 @@ function excludes(one: Attempt<unknown>, other: Attempt<unknown>): boolean {
   });
 }
 
-function isWithinBounds(steps: readonly Step[]): boolean {
+function isWithinBounds(steps: readonly BatchStep[]): boolean {
   let bytes = 0;
   for (const step of steps) if (step.kind === "put") bytes += step.bytes.length;
   return (
-    steps.length <= planStepsMax && bytes <= (steps.length > 1 ? planBytesMax : recordBytesMax)
+    steps.length <= batchStepsMax && bytes <= (steps.length > 1 ? batchBytesMax : recordBytesMax)
   );
 }
 

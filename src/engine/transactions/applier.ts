@@ -8,7 +8,13 @@ import { type KeyRecord, recordName } from "../keys/key-record.ts";
 import { discarded } from "../keys/leases/lease-rules.ts";
 import { committed } from "../keys/leases/release.ts";
 import { pause } from "../ports/clock.ts";
-import { PlanParts, PlanTooLarge, type View, type Write, writesOf } from "../records/decision.ts";
+import {
+  BatchBuilder,
+  BatchTooLarge,
+  type View,
+  type Write,
+  writesOf,
+} from "../records/decision.ts";
 import { isDamage } from "../store-failure.ts";
 import type { Cleaned } from "../transition.ts";
 import { type Decided, isLocal, type ParticipantStanding, type TxnParts } from "./txn-parts.ts";
@@ -40,7 +46,7 @@ export class Applier {
    */
   applied(view: View, decided: Decided, participants: readonly Participant[]): readonly Write[] {
     const { shell } = this.#parts;
-    const plan = new PlanParts(view);
+    const plan = new BatchBuilder(view);
     const keys = participants.filter(isKey);
     const names = keys.map(({ namespace, key }) => recordName(namespace, key));
     const nowUnix = Math.floor(view.nowMs / 1000);
@@ -158,7 +164,7 @@ function applyToKey(
 /** True for errors that a retry cannot fix but that splitting the participants may isolate. */
 export function isAboutSome(error: unknown): boolean {
   return (
-    error instanceof PlanTooLarge ||
+    error instanceof BatchTooLarge ||
     isDamage(error) ||
     codeOf(error) === "queue_message_lease_mismatch"
   );
@@ -179,7 +185,7 @@ function separated(
     units.set(unitOf(one), [...(units.get(unitOf(one)) ?? []), one]);
   }
   const parts = [...units.values()];
-  if (error instanceof PlanTooLarge && parts.length > 1) {
+  if (error instanceof BatchTooLarge && parts.length > 1) {
     const half = Math.ceil(parts.length / 2);
     return [parts.slice(0, half).flat(), parts.slice(half).flat()];
   }

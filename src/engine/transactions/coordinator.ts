@@ -4,7 +4,7 @@
  * nothing is applied before it is durable.
  */
 import { txnDecided } from "../observe/record-changes.ts";
-import { also, type Decision, PlanTooLarge, type View, type Write } from "../records/decision.ts";
+import { also, BatchTooLarge, type Decision, type View, type Write } from "../records/decision.ts";
 import { type Applier, isAboutSome } from "./applier.ts";
 import {
   conflict,
@@ -173,7 +173,7 @@ export class Coordinator {
     try {
       return await records.change((view) => decide(view, asked, true));
     } catch (error) {
-      if (!(error instanceof PlanTooLarge)) throw error;
+      if (!(error instanceof BatchTooLarge)) throw error;
       return records.change((view) => decide(view, asked, false));
     }
   }

@@ -2,10 +2,10 @@ import type {
   ApplyResult,
   ObjectStream,
   PageOptions,
-  Plan,
   Snapshot,
   StoreCapabilities,
   StreamPage,
+  WriteBatch,
 } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { RecordStore } from "../record-store.ts";
@@ -25,7 +25,7 @@ export abstract class DiskStore extends RecordStore implements LastingStore {
     this.#rows = parts.rows;
   }
 
-  abstract apply(plan: Plan): Promise<ApplyResult>;
+  abstract apply(plan: WriteBatch): Promise<ApplyResult>;
   abstract snapshot(): Promise<Snapshot>;
   abstract get keyNote(): string | undefined;
   abstract replaceKeyNote(note: string): Promise<void>;

@@ -6,10 +6,10 @@ import { type FSWatcher, watch } from "node:fs";
 import path from "node:path";
 import {
   type ApplyResult,
-  type Plan,
   type Snapshot,
   type StoreCapabilities,
   StoreFailure,
+  type WriteBatch,
 } from "../../engine/ports/store.ts";
 import type { ContentFiles } from "./content-files.ts";
 import { takeSnapshot } from "./disk-snapshot.ts";
@@ -27,7 +27,7 @@ const ownedMsMax = 500;
 const watchPauseMs = 50;
 
 interface QueuedPlan {
-  readonly plan: Plan;
+  readonly plan: WriteBatch;
   resolve(result: ApplyResult): void;
   reject(error: unknown): void;
 }
@@ -58,7 +58,7 @@ export class SharedStore extends DiskStore {
     this.#journal = new JournalReader(parts.directory);
   }
 
-  apply(plan: Plan): Promise<ApplyResult> {
+  apply(plan: WriteBatch): Promise<ApplyResult> {
     return new Promise((resolve, reject) => {
       this.refuseWhenClosed();
       if (this.#failed !== undefined) throw this.#failed;

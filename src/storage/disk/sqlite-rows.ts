@@ -7,14 +7,14 @@
 import Database from "better-sqlite3";
 import {
   type ApplyResult,
+  type BatchStep,
   type NamedObject,
   type NamePage,
   type ObjectPage,
-  type Plan,
-  type Step,
   type StoredObject,
   StoreFailure,
   type VersionTag,
+  type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { byBytes } from "../../platform/bytes/byte-order.ts";
 import { firstFailingStep } from "../check-plan.ts";
@@ -152,7 +152,7 @@ export class SqliteRows {
    * @param guard throws to refuse them, inside the transaction
    * @throws StoreFailure when certainly nothing was written; what `guard` throws
    */
-  applyPlans(plans: readonly Plan[], guard: () => void): ApplyResult[] {
+  applyPlans(plans: readonly WriteBatch[], guard: () => void): ApplyResult[] {
     return this.#write(() => {
       guard();
       let seq = this.lastSeq();
@@ -310,7 +310,7 @@ export class SqliteRows {
     this.#statements.setMeta.run(key, to);
   }
 
-  #perform(step: Step, seq: number): VersionTag | undefined {
+  #perform(step: BatchStep, seq: number): VersionTag | undefined {
     if (step.kind === "delete") {
       this.#statements.delete.run(step.name);
       return undefined;

@@ -5,9 +5,9 @@
  */
 import { failure } from "../../api/errors.ts";
 import {
+  type BatchStep,
   type ObjectPage,
   type ObjectStream,
-  type Step,
   type Store,
   type StoredObject,
   type StoreEncryption,
@@ -39,7 +39,7 @@ export function encryptedStore(inner: Store, options: EncryptedStoreOptions): St
   const closing = new AbortController();
   const { changesSince } = inner;
 
-  const encrypted = (step: Step): Step =>
+  const encrypted = (step: BatchStep): BatchStep =>
     step.kind === "put" ? { ...step, bytes: values.encrypt(step.name, step.bytes) } : step;
 
   const decrypted = (name: string, stored: StoredObject | undefined): StoredObject | undefined =>

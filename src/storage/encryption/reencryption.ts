@@ -5,11 +5,11 @@
  * what it is: after a crash a new one finds what is left.
  */
 import {
+  type BatchStep,
+  batchStepsMax,
   type NamedObject,
   type ObjectStream,
-  planStepsMax,
   type ReencryptedPage,
-  type Step,
   type Store,
   StoreFailure,
   unknownOutcomeText,
@@ -59,7 +59,7 @@ export class Reencryption {
     this.#options.signal?.throwIfAborted();
     const damage: string[] = [];
     if (this.#phase === "records") {
-      const looked = await this.#recordPage(Math.min(limit, planStepsMax), damage);
+      const looked = await this.#recordPage(Math.min(limit, batchStepsMax), damage);
       return { looked, damage, isLast: false };
     }
     const { names, next } = await this.#store.listStreams("", { after: this.#after, limit });
@@ -76,7 +76,7 @@ export class Reencryption {
     let left = objects.flatMap((object) => this.#record(object, damage) ?? []);
     while (left.length > 0) {
       // The records have grown, and a plan has the same limit of bytes as a page.
-      const some = scanPage(left, planStepsMax).objects;
+      const some = scanPage(left, batchStepsMax).objects;
       await this.#replace(some);
       left = left.slice(some.length);
     }
@@ -105,7 +105,12 @@ export class Reencryption {
 
   async #replace(records: readonly NamedObject[]): Promise<void> {
     const steps = records.map(
-      ({ name, bytes, tag }): Step => ({ kind: "put", name, bytes, when: { kind: "tag", tag } }),
+      ({ name, bytes, tag }): BatchStep => ({
+        kind: "put",
+        name,
+        bytes,
+        when: { kind: "tag", tag },
+      }),
     );
     while (steps.length > 0) {
       const result = await this.#store.apply([...steps]);

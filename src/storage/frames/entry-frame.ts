@@ -6,7 +6,7 @@
  *    16  entries: kind (u8), length of the name (u16), seq (u48), length of the bytes (u32), both
  */
 
-import { type Plan, StoreFailure, type VersionTag } from "../../engine/ports/store.ts";
+import { StoreFailure, type VersionTag, type WriteBatch } from "../../engine/ports/store.ts";
 import { crc32 } from "../../platform/bytes/checksums.ts";
 
 export const frameHeaderBytes = 16;
@@ -31,7 +31,7 @@ export function tagAfter({ bytes, seq }: JournalEntry): VersionTag | undefined {
 }
 
 /** An upper bound of the size of a frame that holds the plan. */
-export function bytesOfPlan(plan: Plan): number {
+export function bytesOfPlan(plan: WriteBatch): number {
   let bytes = frameHeaderBytes;
   for (const step of plan) {
     bytes += entryLengthMax(step.name, step.kind === "put" ? step.bytes.length : 0);

@@ -6,11 +6,11 @@ import {
   type ObjectPage,
   type ObjectStream,
   type PageOptions,
-  type Plan,
   type Snapshot,
   type StoreCapabilities,
   StoreFailure,
   type StreamPage,
+  type WriteBatch,
 } from "../../engine/ports/store.ts";
 import type { LastingStore } from "../lasting-store.ts";
 import { RecordStore, type Records } from "../record-store.ts";
@@ -79,7 +79,7 @@ export class LogStore extends RecordStore implements LastingStore {
     this.oldestFrame = await this.#upkeep.cleanUp();
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
+  async apply(plan: WriteBatch): Promise<ApplyResult> {
     this.refuseWhenClosed();
     return this.#writer.apply(plan);
   }

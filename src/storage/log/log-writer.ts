@@ -1,5 +1,5 @@
 /** What an owner and a command share: plans go through one queue, and one frame is on its way. */
-import type { ApplyResult, Plan } from "../../engine/ports/store.ts";
+import type { ApplyResult, WriteBatch } from "../../engine/ports/store.ts";
 import type { LogMark } from "./log-frame.ts";
 import type { LogLine } from "./log-line.ts";
 import { type Batch, PlanQueue, type Wish } from "./plan-queue.ts";
@@ -30,7 +30,7 @@ export abstract class LogWriter {
   /** Answers some plans, or gets closer to that. What it throws fails all of them. */
   protected abstract step(): Promise<void>;
 
-  async apply(plan: Plan, wish?: Wish): Promise<ApplyResult> {
+  async apply(plan: WriteBatch, wish?: Wish): Promise<ApplyResult> {
     this.line.ended.throwIfAborted();
     const result = this.queue.add(plan, wish);
     this.work();

@@ -2,7 +2,7 @@
  * The plans that wait for a frame. They are decided only when the frame is made, on exactly what
  * stands before it, and again if somebody else takes its number.
  */
-import { type ApplyResult, type Plan, StoreFailure } from "../../engine/ports/store.ts";
+import { type ApplyResult, StoreFailure, type WriteBatch } from "../../engine/ports/store.ts";
 import { firstFailingStep } from "../check-plan.ts";
 import { bytesOfPlan, type JournalEntry, tagAfter } from "../frames/entry-frame.ts";
 import type { Draft } from "./log-frame.ts";
@@ -26,7 +26,7 @@ export interface Wish {
 }
 
 interface Queued extends Wish {
-  readonly plan: Plan;
+  readonly plan: WriteBatch;
   readonly bytes: number;
   resolve(result: ApplyResult): void;
   reject(error: unknown): void;
@@ -64,7 +64,7 @@ export class PlanQueue {
   }
 
   /** @throws StoreFailure "unavailable" */
-  add(plan: Plan, wish?: Wish): Promise<ApplyResult> {
+  add(plan: WriteBatch, wish?: Wish): Promise<ApplyResult> {
     const bytes = bytesOfPlan(plan);
     if (this.#queuedBytes + bytes > queuedBytesMax && plan.length > 0) {
       throw new StoreFailure("unavailable", `${this.#line.label}: too many waiting writes`);

@@ -1,20 +1,20 @@
 import {
   type ApplyResult,
+  type BatchStep,
   type BodyStream,
   type ChangePage,
   type NamePage,
   type ObjectPage,
   type ObjectStream,
   type PageOptions,
-  type Plan,
   type Snapshot,
-  type Step,
   type Store,
   type StoreCapabilities,
   type StoredObject,
   StoreFailure,
   type StreamPage,
   type VersionTag,
+  type WriteBatch,
 } from "../../engine/ports/store.ts";
 import { firstFailingStep } from "../check-plan.ts";
 import { tagAfter } from "../frames/entry-frame.ts";
@@ -68,14 +68,14 @@ export class MemoryStore implements Store {
     return { size: totalLength(chunks), body: bodyOf(chunks) };
   }
 
-  async apply(plan: Plan): Promise<ApplyResult> {
+  async apply(plan: WriteBatch): Promise<ApplyResult> {
     this.#refuseWhenClosed();
     const step = firstFailingStep(plan, (name) => this.#backend.objects.get(name)?.tag);
     if (step !== -1) return { kind: "conflict", step };
     return { kind: "applied", tags: plan.map((one) => this.#perform(one)) };
   }
 
-  #perform(step: Step): VersionTag | undefined {
+  #perform(step: BatchStep): VersionTag | undefined {
     const bytes = step.kind === "put" ? step.bytes : undefined;
     const entry = { name: step.name, bytes, seq: this.#backend.sequence + (bytes ? 1 : 0) };
     this.#backend.write(entry);

@@ -1,6 +1,6 @@
 /** Messages that no longer exist, or never did, must not block a group or open a window. */
 import { expect, test } from "vitest";
-import type { ApplyResult, Plan } from "../../../src/engine/ports/store.ts";
+import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import { identityOf } from "../../conformance/queue-story.ts";
 import { settled } from "../../support/manual-clock.ts";
@@ -26,7 +26,7 @@ test("a failed enqueue whose TTL has expired does not block its group", async ()
   await put(world, "first", { group: "g" });
   await world.engine.queues.ack(identityOf(await take(world)));
   const apply = store.apply.bind(store);
-  store.apply = async (plan: Plan): Promise<ApplyResult> => {
+  store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
     if (!plan.some(({ name }) => name.startsWith("g/"))) return apply(plan);
     throw new StoreFailure("unavailable", "its producer gets no further");
   };
@@ -65,7 +65,7 @@ test("an enqueue notification after the delivery does not open the window", asyn
   const world = testEngine({ store });
   const answered = Promise.withResolvers<void>();
   const apply = store.apply.bind(store);
-  store.apply = async (plan: Plan): Promise<ApplyResult> => {
+  store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
     store.apply = apply;
     const result = await apply(plan);
     await answered.promise;
@@ -94,7 +94,7 @@ test("a message acked before its enqueue returned does not block its group", asy
   const { clock, store } = world;
   const answer = Promise.withResolvers<void>();
   const apply = store.apply.bind(store);
-  store.apply = async (plan: Plan): Promise<ApplyResult> => {
+  store.apply = async (plan: WriteBatch): Promise<ApplyResult> => {
     const result = await apply(plan);
     store.apply = apply;
     await answer.promise;

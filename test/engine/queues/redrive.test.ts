@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Namespace } from "../../../src/api/names.ts";
 import { Engine } from "../../../src/engine/engine.ts";
-import type { ApplyResult, Plan } from "../../../src/engine/ports/store.ts";
+import type { ApplyResult, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { LiveQueue, queueSettings } from "../../../src/engine/queues/live-queue.ts";
 import type { Message, QueueName } from "../../../src/engine/queues/message.ts";
@@ -15,13 +15,13 @@ const queue = "jobs";
 
 class WatchedStore extends ScriptedStore {
   /** Replaces the next plan of that shape, once. */
-  instead: { shape: string; run: (plan: Plan) => Promise<ApplyResult> } | undefined;
+  instead: { shape: string; run: (plan: WriteBatch) => Promise<ApplyResult> } | undefined;
 
   constructor(exclusive = false) {
     super({ exclusive });
   }
 
-  override async apply(plan: Plan): Promise<ApplyResult> {
+  override async apply(plan: WriteBatch): Promise<ApplyResult> {
     const { instead } = this;
     const shape = plan.map(({ kind, name }) => `${kind} ${name.slice(0, 1)}`).join(", ");
     if (instead?.shape !== shape) return super.apply(plan);

@@ -4,7 +4,11 @@
  */
 import { expect, test } from "vitest";
 import type { Engine } from "../../../src/engine/engine.ts";
-import { type ApplyResult, type Plan, StoreFailure } from "../../../src/engine/ports/store.ts";
+import {
+  type ApplyResult,
+  StoreFailure,
+  type WriteBatch,
+} from "../../../src/engine/ports/store.ts";
 import { identityOf } from "../../conformance/queue-story.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
@@ -18,7 +22,7 @@ class CutStore extends ScriptedStore {
 
   cutsNext = false;
 
-  override async apply(plan: Plan): Promise<ApplyResult> {
+  override async apply(plan: WriteBatch): Promise<ApplyResult> {
     const result = await super.apply(plan);
     if (!this.cutsNext) return result;
     this.cutsNext = false;

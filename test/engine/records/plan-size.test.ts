@@ -1,7 +1,7 @@
 /** A write that is too large is refused before the store sees it. */
 import { expect, test } from "vitest";
 import { BulkWriter } from "../../../src/engine/ports/bulk-writer.ts";
-import { nameBytesMax, planBytesMax, recordBytesMax } from "../../../src/engine/ports/store.ts";
+import { batchBytesMax, nameBytesMax, recordBytesMax } from "../../../src/engine/ports/store.ts";
 import { put } from "../../../src/engine/records/decision.ts";
 import { RecordKind } from "../../../src/engine/records/record-kind.ts";
 import { Records } from "../../../src/engine/records/records.ts";
@@ -30,7 +30,7 @@ async function written(...sizes: readonly number[]): Promise<unknown> {
 test("one record may be larger than several together, but has a limit too", async () => {
   expect(await written(recordBytesMax)).toEqual([undefined, true]);
   expect(await written(recordBytesMax + 1)).toEqual(["413 document_too_large", false]);
-  expect(await written(planBytesMax, 1)).toEqual(["413 document_too_large", false]);
+  expect(await written(batchBytesMax, 1)).toEqual(["413 document_too_large", false]);
 });
 
 test("a restore refuses a name that no store can hold", async () => {

@@ -2,10 +2,10 @@
 import { describe, expect, test } from "vitest";
 import { StoreFailure } from "../../../src/engine/ports/store.ts";
 import {
+  BatchBuilder,
   create,
   type Decision,
   overwrite,
-  PlanParts,
   put,
   remove,
   type View,
@@ -271,7 +271,7 @@ test("parts of one plan see what those before them write, and write each record 
   await add("tail", 1);
   const told: string[] = [];
   await records.change((view) => {
-    const parts = new PlanParts(view);
+    const parts = new BatchBuilder(view);
     for (const name of ["first", "second"]) {
       const before = parts.look(ref("tail")) ?? 0;
       parts.add([put(ref(name), before), put(ref("tail"), before + 1, () => told.push(name))]);

@@ -1,9 +1,9 @@
 /** Transactions that are too large for one write. */
 import { expect, test } from "vitest";
-import { planStepsMax } from "../../../src/engine/ports/store.ts";
+import { batchStepsMax } from "../../../src/engine/ports/store.ts";
 import { testEngine } from "../../support/test-engine.ts";
 
-const count = planStepsMax + 44;
+const count = batchStepsMax + 44;
 const txnId = "00000000000000000tg0";
 
 test("a commit of more messages and keys than fit into one plan reaches all of them", async () => {

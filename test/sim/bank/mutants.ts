@@ -2,16 +2,16 @@
 
 import { type KeyRecord, recordPrefix } from "../../../src/engine/keys/key-record.ts";
 import { decodeRecord, encodeRecord } from "../../../src/engine/keys/record-codec.ts";
-import type { Plan, Step, Store } from "../../../src/engine/ports/store.ts";
+import type { BatchStep, Store, WriteBatch } from "../../../src/engine/ports/store.ts";
 import { MessageParticipants } from "../../../src/engine/queues/message-participants.ts";
 import { Applier } from "../../../src/engine/transactions/applier.ts";
 import type { Mutant } from "../mutant.ts";
 import { replaced } from "../replaced.ts";
 import { withApply } from "../with-apply.ts";
 
-type PutStep = Extract<Step, { kind: "put" }>;
+type PutStep = Extract<BatchStep, { kind: "put" }>;
 
-function isRecord(step: Step): step is PutStep {
+function isRecord(step: BatchStep): step is PutStep {
   return step.kind === "put" && step.name.startsWith(recordPrefix);
 }
 
@@ -20,7 +20,7 @@ function withRecords(
   store: Store,
   other: (next: KeyRecord, before: KeyRecord) => KeyRecord,
 ): Store {
-  const changed = async (step: Step): Promise<Step> => {
+  const changed = async (step: BatchStep): Promise<BatchStep> => {
     if (!isRecord(step)) return step;
     const stored = await store.get(step.name);
     if (stored === undefined) return step;
@@ -28,8 +28,8 @@ function withRecords(
     const next = other(record, decodeRecord(step.name, stored.bytes).record);
     return { ...step, bytes: encodeRecord(next, writeId) };
   };
-  return withApply(store, async (plan: Plan) => {
-    const steps: Step[] = [];
+  return withApply(store, async (plan: WriteBatch) => {
+    const steps: BatchStep[] = [];
     for (const step of plan) steps.push(await changed(step));
     return store.apply(steps);
   });

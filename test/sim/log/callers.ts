@@ -1,12 +1,12 @@
 /** What is done with one open store: reads, plans and bodies, each reported to the oracle. */
 import {
+  type BatchStep,
   LogOwned,
-  type Plan,
   type Precondition,
-  type Step,
   type StoredObject,
   StoreFailure,
   type VersionTag,
+  type WriteBatch,
 } from "../../../src/engine/ports/store.ts";
 import type { LogStore } from "../../../src/storage/log/log-store.ts";
 import type { Replica } from "../../../src/storage/log/replica.ts";
@@ -83,7 +83,7 @@ export class Callers {
     const tags = rng.chance(0.5) ? told : this.#seen.map((object) => object?.tag);
     const first = rng.below(3);
     const places = rng.chance(0.4) ? [first, (first + 1) % 3] : [first];
-    const step = (id: string, place: number): Step => {
+    const step = (id: string, place: number): BatchStep => {
       const name = keys[place] as string;
       const when = rng.chance(0.3) ? ({ kind: "any" } as const) : unchanged(tags[place]);
       if (place !== first && rng.chance(0.5)) return { kind: "delete", name, when };
@@ -142,7 +142,7 @@ export class Callers {
     for (const name of idle) if (name !== named) await store.deleteStream(name);
   }
 
-  async #apply(make: (id: string) => Plan): Promise<boolean> {
+  async #apply(make: (id: string) => WriteBatch): Promise<boolean> {
     const { store, oracle, note } = this.#parts;
     const since = await this.#begin();
     const attempt = oracle.attempt(make, store.capabilities.exclusive);

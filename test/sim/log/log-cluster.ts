@@ -2,7 +2,7 @@
  * Puts the engines of another world on a shared log. The true history is mirrored into that world's
  * `StoreTruth`, so its checks see the records as they would on any other store.
  */
-import type { Step, Store } from "../../../src/engine/ports/store.ts";
+import type { BatchStep, Store } from "../../../src/engine/ports/store.ts";
 import type { StorageKeys } from "../../../src/security/storage-keys.ts";
 import { BodyCipher } from "../../../src/storage/encryption/body-cipher.ts";
 import { partsOfStoredName } from "../../../src/storage/encryption/encrypted-bodies.ts";
@@ -91,7 +91,7 @@ export class LogCluster {
   }
 
   async #mirror({ entries }: TrueFrame): Promise<void> {
-    const plan: Step[] = [];
+    const plan: BatchStep[] = [];
     const when = { kind: "any" } as const;
     for (const { name, bytes: stored } of entries) {
       if (name.startsWith(bodyPrefix))

@@ -4,9 +4,9 @@
  */
 import type {
   ApplyResult,
-  Plan,
   StoredObject,
   VersionTag,
+  WriteBatch,
 } from "../../../src/engine/ports/store.ts";
 import type { JournalEntry } from "../../../src/storage/frames/entry-frame.ts";
 import type { Bucket, Held } from "./bucket.ts";
@@ -20,7 +20,7 @@ type Version = ReadonlyMap<string, { readonly tag: string; readonly text: string
 
 export interface Attempt {
   readonly id: string;
-  readonly plan: Plan;
+  readonly plan: WriteBatch;
   /** Made on a store which says that nobody else writes. */
   readonly isExclusive: boolean;
   /** The version that it made. */
@@ -72,7 +72,7 @@ export class Oracle {
   }
 
   /** @param make is given the new plan's id */
-  attempt(make: (id: string) => Plan, isExclusive: boolean): Attempt {
+  attempt(make: (id: string) => WriteBatch, isExclusive: boolean): Attempt {
     const id = `p${this.#attempts.size}`;
     const attempt = { id, plan: make(id), isExclusive };
     this.#attempts.set(id, attempt);
@@ -184,7 +184,7 @@ function bodyOf({ name, bytes }: Held): string | undefined {
 }
 
 /** No plan of this world has a name twice. */
-function firstUnmet(plan: Plan, version: Version): number {
+function firstUnmet(plan: WriteBatch, version: Version): number {
   return plan.findIndex(({ name, when }) => {
     const wanted = when.kind === "tag" ? when.tag : undefined;
     return when.kind !== "any" && version.get(name)?.tag !== wanted;

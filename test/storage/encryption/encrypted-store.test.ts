@@ -2,7 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import Database from "better-sqlite3";
 import { describe, expect, test } from "vitest";
-import { planBytesMax, planStepsMax, type Step } from "../../../src/engine/ports/store.ts";
+import { type BatchStep, batchBytesMax, batchStepsMax } from "../../../src/engine/ports/store.ts";
 import { encryptedStore } from "../../../src/storage/encryption/encrypted-store.ts";
 import { MemoryStore } from "../../../src/storage/memory/memory-store.ts";
 import { openStore, storeEncryption } from "../../../src/storage/open.ts";
@@ -192,14 +192,14 @@ describe("an encrypted store", () => {
     const place = new EncryptedPlace();
     const encryption = { bundle: place.bundle("old") };
     const store = await openStore(place.url, { gear: "exclusive", encryption });
-    const bytes = Buffer.alloc(planBytesMax / planStepsMax);
-    const put = (at: number): Step => ({
+    const bytes = Buffer.alloc(batchBytesMax / batchStepsMax);
+    const put = (at: number): BatchStep => ({
       kind: "put",
       name: `t/${at}`,
       bytes,
       when: { kind: "any" },
     });
-    const { kind } = await store.apply(Array.from({ length: planStepsMax }, (_, at) => put(at)));
+    const { kind } = await store.apply(Array.from({ length: batchStepsMax }, (_, at) => put(at)));
     await store.close();
     expect(kind).toBe("applied");
   });

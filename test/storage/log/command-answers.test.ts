@@ -1,9 +1,11 @@
 /** What a command tells callers whose calls overlap. */
 import { expect, test } from "vitest";
-import { type Plan, StoreFailure } from "../../../src/engine/ports/store.ts";
+import { StoreFailure, type WriteBatch } from "../../../src/engine/ports/store.ts";
 import { TimedLog } from "./timed-log.ts";
 
-const create: Plan = [{ kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "absent" } }];
+const create: WriteBatch = [
+  { kind: "put", name: "a", bytes: Buffer.of(1), when: { kind: "absent" } },
+];
 
 test("a plan is not refused on a look that began before it", async () => {
   const log = new TimedLog();

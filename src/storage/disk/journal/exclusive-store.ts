@@ -5,9 +5,9 @@
  */
 import type {
   ApplyResult,
-  Plan,
   Snapshot,
   StoreCapabilities,
+  WriteBatch,
 } from "../../../engine/ports/store.ts";
 import type { LastingStore } from "../../lasting-store.ts";
 import type { ContentFiles } from "../content-files.ts";
@@ -44,7 +44,7 @@ class ExclusiveStore extends DiskStore {
     this.#stored = new JournaledRows(parts.rows, writer.overlay, this.label);
   }
 
-  apply(plan: Plan): Promise<ApplyResult> {
+  apply(plan: WriteBatch): Promise<ApplyResult> {
     return new Promise((resolve, reject) => {
       this.refuseWhenClosed();
       this.#writer.apply(plan, { resolve, reject });

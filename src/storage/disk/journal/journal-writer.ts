@@ -8,9 +8,9 @@
 import { randomBytes } from "node:crypto";
 import {
   type ApplyResult,
-  type Plan,
   StoreFailure,
   type VersionTag,
+  type WriteBatch,
 } from "../../../engine/ports/store.ts";
 import { BusyMap } from "../../../platform/bytes/busy-map.ts";
 import { firstFailingStep } from "../../check-plan.ts";
@@ -108,7 +108,7 @@ export class JournalWriter {
   }
 
   /** @throws StoreFailure if the plan is refused at once; otherwise the waiter is told */
-  apply(plan: Plan, { resolve, reject }: Waiter<ApplyResult>): void {
+  apply(plan: WriteBatch, { resolve, reject }: Waiter<ApplyResult>): void {
     const failed = this.#failed ?? this.#sealed.failed;
     if (failed !== undefined) throw failed;
     // A frame without entries would seal the segment, and there is nothing to make durable.
@@ -169,7 +169,7 @@ export class JournalWriter {
     return true;
   }
 
-  #entriesOf(plan: Plan): JournalEntry[] {
+  #entriesOf(plan: WriteBatch): JournalEntry[] {
     return plan.map((step): JournalEntry => {
       this.#seq += 1;
       const bytes = step.kind === "put" ? step.bytes : undefined;

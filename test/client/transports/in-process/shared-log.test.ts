@@ -4,7 +4,7 @@ import { expect, type TestContext, test } from "vitest";
 import { exitCodeOf } from "../../../../src/cli/output/failure-report.ts";
 import { LocalLockd } from "../../../../src/client/transports/in-process/local-lockd.ts";
 import type { LocalLockdOptions } from "../../../../src/client/transports/in-process/local-options.ts";
-import { LogOwned, type Plan } from "../../../../src/engine/ports/store.ts";
+import { LogOwned, type WriteBatch } from "../../../../src/engine/ports/store.ts";
 import { createClient } from "../../../../src/index.ts";
 import type { Blobs } from "../../../../src/storage/blobs/blobs.ts";
 import {
@@ -247,7 +247,10 @@ test.concurrent("a program advises a server for more than 100,000 keys", async (
   const url = parseStoreUrl(store) as LogUrl;
   const filling = await openLogStore(url, { gear: "shared", log: { ports: { blobs } } });
   const step = { kind: "put", bytes: Buffer.of(1), when: { kind: "any" } } as const;
-  const plan: Plan = Array.from({ length: 100_000 }, (_, at) => ({ ...step, name: `k/${at}` }));
+  const plan: WriteBatch = Array.from({ length: 100_000 }, (_, at) => ({
+    ...step,
+    name: `k/${at}`,
+  }));
   await filling.apply(plan);
   await filling.close();
   const { lockd, routes } = program(context, blobs);

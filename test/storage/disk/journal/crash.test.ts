@@ -2,7 +2,7 @@
 import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { afterEach, expect, test } from "vitest";
-import type { Plan, Store } from "../../../../src/engine/ports/store.ts";
+import type { Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
 import {
   moveSegment,
   recoverJournal,
@@ -27,7 +27,7 @@ interface Note {
 const names = ["a", "b", "c", "d"];
 
 /** Changes two names, sometimes by a delete, so that a mix of two plans is detectable. */
-function planOf(n: number): Plan {
+function planOf(n: number): WriteBatch {
   const [one = "", other = ""] = [names[n % 4], names[(n + 1) % 4]];
   const text = `${n}:${"x".repeat((n * 37) % 700)}`;
   if (n % 5 === 4) return [{ kind: "delete", name: one, when: any }, putStep(other, text)];

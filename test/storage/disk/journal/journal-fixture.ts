@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { ApplyResult, Plan, Store } from "../../../../src/engine/ports/store.ts";
+import type { ApplyResult, Store, WriteBatch } from "../../../../src/engine/ports/store.ts";
 import { ContentFiles } from "../../../../src/storage/disk/content-files.ts";
 import { openExclusiveStore } from "../../../../src/storage/disk/journal/exclusive-store.ts";
 import type { JournalParts } from "../../../../src/storage/disk/journal/journal-writer.ts";
@@ -74,7 +74,7 @@ function moverInThread(rows: SqliteRows): SegmentMover {
   };
 }
 
-export function putStep(name: string, text: string, when: Plan[number]["when"] = any) {
+export function putStep(name: string, text: string, when: WriteBatch[number]["when"] = any) {
   return { kind: "put", name, bytes: Buffer.from(text), when } as const;
 }
 
