@@ -1,5 +1,5 @@
 import type { TokenFloor } from "./backup/restore-mark.ts";
-import type { RecordShell } from "./keys/key-repository.ts";
+import type { KeyRepository } from "./keys/key-repository.ts";
 import type { WaitingRoom } from "./keys/leases/waiting-room.ts";
 import type { ChangeDraft } from "./observe/record-changes.ts";
 import type { EngineOptions } from "./options.ts";
@@ -10,7 +10,7 @@ import type { EngineTransactions } from "./transactions/engine-transactions.ts";
 /** What the facets of one engine (keys, attachments, queries, queues, transactions) share. */
 export interface EngineParts {
   readonly options: EngineOptions;
-  readonly shell: RecordShell;
+  readonly shell: KeyRepository;
   readonly tokenFloor: TokenFloor;
   /** This and the next four are created on first use. */
   readonly index: () => NamespaceIndex | undefined;

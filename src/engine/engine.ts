@@ -31,7 +31,7 @@ import {
   recordName,
   referencedObjects,
 } from "./keys/key-record.ts";
-import { RecordShell } from "./keys/key-repository.ts";
+import { KeyRepository } from "./keys/key-repository.ts";
 import { acquireLease, ttlSecondsOf } from "./keys/leases/acquire.ts";
 import { heldUntilUnix, leaseEnd } from "./keys/leases/lease-rules.ts";
 import { keepLeaseAlive, releaseLease } from "./keys/leases/release.ts";
@@ -73,7 +73,7 @@ class Lazy<Part> {
 
 export class Engine implements api.ServedLockd {
   readonly #options: EngineOptions;
-  readonly #shell: RecordShell;
+  readonly #shell: KeyRepository;
   readonly #parts: EngineParts;
   readonly #startedAt: Monotonic;
   readonly #watch: { close(): void } | undefined;
@@ -121,7 +121,7 @@ export class Engine implements api.ServedLockd {
     const discard = (objects: readonly string[]): void => {
       if (objects.length > 0) this.#garbage.get().discard(objects);
     };
-    this.#shell = new RecordShell(options, {
+    this.#shell = new KeyRepository(options, {
       changed: (name, before, after) => this.#changed(name, before, after),
       garbage: discard,
       resolve: (name, undecided) => this.transactions.resolveLease(name, undecided),

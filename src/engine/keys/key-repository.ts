@@ -53,7 +53,7 @@ export type { Transition };
 
 type ShellPorts = Pick<EngineOptions, "store" | "clock" | "random" | "maxTtlSeconds">;
 
-export class RecordShell {
+export class KeyRepository {
   readonly records: Records;
   readonly #ports: ShellPorts;
   readonly #observer: ShellObserver;

@@ -5,7 +5,7 @@
  * transaction that does not exist costs no read. Other processes read the store.
  */
 import { failure } from "../../api/errors.ts";
-import type { RecordShell } from "../keys/key-repository.ts";
+import type { KeyRepository } from "../keys/key-repository.ts";
 import type { Store } from "../ports/store.ts";
 import { overwrite, put, remove, type View, type Write } from "../records/decision.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
@@ -28,14 +28,14 @@ const txnLoadPageSize = 1_000;
 
 export class TxnLog {
   readonly #store: Store;
-  readonly #shell: RecordShell;
+  readonly #shell: KeyRepository;
   readonly #txns = new RecordKind(txnCodec, { bytesMax: knownBytesMax, isLasting: false });
   readonly #markers = new RecordKind(markerCodec, { bytesMax: 0, isLasting: false });
   /** True once this process has used a joint transaction. */
   isUsed = false;
   #unreadable = 0;
 
-  constructor(store: Store, shell: RecordShell) {
+  constructor(store: Store, shell: KeyRepository) {
     this.#store = store;
     this.#shell = shell;
   }
