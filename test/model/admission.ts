@@ -1,10 +1,10 @@
 /** How an island that is new, or has been alone, comes over: the cluster's side, then its own. */
 import type { Marks, VoterConfig } from "../../src/api/islands.ts";
 import {
+  type AcceptorState,
   admitted,
   isOlder,
-  marked,
-  type Standing,
+  raiseWatermarks,
 } from "../../src/engine/consensus/acceptor-state.ts";
 import { isVoting } from "../../src/engine/consensus/voters.ts";
 import { forget } from "./forgetting.ts";
@@ -23,7 +23,7 @@ interface Invitation extends Marks {
   readonly since: number;
 }
 
-export function* invite(sight: Sight, config: VoterConfig, newcomer: Standing): Steps {
+export function* invite(sight: Sight, config: VoterConfig, newcomer: AcceptorState): Steps {
   const { home } = sight;
   const { world } = home;
   const { storeId } = newcomer;
@@ -60,9 +60,11 @@ export function* invite(sight: Sight, config: VoterConfig, newcomer: Standing): 
 function* comeOver(store: Store, invitation: Invitation): Steps {
   const { world } = store;
   const { storeId, joinsFrom, since, epoch, config } = invitation;
-  const change = (next: (now: Standing) => Standing): Standing | undefined =>
+  const change = (next: (now: AcceptorState) => AcceptorState): AcceptorState | undefined =>
     unlessRefused(() => store.change(storeId, next));
-  const before = change((now) => arrived(store, now, invitation) && marked(now, { joinsFrom }));
+  const before = change(
+    (now) => arrived(store, now, invitation) && raiseWatermarks(now, { joinsFrom }),
+  );
   if (before === undefined) return;
   yield;
   if (world.keeps("marks") && [...store.held].some((txnId) => isOlder(txnId, joinsFrom))) return;
@@ -76,7 +78,7 @@ function* comeOver(store: Store, invitation: Invitation): Steps {
   if (!hasDecided || !world.keeps("readAgain")) {
     yield world.weather.slowKind === "invitation";
     const from = store.clusterId;
-    const arrive = (now: Standing): Standing => {
+    const arrive = (now: AcceptorState): AcceptorState => {
       const next = arrived(store, now, invitation);
       const isInOrder = epoch === (now.config?.epoch ?? 0) && config.islands.includes(store.name);
       store.invitedTo = isInOrder ? config : undefined;
@@ -90,9 +92,13 @@ function* comeOver(store: Store, invitation: Invitation): Steps {
 }
 
 /** The product's step. A rule is taken away by hiding from it what it would object to. */
-function arrived({ world, name }: Store, now: Standing, invitation: Invitation): Standing {
+function arrived(
+  { world, name }: Store,
+  now: AcceptorState,
+  invitation: Invitation,
+): AcceptorState {
   const { config } = invitation;
-  const shown: Standing = {
+  const shown: AcceptorState = {
     ...now,
     config: world.keeps("alone") ? now.config : undefined,
     votesFrom: world.keeps("marks") ? now.votesFrom : 0,

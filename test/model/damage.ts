@@ -1,6 +1,6 @@
 /** What happens to stores, and the operator's way out when too many voters are gone. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
-import type { Standing } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import { highest } from "../../src/engine/consensus/ballots.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
 import { isAlone, majorityOf, recovered } from "../../src/engine/consensus/voters.ts";
@@ -8,7 +8,7 @@ import { Store } from "./store.ts";
 import type { World } from "./world.ts";
 
 export interface Backup {
-  readonly standing: Standing;
+  readonly standing: AcceptorState;
   readonly votes: ReadonlyMap<string, StoredVote>;
   readonly held: ReadonlySet<string>;
 }
@@ -89,7 +89,11 @@ function newestConfig({ world, standing }: Store): VoterConfig | undefined {
 }
 
 /** The standings of those voters that still exist. */
-export function intact(world: World, config: VoterConfig, voters: readonly Voter[]): Standing[] {
+export function intact(
+  world: World,
+  config: VoterConfig,
+  voters: readonly Voter[],
+): AcceptorState[] {
   return voters.flatMap(({ storeId }) => {
     const store = world.stores.find((one) => one.standing.storeId === storeId && !one.isAway);
     return store && (store.clusterId ?? config.clusterId) === config.clusterId

@@ -1,6 +1,6 @@
 /** Forgetting old votes. The mark is arbitrary, as a wrong clock would propose it. */
 import type { VoterConfig } from "../../src/api/islands.ts";
-import { isOlder, marked } from "../../src/engine/consensus/acceptor-state.ts";
+import { isOlder, raiseWatermarks } from "../../src/engine/consensus/acceptor-state.ts";
 import { majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
 import type { Steps } from "./world.ts";
@@ -10,7 +10,7 @@ export function* forget(home: Store, config: VoterConfig, mark: number): Steps {
   if (mark <= home.standing.votesFrom) return;
   for (const backendHash of world.shuffled(config.islands)) {
     const isDone = yield* world.call(home, { backendHash }, "close", (store) => {
-      store.change(undefined, (now) => marked(now, { joinsFrom: mark }));
+      store.change(undefined, (now) => raiseWatermarks(now, { joinsFrom: mark }));
       return ![...store.held].some((txnId) => isOlder(txnId, mark));
     });
     if (isDone !== true && world.keeps("allDone")) return;
@@ -18,7 +18,7 @@ export function* forget(home: Store, config: VoterConfig, mark: number): Steps {
   if (world.keeps("markVote") && !(yield* acceptMark(home, config, mark))) return;
   yield;
   if (home.clusterId !== config.clusterId) return;
-  home.change(undefined, (now) => marked(now, { votesFrom: mark }));
+  home.change(undefined, (now) => raiseWatermarks(now, { votesFrom: mark }));
   for (const witness of config.voters.filter(({ store }) => store !== undefined)) {
     yield* world.call(home, witness, "mark", (store) =>
       store.take(witness.storeId, config, { votesFrom: mark }),
@@ -33,7 +33,7 @@ function* acceptMark(home: Store, config: VoterConfig, mark: number): Steps<bool
   for (const voter of world.shuffled(config.voters)) {
     const standing = yield* world.call(home, voter, "mark", (store) => {
       store.refuseOthers(voter.storeId, config);
-      return store.change(undefined, (now) => marked(now, { joinsFrom }));
+      return store.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
     });
     if (standing !== undefined) missing -= 1;
     if (missing === 0) return true;

@@ -1,6 +1,6 @@
 /** A change of voters: the early copy, the vote on the successor, and the rest of the votes. */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
-import type { Standing } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 import {
   type ConfigChange,
   isAmong,
@@ -14,7 +14,7 @@ import { type Steps, unlessRefused } from "./world.ts";
 /** An island at work, and what the stores said when it last asked them. */
 export interface Sight {
   readonly home: Store;
-  readonly seen: ReadonlyMap<string, Standing>;
+  readonly seen: ReadonlyMap<string, AcceptorState>;
 }
 
 interface Copied {
@@ -22,7 +22,7 @@ interface Copied {
   readonly targets: readonly Voter[];
 }
 
-export function present({ seen }: Sight, voter: Voter): Standing | undefined {
+export function present({ seen }: Sight, voter: Voter): AcceptorState | undefined {
   const standing = seen.get(voter.backendHash ?? voter.store ?? "");
   return standing?.storeId === voter.storeId ? standing : undefined;
 }

@@ -1,6 +1,6 @@
 /** Sees everything, takes no part, and ends a run at the first broken promise. */
 import type { Ballot, Outcome, VoterConfig } from "../../src/api/islands.ts";
-import { isOlder, type Standing } from "../../src/engine/consensus/acceptor-state.ts";
+import { type AcceptorState, isOlder } from "../../src/engine/consensus/acceptor-state.ts";
 import { isAmong, majorityOf } from "../../src/engine/consensus/voters.ts";
 import type { Store } from "./store.ts";
 import { configText, txnName } from "./words.ts";
@@ -63,7 +63,7 @@ export class Judge {
   }
 
   /** Outcomes below the mark stay behind, and nobody asks the other cluster about them. */
-  cameOver(from: string | undefined, { config, votesFrom }: Standing): void {
+  cameOver(from: string | undefined, { config, votesFrom }: AcceptorState): void {
     for (const [txnId, home] of this.homes) {
       if (config && home === from && !isOlder(txnId, votesFrom))
         this.homes.set(txnId, config.clusterId);

@@ -3,7 +3,11 @@
  * here every one does, since nothing may depend on that.
  */
 import type { Voter, VoterConfig } from "../../src/api/islands.ts";
-import { marked, type Standing, unfounded } from "../../src/engine/consensus/acceptor-state.ts";
+import {
+  type AcceptorState,
+  raiseWatermarks,
+  unfounded,
+} from "../../src/engine/consensus/acceptor-state.ts";
 import {
   dueVoters,
   founding,
@@ -49,13 +53,13 @@ export function* nameVoters(sight: Sight, config: VoterConfig): Steps {
   yield* changeVoters(sight, config, { voters, named: true });
 }
 
-function voterOf([name, { storeId, backendHash }]: readonly [string, Standing]): Voter {
+function voterOf([name, { storeId, backendHash }]: readonly [string, AcceptorState]): Voter {
   return backendHash === undefined ? { storeId, store: name } : { storeId, backendHash };
 }
 
 function* look(home: Store): Steps<Sight> {
   const { world } = home;
-  const seen = new Map<string, Standing>();
+  const seen = new Map<string, AcceptorState>();
   for (const { name, holder } of [...world.stores]) {
     const standing = yield* world.call(home, holder, "question", (store) => store.standing);
     if (standing !== undefined) seen.set(name, standing);
@@ -64,7 +68,7 @@ function* look(home: Store): Steps<Sight> {
   for (const { config, votesFrom } of seen.values()) {
     if (config === undefined || config.clusterId !== home.clusterId) continue;
     unlessRefused(() =>
-      home.change(undefined, (now) => marked(home.informed(now, config), { votesFrom })),
+      home.change(undefined, (now) => raiseWatermarks(home.informed(now, config), { votesFrom })),
     );
   }
   return { home, seen };
@@ -130,7 +134,7 @@ function* admit(sight: Sight, config: VoterConfig): Steps<boolean> {
   const foreign = others.filter(
     (one) => one.config && !isAlone(one.config) && world.keeps("alone"),
   );
-  const isSenior = (one: Standing): boolean =>
+  const isSenior = (one: AcceptorState): boolean =>
     foreign.includes(one) || (one.config !== undefined && nameOf(one) < home.name);
   // Servers are ordered by endpoint, and a standby that takes over changes the order.
   const yields = world.isCalm || world.rng.chance(0.6);
@@ -152,6 +156,6 @@ function* admit(sight: Sight, config: VoterConfig): Steps<boolean> {
   return false;
 }
 
-function nameOf({ backendHash = "" }: Standing): string {
+function nameOf({ backendHash = "" }: AcceptorState): string {
   return backendHash;
 }

@@ -1,15 +1,15 @@
 /** One store, as `Book` and `VoteRecords` treat it. Each method is one atomic step. */
 import type * as api from "../../src/api/islands.ts";
 import {
-  begun,
-  informed,
+  type AcceptorState,
+  applyConfig,
   isBeforeRecovery,
   isOlder,
-  marked,
   notHere,
   opened,
+  raiseWatermarks,
   refusal,
-  type Standing,
+  startVoting,
 } from "../../src/engine/consensus/acceptor-state.ts";
 import { isYes, noVote, takenOver, voted } from "../../src/engine/consensus/ballots.ts";
 import type { StoredVote } from "../../src/engine/consensus/vote-records.ts";
@@ -33,7 +33,7 @@ export class Store {
   readonly world: World;
   readonly name: string;
   readonly holder: Holder;
-  standing: Standing;
+  standing: AcceptorState;
   votes = new Map<string, StoredVote>();
   /** The undecided transactions of which this island has a part. */
   held = new Set<string>();
@@ -70,7 +70,7 @@ export class Store {
   }
 
   /** The standing with which a server starts on `stored`, in a place where that has not been. */
-  opened(stored: Standing | undefined, isOnly = false): Standing {
+  opened(stored: AcceptorState | undefined, isOnly = false): AcceptorState {
     const newId = this.world.newId(this.name);
     const { backendHash } = this.holder;
     return opened(stored, { place: newId, backendHash, isRestored: false, isOnly, newId });
@@ -87,7 +87,7 @@ export class Store {
   }
 
   /** With `storeId`, only if that is still this store's. */
-  change(storeId: string | undefined, next: (now: Standing) => Standing): Standing {
+  change(storeId: string | undefined, next: (now: AcceptorState) => AcceptorState): AcceptorState {
     const { world, standing: before } = this;
     if ((storeId ?? before.storeId) !== before.storeId) throw notHere(before, "is another store");
     const after = next(before);
@@ -97,8 +97,8 @@ export class Store {
     return after;
   }
 
-  informed(now: Standing, config: api.VoterConfig): Standing {
-    const next = informed(now, config);
+  informed(now: AcceptorState, config: api.VoterConfig): AcceptorState {
+    const next = applyConfig(now, config);
     if (next === now || this.world.keeps("voidLost")) return next;
     return { ...next, voidBefore: now.voidBefore };
   }
@@ -194,7 +194,7 @@ export class Store {
   take(storeId: string, config: api.VoterConfig, page: Partial<Page>): true {
     const { world } = this;
     const marks = world.keeps("takeMarks") ? page : {};
-    this.change(storeId, (now) => marked(this.informed(now, config), marks));
+    this.change(storeId, (now) => raiseWatermarks(this.informed(now, config), marks));
     for (const handed of page.votes ?? []) {
       if (world.keeps("latePage") && isBeforeRecovery(config, this.standing.config)) {
         throw notHere(this.standing, "has been recovered since");
@@ -209,7 +209,9 @@ export class Store {
   }
 
   begin(storeId: string, config: api.VoterConfig): void {
-    const { votedEpoch } = this.change(storeId, (now) => begun(this.informed(now, config), config));
+    const { votedEpoch } = this.change(storeId, (now) =>
+      startVoting(this.informed(now, config), config),
+    );
     if (config.epoch === 1 && votedEpoch === 1) this.world.judge.founded(config);
   }
 
@@ -228,7 +230,7 @@ export class Store {
     if (told !== undefined && !this.isOverruled) this.world.judge.outcome(txnId, told);
   }
 
-  #changed(before: Standing, after: Standing): void {
+  #changed(before: AcceptorState, after: AcceptorState): void {
     const { world } = this;
     const isNews = after.config !== before.config || after.votedEpoch > before.votedEpoch;
     const isMarked = after.joinsFrom > before.joinsFrom || after.votesFrom > before.votesFrom;

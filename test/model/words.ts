@@ -1,6 +1,6 @@
 /** How stories name things. */
 import type { Ballot, TxnVote, VoterConfig } from "../../src/api/islands.ts";
-import type { Standing } from "../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../src/engine/consensus/acceptor-state.ts";
 
 /** The id of the transaction that was made in this second. */
 export function txnIdAt(second: number): string {
@@ -28,7 +28,7 @@ export function voteText({ txnId, promised, accepted, told }: TxnVote): string {
 }
 
 /** What has changed and is worth telling; empty if nothing is. */
-export function changeText(before: Standing, after: Standing): string {
+export function changeText(before: AcceptorState, after: AcceptorState): string {
   const { storeId, config, votedEpoch, next, joinsFrom, votesFrom, voidBefore } = after;
   const changes = [
     storeId !== before.storeId && `is now ${storeId}`,

@@ -4,7 +4,7 @@ import { failure } from "../../api/errors.ts";
 import type { BodyIn, BodyOutStream, LockdCall } from "../../api/lockd.ts";
 import { normalizeNamespace } from "../../api/names.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { standingCodec, standingName } from "../consensus/vote-records.ts";
+import { acceptorStateCodec, acceptorStateName } from "../consensus/vote-records.ts";
 import { isAlone } from "../consensus/voters.ts";
 import { recordPrefix } from "../keys/key-record.ts";
 import { oneChunk } from "../keys/state/body-intake.ts";
@@ -87,9 +87,11 @@ export class EngineBackups implements Backups {
 
 /** True also while the store waits to be admitted, or cannot tell. @throws store errors */
 async function hasOtherIslands(store: Store): Promise<boolean> {
-  const stored = await callStore(() => store.get(standingName));
+  const stored = await callStore(() => store.get(acceptorStateName));
   if (stored === undefined) return false;
-  const read = unlessDamaged(() => standingCodec.decode(standingName, stored.bytes).value.config);
+  const read = unlessDamaged(
+    () => acceptorStateCodec.decode(acceptorStateName, stored.bytes).value.config,
+  );
   return "damage" in read || read.value === undefined || !isAlone(read.value);
 }
 

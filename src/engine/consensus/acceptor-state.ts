@@ -4,7 +4,7 @@ import type { Marks, Vote, VoteRequest, VoterConfig } from "../../api/islands.ts
 import { noVote } from "./ballots.ts";
 import { founding, isAlone, isAmong, isVoting } from "./voters.ts";
 
-export interface Standing extends Marks {
+export interface AcceptorState extends Marks {
   readonly storeId: string;
   /** Where the store stood when it got its id. */
   readonly place: string;
@@ -22,7 +22,7 @@ export interface Standing extends Marks {
   readonly voidBefore: number;
 }
 
-export interface Opening extends Pick<Standing, "place" | "backendHash"> {
+export interface Opening extends Pick<AcceptorState, "place" | "backendHash"> {
   readonly isRestored: boolean;
   /** The server was told of no other server. */
   readonly isOnly: boolean;
@@ -36,10 +36,10 @@ const blank = { votedEpoch: 0, next: noVote, joinsFrom: 0, votesFrom: 0, pass: 0
  * The standing with which a store starts. One that is empty, copied or set back has forgotten what
  * it accepted, or shares that with its original, so it gets a new id and has no vote.
  */
-export function opened(stored: Standing | undefined, opening: Opening): Standing {
+export function opened(stored: AcceptorState | undefined, opening: Opening): AcceptorState {
   const { place, backendHash, isRestored, isOnly, newId } = opening;
   const isKnown = stored?.place === place && stored.backendHash === backendHash && !isRestored;
-  let standing: Standing = isKnown
+  let standing: AcceptorState = isKnown
     ? stored
     : { ...blank, ...stored, storeId: newId, place, backendHash, votedEpoch: 0, next: noVote };
   if (!isKnown && standing.config !== undefined && isAlone(standing.config)) {
@@ -54,13 +54,13 @@ export function opened(stored: Standing | undefined, opening: Opening): Standing
   };
 }
 
-function voided(standing: Standing): Standing {
+function voided(standing: AcceptorState): AcceptorState {
   const pass = standing.pass + 1;
   return { ...standing, pass, voidBefore: pass, votedEpoch: 0 };
 }
 
 /** Marks only rise. The same object if neither does. */
-export function marked(standing: Standing, marks: Partial<Marks>): Standing {
+export function raiseWatermarks(standing: AcceptorState, marks: Partial<Marks>): AcceptorState {
   const votesFrom = Math.max(standing.votesFrom, marks.votesFrom ?? 0);
   const joinsFrom = Math.max(standing.joinsFrom, marks.joinsFrom ?? 0, votesFrom);
   const isSame = votesFrom === standing.votesFrom && joinsFrom === standing.joinsFrom;
@@ -72,7 +72,7 @@ export function marked(standing: Standing, marks: Partial<Marks>): Standing {
  * epoch, and that only while it has no other: this is what makes a founding unique.
  * @throws tc_voters_changed if it is of another cluster
  */
-export function informed(standing: Standing, config: VoterConfig): Standing {
+export function applyConfig(standing: AcceptorState, config: VoterConfig): AcceptorState {
   const known = standing.config;
   if (known === undefined) {
     const isFounder = config.epoch === 1 && isAmong(config.voters, standing);
@@ -97,7 +97,7 @@ export function isBeforeRecovery(older: VoterConfig, newer: VoterConfig | undefi
 }
 
 /** After the last page of a handover for `config`. */
-export function begun(standing: Standing, config: VoterConfig): Standing {
+export function startVoting(standing: AcceptorState, config: VoterConfig): AcceptorState {
   const isDue = standing.config?.epoch === config.epoch && standing.votedEpoch < config.epoch;
   return isDue && isAmong(config.voters, standing)
     ? { ...standing, votedEpoch: config.epoch }
@@ -109,13 +109,13 @@ export function begun(standing: Standing, config: VoterConfig): Standing {
  * while it was alone. @throws tc_voters_changed, txn_pending
  */
 export function admitted(
-  standing: Standing,
+  standing: AcceptorState,
   invitation: Marks & {
     readonly config: VoterConfig;
     readonly newId: string;
     readonly epoch?: number;
   },
-): Standing {
+): AcceptorState {
   const { config, newId } = invitation;
   // Only the sole voter has every outcome; one that was removed, or has not begun, may lack some.
   if (standing.config !== undefined && !(isAlone(standing.config) && isVoting(standing))) {
@@ -130,21 +130,21 @@ export function admitted(
   if (standing.votesFrom > invitation.votesFrom) {
     throw failure("txn_pending", "this island has forgotten transactions that the others have not");
   }
-  return marked({ ...voided(standing), storeId: newId, config, next: noVote }, invitation);
+  return raiseWatermarks({ ...voided(standing), storeId: newId, config, next: noVote }, invitation);
 }
 
 /**
  * After giving up a founding that can never count. It has not voted yet, and under a new id it is
  * like an emptied store to anybody who still counts on it.
  */
-export function unfounded(standing: Standing, newId: string): Standing {
+export function unfounded(standing: AcceptorState, newId: string): AcceptorState {
   if (standing.config?.epoch !== 1 || standing.votedEpoch > 0) return standing;
   return { ...standing, storeId: newId, config: undefined };
 }
 
 /** Why the store must not vote on this request; undefined if it may. */
 export function refusal(
-  standing: Standing,
+  standing: AcceptorState,
   { storeId, clusterId, epoch }: Pick<VoteRequest, "storeId" | "clusterId" | "epoch">,
 ): LockdError | undefined {
   if (storeId !== standing.storeId) return notHere(standing, `is not store ${storeId}`);
@@ -156,7 +156,7 @@ export function refusal(
   return notHere(standing, `does not vote in epoch ${epoch}`);
 }
 
-export function notHere({ storeId, config }: Standing, why: string): LockdError {
+export function notHere({ storeId, config }: AcceptorState, why: string): LockdError {
   const known = config === undefined ? "" : `; it knows epoch ${config.epoch}`;
   return failure("tc_voters_changed", `store ${storeId} ${why}${known}`);
 }

@@ -7,14 +7,14 @@ import type * as api from "../../api/islands.ts";
 import { listLimitMax } from "../ports/store.ts";
 import { BatchBuilder, type View, type Write } from "../records/decision.ts";
 import {
-  begun,
-  informed,
+  type AcceptorState,
+  applyConfig,
   isBeforeRecovery,
   isOlder,
-  marked,
   notHere,
+  raiseWatermarks,
   refusal,
-  type Standing,
+  startVoting,
 } from "./acceptor-state.ts";
 import { firstBallot, isYes, takenOver, voted } from "./ballots.ts";
 import {
@@ -35,10 +35,10 @@ const scannedPagesMax = 50;
 export interface BookObserver {
   accepted(txnId: string, state: api.Outcome): void;
   told(txnId: string, state: api.Outcome): void;
-  standing(standing: Standing): void;
+  standing(standing: AcceptorState): void;
 }
 
-export class Book {
+export class Acceptor {
   readonly votes: VoteRecords;
   /** While this says so, nothing new is accepted: the island is coming over to others. */
   isPaused: () => boolean = () => false;
@@ -50,14 +50,17 @@ export class Book {
   }
 
   /** @throws tc_unavailable if the store has none */
-  async standing(): Promise<Standing> {
+  async standing(): Promise<AcceptorState> {
     const standing = await this.votes.read();
     if (standing === undefined) throw noStanding();
     return standing;
   }
 
   /** With `storeId`, only if that is still the store's. @throws tc_voters_changed */
-  async change(storeId: string | undefined, next: (now: Standing) => Standing): Promise<Standing> {
+  async change(
+    storeId: string | undefined,
+    next: (now: AcceptorState) => AcceptorState,
+  ): Promise<AcceptorState> {
     const standing = await this.votes.changeStanding((stored) => {
       if (stored === undefined) throw noStanding();
       if (stored.storeId !== (storeId ?? stored.storeId)) {
@@ -83,7 +86,7 @@ export class Book {
       this.#refuse(now, request);
       const vote = proposal === undefined ? now.next : voted(now.next, proposal);
       // Accepting a mark raises `joinsFrom`, which every later voter takes over.
-      return marked(vote === now.next ? now : { ...now, next: vote }, {
+      return raiseWatermarks(vote === now.next ? now : { ...now, next: vote }, {
         joinsFrom: votesFrom ?? 0,
       });
     });
@@ -114,11 +117,14 @@ export class Book {
     const config = checkConfig(request.config);
     const { storeId = "", joinsFrom = 0, votesFrom = 0 } = request;
     const marks = { joinsFrom, votesFrom };
-    let standing = await this.change(storeId, (now) => marked(informed(now, config), marks));
+    let standing = await this.change(storeId, (now) =>
+      raiseWatermarks(applyConfig(now, config), marks),
+    );
     for (const some of inPlans(checkVotes(request.votes))) await this.#take(storeId, config, some);
     // A witness has no server that would tidy up.
     if (standing.backendHash === undefined) await this.votes.deleteOlder(standing.votesFrom);
-    if (request.last === true) standing = await this.change(storeId, (now) => begun(now, config));
+    if (request.last === true)
+      standing = await this.change(storeId, (now) => startVoting(now, config));
     return { ...pageOf(standing), votes: [], more: false, after: undefined };
   }
 
@@ -126,7 +132,7 @@ export class Book {
   async #read({ storeId = "", nextConfig, since = 0, after }: api.BookRequest) {
     const config = nextConfig && checkConfig(nextConfig);
     const standing = await this.change(storeId, (now) => {
-      const closed = config === undefined ? now : informed(now, config);
+      const closed = config === undefined ? now : applyConfig(now, config);
       return after === undefined ? { ...closed, pass: closed.pass + 1 } : closed;
     });
     const from = Math.max(since, standing.voidBefore);
@@ -205,7 +211,7 @@ export class Book {
     });
   }
 
-  #changed(standing: Standing, before: api.TxnVote, after: api.TxnVote): readonly Write[] {
+  #changed(standing: AcceptorState, before: api.TxnVote, after: api.TxnVote): readonly Write[] {
     const { txnId, promised, accepted, told } = after;
     if (promised === before.promised && accepted === before.accepted && told === before.told) {
       return [];
@@ -217,17 +223,17 @@ export class Book {
     return [this.votes.written(standing, after, done)];
   }
 
-  #refusal(standing: Standing, request: api.VoteRequest): Error | undefined {
+  #refusal(standing: AcceptorState, request: api.VoteRequest): Error | undefined {
     if (this.isPaused()) return notHere(standing, "is about to join other islands");
     return refusal(standing, request);
   }
 
-  #refuse(standing: Standing, request: api.VoteRequest): void {
+  #refuse(standing: AcceptorState, request: api.VoteRequest): void {
     const error = this.#refusal(standing, request);
     if (error !== undefined) throw error;
   }
 
-  #standing(view: View): Standing {
+  #standing(view: View): AcceptorState {
     const standing = this.votes.standing(view);
     if (standing === undefined) throw noStanding();
     return standing;
@@ -238,7 +244,7 @@ function noStanding(): Error {
   return failure("tc_unavailable", "this store has no place among the voters");
 }
 
-function pageOf({ joinsFrom, votesFrom, pass, votedEpoch }: Standing) {
+function pageOf({ joinsFrom, votesFrom, pass, votedEpoch }: AcceptorState) {
   return { joinsFrom, votesFrom, pass, votedEpoch };
 }
 
@@ -249,7 +255,7 @@ function* inPlans<Entry>(entries: readonly Entry[]): Generator<readonly Entry[]>
 }
 
 /** What a store says of itself; only an island has something `held`. */
-export function standingOf(standing: Standing): api.StoreStanding {
+export function standingOf(standing: AcceptorState): api.StoreStanding {
   const { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom } = standing;
   const own = { backendHash, storeId, config, votedEpoch, joinsFrom, votesFrom };
   const next = isYes(standing.next, firstBallot) ? undefined : standing.next;

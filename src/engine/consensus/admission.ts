@@ -6,7 +6,7 @@
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
 import type { Monotonic } from "../ports/clock.ts";
-import { admitted, isOlder, marked, type Standing } from "./acceptor-state.ts";
+import { type AcceptorState, admitted, isOlder, raiseWatermarks } from "./acceptor-state.ts";
 import { checkConfig } from "./checked-votes.ts";
 import type { Directory } from "./directory.ts";
 import { pagesOf } from "./handover.ts";
@@ -105,7 +105,7 @@ export class Arrival {
   }
 
   /** @throws txn_pending, tc_voters_changed */
-  async admit(request: api.AdmitRequest): Promise<Standing> {
+  async admit(request: api.AdmitRequest): Promise<AcceptorState> {
     const { book, random, clock, fanOut } = this.#parts;
     const { storeId = "", joinsFrom = 0, votesFrom = 0, since = 0, epoch = 0 } = request;
     const invitation = {
@@ -118,7 +118,7 @@ export class Arrival {
     const before = await book.change(storeId, (now) => {
       // A trial: what would be refused in the end must neither pause this island nor mark it.
       admitted(now, invitation);
-      return marked(now, { joinsFrom });
+      return raiseWatermarks(now, { joinsFrom });
     });
     if ((await this.#held()).some((txnId) => isOlder(txnId, joinsFrom))) {
       const advice = "end it, if need be with `lockd txn resolve`";

@@ -5,7 +5,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type { VoterConfig } from "../../api/islands.ts";
-import { marked } from "./acceptor-state.ts";
+import { raiseWatermarks } from "./acceptor-state.ts";
 import type { Directory } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";
 import type { Proposer } from "./proposer.ts";
@@ -47,7 +47,7 @@ export async function forgetOld(
   await proposer.acceptMark(config, mark);
   // The other islands learn the mark when they next ask this one for its standing.
   await parts.book.change(undefined, (now) =>
-    now.config?.clusterId === config.clusterId ? marked(now, { votesFrom: mark }) : now,
+    now.config?.clusterId === config.clusterId ? raiseWatermarks(now, { votesFrom: mark }) : now,
   );
   for (const voter of config.voters.filter(({ store }) => store !== undefined)) {
     await directory.storeOf(voter).book({ storeId: voter.storeId, config, votesFrom: mark });

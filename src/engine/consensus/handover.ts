@@ -9,7 +9,7 @@
  */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import { informed } from "./acceptor-state.ts";
+import { applyConfig } from "./acceptor-state.ts";
 import { leastBinding, noVote } from "./ballots.ts";
 import type { Directory } from "./directory.ts";
 import type { IslandParts } from "./island-parts.ts";
@@ -119,7 +119,7 @@ export class Handover {
       voters: next.voters.map(nameOf).join(", "),
       islands: next.islands.length,
     });
-    await this.#parts.book.change(undefined, (now) => informed(now, next));
+    await this.#parts.book.change(undefined, (now) => applyConfig(now, next));
   }
 
   /** The first configuration counts when every voter has written it into a store without one. */

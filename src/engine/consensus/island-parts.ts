@@ -3,17 +3,17 @@ import type { StoreStanding, Voter } from "../../api/islands.ts";
 import type { EngineOptions } from "../options.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { LogFields } from "../ports/telemetry.ts";
-import type { Book } from "./acceptor.ts";
-import type { Standing } from "./acceptor-state.ts";
+import type { Acceptor } from "./acceptor.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
 
 export interface IslandParts extends IslandOptions, Pick<EngineOptions, "clock" | "random"> {
   readonly backendHash: string;
   readonly retentionSeconds: number;
-  readonly book: Book;
+  readonly book: Acceptor;
   /** Aborted when the engine closes. */
   readonly ended: AbortSignal;
   /** This store's, as last written. */
-  standing(): Standing;
+  standing(): AcceptorState;
   /** For the metrics: a voter has answered after so many milliseconds. */
   answered(voter: Voter, ms: number): void;
   log(level: "debug" | "info" | "warn" | "error", event: string, fields: LogFields): void;

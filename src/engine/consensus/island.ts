@@ -4,8 +4,8 @@ import type * as api from "../../api/islands.ts";
 import type { EngineOptions } from "../options.ts";
 import type { IslandOptions } from "../ports/peers.ts";
 import type { TxnMeter, TxnSettings } from "../transactions/txn-parts.ts";
-import { Book, standingOf } from "./acceptor.ts";
-import { isOlder, marked, opened, type Standing } from "./acceptor-state.ts";
+import { Acceptor, standingOf } from "./acceptor.ts";
+import { type AcceptorState, isOlder, opened, raiseWatermarks } from "./acceptor-state.ts";
 import { Arrival, checkChoice } from "./admission.ts";
 import { checkConfig } from "./checked-votes.ts";
 import { Directory } from "./directory.ts";
@@ -13,7 +13,7 @@ import { latestMark } from "./forgetting.ts";
 import { Handover } from "./handover.ts";
 import type { IslandParts } from "./island-parts.ts";
 import { islandsStatus } from "./islands-status.ts";
-import { Steward } from "./membership-reconciler.ts";
+import { MembershipReconciler } from "./membership-reconciler.ts";
 import { OperatorChanges } from "./operator-changes.ts";
 import { Proposer } from "./proposer.ts";
 import type { VoteRecords } from "./vote-records.ts";
@@ -33,11 +33,11 @@ export class Island implements api.Islands {
   readonly directory: Directory;
   readonly proposer: Proposer;
   readonly #txns: IslandTxns;
-  readonly #steward: Steward;
+  readonly #steward: MembershipReconciler;
   readonly #arrival: Arrival;
   readonly #operator: OperatorChanges;
   readonly #ending = new AbortController();
-  #standing: Standing | undefined;
+  #standing: AcceptorState | undefined;
   #running: Promise<void> | undefined;
   #open = 0;
 
@@ -48,13 +48,13 @@ export class Island implements api.Islands {
     meter: Pick<TxnMeter, "observe">,
   ) {
     const { clock, random, telemetry, backendHash, retentionSeconds } = options;
-    const standing = (now: Standing): void => {
+    const standing = (now: AcceptorState): void => {
       this.#standing = now;
     };
     const parts: IslandParts = {
       ...options.island,
       ...{ clock, random, backendHash, retentionSeconds },
-      book: new Book(votes, { accepted: txns.accepted, told: txns.told, standing }),
+      book: new Acceptor(votes, { accepted: txns.accepted, told: txns.told, standing }),
       ended: this.#ending.signal,
       standing: () => this.#standing ?? notStarted(),
       answered: ({ store, backendHash: hash = "" }, ms) =>
@@ -68,7 +68,7 @@ export class Island implements api.Islands {
     const others = { directory, proposer, handover: new Handover(parts, directory, proposer) };
     this.directory = directory;
     this.proposer = proposer;
-    this.#steward = new Steward(parts, others);
+    this.#steward = new MembershipReconciler(parts, others);
     this.#arrival = new Arrival(parts, txns.held);
     this.#operator = new OperatorChanges(parts, others, this.#steward);
   }
@@ -79,7 +79,7 @@ export class Island implements api.Islands {
     if (backendHash === "") throw failure("backend_hash_unavailable", "the store has no name");
     const isOnly = node.join.every((endpoint) => endpoint === node.self);
     const opening = { place, isRestored, backendHash, isOnly, newId: random.uuid() };
-    let before: Standing | undefined;
+    let before: AcceptorState | undefined;
     const standing = await book.votes.changeStanding((stored) => {
       before ??= stored;
       return opened(stored, opening);
@@ -145,7 +145,7 @@ export class Island implements api.Islands {
     if (joinsFrom > latestMark(this.parts)) {
       throw failure("txn_pending", "that is younger than this island's --tc-decision-retention");
     }
-    await this.parts.book.change(undefined, (now) => marked(now, { joinsFrom }));
+    await this.parts.book.change(undefined, (now) => raiseWatermarks(now, { joinsFrom }));
     this.#open = (await this.#txns.held()).filter((txnId) => isOlder(txnId, joinsFrom)).length;
     return { open: this.#open };
   }

@@ -6,7 +6,7 @@
 import type * as api from "../../api/islands.ts";
 import { Turns } from "../membership/loop.ts";
 import { type Monotonic, pause } from "../ports/clock.ts";
-import { informed, marked, unfounded } from "./acceptor-state.ts";
+import { applyConfig, raiseWatermarks, unfounded } from "./acceptor-state.ts";
 import { invite } from "./admission.ts";
 import type { Directory, Poll } from "./directory.ts";
 import { forgetOld } from "./forgetting.ts";
@@ -35,7 +35,7 @@ export interface StewardParts {
 /** How old the news of a witness may be while every voter answers. */
 const witnessPollMs = 60_000;
 
-export class Steward {
+export class MembershipReconciler {
   /** Runs an operator's change between two rounds. */
   readonly turns = new Turns();
   readonly #parts: IslandParts;
@@ -90,7 +90,7 @@ export class Steward {
       book.change(undefined, (now) => {
         const { config, votesFrom = 0 } = seen ?? {};
         if (config === undefined || config.clusterId !== now.config?.clusterId) return now;
-        return marked(informed(now, config), { votesFrom });
+        return raiseWatermarks(applyConfig(now, config), { votesFrom });
       });
     const poll = await directory.pollIslands();
     for (const island of poll.islands) await learn(island);
@@ -152,7 +152,7 @@ export class Steward {
     const isFirst = islands[0]?.endpoint === node.self;
     if (missing.length > 0 || !isFirst || islands.some(({ config }) => config)) return true;
     const config = founding(islands.map(({ storeId, backendHash }) => ({ storeId, backendHash })));
-    await book.change(undefined, (now) => informed(now, config));
+    await book.change(undefined, (now) => applyConfig(now, config));
     this.#parts.log("info", "tc.voters.founded", {
       islands: islands.length,
       voters: config.voters.length,

@@ -1,12 +1,12 @@
 /** What an operator does to the voters: names them, gives an island up, founds them anew. */
 import { failure } from "../../api/errors.ts";
 import type * as api from "../../api/islands.ts";
-import { informed, isOlder } from "./acceptor-state.ts";
+import { applyConfig, isOlder } from "./acceptor-state.ts";
 import { highest } from "./ballots.ts";
 import { checkOutcomes } from "./checked-votes.ts";
 import { pagesOf } from "./handover.ts";
 import type { IslandParts } from "./island-parts.ts";
-import type { Steward, StewardParts } from "./membership-reconciler.ts";
+import type { MembershipReconciler, StewardParts } from "./membership-reconciler.ts";
 import { noLeader, notFounded, notLeader } from "./refusals.ts";
 import { votesPerPlanMax } from "./vote-records.ts";
 import {
@@ -24,9 +24,9 @@ const invalid = (detail: string): Error => failure("invalid_voters", detail);
 export class OperatorChanges {
   readonly #parts: IslandParts;
   readonly #with: StewardParts;
-  readonly #steward: Steward;
+  readonly #steward: MembershipReconciler;
 
-  constructor(parts: IslandParts, others: StewardParts, steward: Steward) {
+  constructor(parts: IslandParts, others: StewardParts, steward: MembershipReconciler) {
     this.#parts = parts;
     this.#with = others;
     this.#steward = steward;
@@ -101,7 +101,7 @@ export class OperatorChanges {
         }
       }
       const next = recovered(config, survivors);
-      await this.#parts.book.change(undefined, (now) => informed(now, next));
+      await this.#parts.book.change(undefined, (now) => applyConfig(now, next));
       const voters = next.voters.map(nameOf).join(", ");
       this.#parts.log("warn", "tc.voters.recovered", {
         epoch: next.epoch,

@@ -12,11 +12,11 @@ import { jsonCodec } from "../records/frame.ts";
 import { RecordKind, type Ref } from "../records/record-kind.ts";
 import type { Records } from "../records/records.ts";
 import { scanPages } from "../store-failure.ts";
-import { isOlder, type Standing } from "./acceptor-state.ts";
+import { type AcceptorState, isOlder } from "./acceptor-state.ts";
 import { noVote } from "./ballots.ts";
 
 /** Under `.lockd/`, so that backups leave them out: a vote must never exist twice. */
-export const standingName = ".lockd/tc/store";
+export const acceptorStateName = ".lockd/tc/store";
 export const votePrefix = ".lockd/tc/votes/";
 
 export interface StoredVote extends TxnVote {
@@ -24,7 +24,7 @@ export interface StoredVote extends TxnVote {
   readonly pass: number;
 }
 
-export const standingCodec = jsonCodec<Standing>({ letter: "I", noun: "standing" });
+export const acceptorStateCodec = jsonCodec<AcceptorState>({ letter: "I", noun: "standing" });
 export const voteCodec = jsonCodec<StoredVote>({ letter: "V", noun: "vote" });
 
 /** Votes in one plan, which leaves room for the standing. */
@@ -34,12 +34,12 @@ export class VoteRecords {
   readonly records: Records;
   readonly #store: Store;
   readonly #votes = new RecordKind(voteCodec, { bytesMax: 8 * 1024 * 1024, isLasting: true });
-  readonly #standing: Ref<Standing> = {
-    kind: new RecordKind(standingCodec, { bytesMax: 1024 * 1024, isLasting: true }),
-    name: standingName,
+  readonly #standing: Ref<AcceptorState> = {
+    kind: new RecordKind(acceptorStateCodec, { bytesMax: 1024 * 1024, isLasting: true }),
+    name: acceptorStateName,
   };
   /** On an exclusive store, once it is known. */
-  #cached: { readonly standing: Standing | undefined } | undefined;
+  #cached: { readonly standing: AcceptorState | undefined } | undefined;
 
   constructor(store: Store, records: Records) {
     this.#store = store;
@@ -47,23 +47,25 @@ export class VoteRecords {
   }
 
   /** Undefined on a store that no server with `--self` has served. */
-  standing(view: View): Standing | undefined {
+  standing(view: View): AcceptorState | undefined {
     if (this.#cached !== undefined) return this.#cached.standing;
     return this.#remembered(view.look(this.#standing));
   }
 
-  read(): Promise<Standing | undefined> {
+  read(): Promise<AcceptorState | undefined> {
     return this.records.change((view) => ({ kind: "keep", answer: this.standing(view) }));
   }
 
   /** What makes a plan of votes depend on the standing that it has seen. */
-  guard(standing: Standing): readonly Write[] {
+  guard(standing: AcceptorState): readonly Write[] {
     return this.#store.capabilities.exclusive ? [] : [put(this.#standing, standing)];
   }
 
   /** When this resolves, no plan that has seen an earlier standing is still on its way. */
-  async changeStanding(change: (stored: Standing | undefined) => Standing): Promise<Standing> {
-    const standing = await this.records.change<Standing>((view) => {
+  async changeStanding(
+    change: (stored: AcceptorState | undefined) => AcceptorState,
+  ): Promise<AcceptorState> {
+    const standing = await this.records.change<AcceptorState>((view) => {
       const stored = view.look(this.#standing);
       const next = change(this.#remembered(stored));
       if (next === stored) return { kind: "keep", answer: next };
@@ -91,17 +93,17 @@ export class VoteRecords {
     view.lookAll(txnIds.map((txnId) => this.#ref(txnId)));
   }
 
-  vote(view: View, { voidBefore }: Standing, txnId: string): TxnVote {
+  vote(view: View, { voidBefore }: AcceptorState, txnId: string): TxnVote {
     const stored = view.look(this.#ref(txnId));
     return stored === undefined || stored.pass < voidBefore ? { txnId, ...noVote } : stored;
   }
 
-  written({ pass }: Standing, vote: TxnVote, done?: () => void): Write {
+  written({ pass }: AcceptorState, vote: TxnVote, done?: () => void): Write {
     return put(this.#ref(vote.txnId), { ...vote, pass }, done);
   }
 
   /** The write that notes an outcome, unless it is noted or forgotten. */
-  told(view: View, standing: Standing, txnId: string, told: Outcome): readonly Write[] {
+  told(view: View, standing: AcceptorState, txnId: string, told: Outcome): readonly Write[] {
     const vote = this.vote(view, standing, txnId);
     if (vote.told !== undefined || isOlder(txnId, standing.votesFrom)) return [];
     return [this.written(standing, { ...vote, told })];
@@ -135,7 +137,7 @@ export class VoteRecords {
     return { kind: this.#votes, name: votePrefix + txnId };
   }
 
-  #remembered(standing: Standing | undefined): Standing | undefined {
+  #remembered(standing: AcceptorState | undefined): AcceptorState | undefined {
     if (this.#store.capabilities.exclusive) this.#cached = { standing };
     return standing;
   }

@@ -5,7 +5,7 @@ import { within } from "../ports/clock.ts";
 import type { Store } from "../ports/store.ts";
 import { Records } from "../records/records.ts";
 import { callStore } from "../store-failure.ts";
-import { Book, standingOf } from "./acceptor.ts";
+import { Acceptor, standingOf } from "./acceptor.ts";
 import { opened } from "./acceptor-state.ts";
 import type { IslandParts } from "./island-parts.ts";
 import { VoteRecords } from "./vote-records.ts";
@@ -13,7 +13,7 @@ import { VoteRecords } from "./vote-records.ts";
 interface OpenWitness {
   readonly store: Store;
   readonly url: string;
-  readonly book: Book;
+  readonly book: Acceptor;
 }
 
 export class Witnesses {
@@ -77,7 +77,7 @@ export class Witnesses {
         if (stored?.backendHash === undefined) return opened(stored, opening);
         throw failure("invalid_voters", `${url} is an island's store, and cannot be a witness`);
       });
-      return { store, url, book: new Book(votes) };
+      return { store, url, book: new Acceptor(votes) };
     } catch (error) {
       await store.close().catch(() => {});
       throw error;

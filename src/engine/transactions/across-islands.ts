@@ -10,7 +10,7 @@ import { noLeader } from "../consensus/refusals.ts";
 import { checkDecide } from "./checked-txn.ts";
 import type { Coordinator, Settled } from "./coordinator.ts";
 import type { DecisionRequest } from "./decide-txn.ts";
-import type { Chaser } from "./in-doubt-resolver.ts";
+import type { InDoubtResolver } from "./in-doubt-resolver.ts";
 import type { IslandCode } from "./island-code.ts";
 import type { Recovery } from "./recovery.ts";
 import { SharedTxns, splitError } from "./shared-txns.ts";
@@ -23,7 +23,7 @@ export class AcrossIslands {
   readonly shared: SharedTxns;
   /** These three exist in a server with `--self`, from `start` on. */
   island: Island | undefined;
-  chaser: Chaser | undefined;
+  chaser: InDoubtResolver | undefined;
   code: IslandCode | undefined;
   readonly #parts: TxnParts;
   readonly #coordinator: Coordinator;

@@ -29,7 +29,7 @@ interface Job {
   run(): Promise<unknown>;
 }
 
-export class Chaser implements IslandTxns {
+export class InDoubtResolver implements IslandTxns {
   readonly #parts: TxnParts;
   readonly #recovery: Recovery;
   readonly #unheard = new Map<string, { readonly state: Outcome; readonly at: Monotonic }>();

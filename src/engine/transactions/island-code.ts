@@ -4,8 +4,8 @@
  */
 import { Island } from "../consensus/island.ts";
 import { askAround } from "./ask-around.ts";
-import { Chaser } from "./in-doubt-resolver.ts";
+import { InDoubtResolver } from "./in-doubt-resolver.ts";
 
-export const islandCode = { Island, Chaser, askAround };
+export const islandCode = { Island, InDoubtResolver: Chaser, askAround };
 
 export type IslandCode = typeof islandCode;

@@ -3,7 +3,7 @@
  * the voters, and has everybody follow. A lone island leads itself, also without a server.
  */
 import { failure } from "../../api/errors.ts";
-import { Book } from "../consensus/acceptor.ts";
+import { Acceptor } from "../consensus/acceptor.ts";
 import { isOlder } from "../consensus/acceptor-state.ts";
 import { forgotten, notAnIsland } from "../consensus/refusals.ts";
 import { nameOf } from "../consensus/voters.ts";
@@ -102,7 +102,7 @@ export class Leading {
   async #decidedAlone(request: DecisionRequest, wanted: Outcome, options: SettleOptions) {
     const { parts } = this.#parts.island() ?? {};
     if (parts !== undefined && parts.standing().config?.voters.length !== 1) return undefined;
-    const book = parts?.book ?? new Book(this.#parts.votes);
+    const book = parts?.book ?? new Acceptor(this.#parts.votes);
     const outcome: KnownOutcome = (view) => {
       const decided = book.decidedAlone(view, request.txnId, wanted);
       if (decided === undefined) throw notAlone;

@@ -11,7 +11,7 @@ import type { ClusterNode } from "../ports/peers.ts";
 import type { LogFields, Telemetry } from "../ports/telemetry.ts";
 import type { Decision, View } from "../records/decision.ts";
 import type { DecisionTimes } from "./decide-txn.ts";
-import type { Chaser } from "./in-doubt-resolver.ts";
+import type { InDoubtResolver } from "./in-doubt-resolver.ts";
 import type { LeasedTxns } from "./joining.ts";
 import type { SharedJoins } from "./shared-joins.ts";
 import type { SharedTxns } from "./shared-txns.ts";
@@ -81,7 +81,7 @@ export interface TxnParts
   readonly shared: () => SharedTxns;
   /** These two exist in a server with `--self`. */
   readonly island: () => Island | undefined;
-  readonly chaser: () => Chaser | undefined;
+  readonly chaser: () => InDoubtResolver | undefined;
 }
 
 export function timesOf({ options, settings, shell }: TxnParts): DecisionTimes {

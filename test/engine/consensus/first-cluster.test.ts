@@ -1,6 +1,6 @@
 /** Islands with one list end up in one cluster, in whatever order they start and meet. */
 import { describe, expect, test } from "vitest";
-import { standingName } from "../../../src/engine/consensus/vote-records.ts";
+import { acceptorStateName } from "../../../src/engine/consensus/vote-records.ts";
 import { hashOf, Islands } from "../../support/islands.ts";
 
 const configOf = async (rig: Islands, server: string) =>
@@ -185,7 +185,7 @@ describe("an empty store and a cluster that its list does not name", () => {
     const rig = await Islands.founded({ servers, join: (name) => lists[name] ?? servers });
     rig.abort("c1");
     await rig.run(
-      rig.store("c1").apply([{ kind: "delete", name: standingName, when: { kind: "any" } }]),
+      rig.store("c1").apply([{ kind: "delete", name: acceptorStateName, when: { kind: "any" } }]),
     );
     lists.c1 = ["c1", "z1"];
     await rig.run(rig.start("c1"));

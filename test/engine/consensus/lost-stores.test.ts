@@ -1,12 +1,12 @@
 import { describe, expect, it } from "vitest";
 import type { TxnVote, Voter } from "../../../src/api/islands.ts";
-import { Book } from "../../../src/engine/consensus/acceptor.ts";
+import { Acceptor } from "../../../src/engine/consensus/acceptor.ts";
 import {
   admitted,
-  begun,
-  informed,
+  applyConfig,
   opened,
   refusal,
+  startVoting,
 } from "../../../src/engine/consensus/acceptor-state.ts";
 import { VoteRecords } from "../../../src/engine/consensus/vote-records.ts";
 import { founding, recovered, successor } from "../../../src/engine/consensus/voters.ts";
@@ -21,7 +21,7 @@ const first = founding([a, b, c]);
 
 function voting({ storeId, backendHash }: Voter) {
   const opening = { place: "", backendHash, isRestored: false, isOnly: false, newId: storeId };
-  return begun(informed(opened(undefined, opening), first), first);
+  return startVoting(applyConfig(opened(undefined, opening), first), first);
 }
 
 it("a voter refuses a rival founder that names it in the same epoch", () => {
@@ -35,15 +35,15 @@ describe("after a recovery", () => {
 
   it("a lost store voids its votes, also if it first hears of a later epoch", () => {
     const namedAgain = successor(successor(anew, { voters: [a, b, c] }), {});
-    expect(informed(voting(a), namedAgain).voidBefore).toBeGreaterThan(0);
-    expect(informed(voting(c), anew).voidBefore).toBe(0);
+    expect(applyConfig(voting(a), namedAgain).voidBefore).toBeGreaterThan(0);
+    expect(applyConfig(voting(c), anew).voidBefore).toBe(0);
   });
 
   it("a late page of an earlier handover is refused", async () => {
     const store = new ScriptedStore();
     const records = new Records({ store, clock: new ManualClock(), random: countingRandom() });
-    const book = new Book(new VoteRecords(store, records));
-    await book.votes.changeStanding(() => begun(informed(voting(c), anew), anew));
+    const book = new Acceptor(new VoteRecords(store, records));
+    await book.votes.changeStanding(() => startVoting(applyConfig(voting(c), anew), anew));
     const ballot = [9, "0".repeat(16)] as const;
     const txnId = countingRandom().xid();
     const votes: TxnVote[] = [{ txnId, promised: ballot, accepted: { ballot, state: "commit" } }];
@@ -58,12 +58,12 @@ describe("when one island is left", () => {
   const invitation = { config, joinsFrom: 0, votesFrom: 0, newId: "new" };
 
   it("it comes over to others only when it has taken over the earlier votes", () => {
-    const knowing = informed(voting(a), left);
+    const knowing = applyConfig(voting(a), left);
     expect(() => admitted(knowing, invitation)).toThrow(/has others/);
-    expect(admitted(begun(knowing, left), invitation).storeId).toBe("new");
+    expect(admitted(startVoting(knowing, left), invitation).storeId).toBe("new");
   });
 
   it("a removed one does not take itself for alone", () => {
-    expect(() => admitted(informed(voting(b), left), invitation)).toThrow(/has others/);
+    expect(() => admitted(applyConfig(voting(b), left), invitation)).toThrow(/has others/);
   });
 });

@@ -1,8 +1,8 @@
 /** The store of an island or a witness as it really is, and what it says about the votes. */
-import type { Standing } from "../../../src/engine/consensus/acceptor-state.ts";
+import type { AcceptorState } from "../../../src/engine/consensus/acceptor-state.ts";
 import {
-  standingCodec,
-  standingName,
+  acceptorStateCodec,
+  acceptorStateName,
   voteCodec,
   votePrefix,
 } from "../../../src/engine/consensus/vote-records.ts";
@@ -21,7 +21,7 @@ export class Disk {
   readonly name: string;
   readonly truth: StoreTruth;
   readonly place: string;
-  standing: Standing | undefined;
+  standing: AcceptorState | undefined;
   /** By id; a finished transaction has none. */
   readonly records = new Map<string, TxnRecord>();
   /** Of a witness: the servers that cannot reach it. */
@@ -66,7 +66,8 @@ export class Disk {
   }
 
   #keep(name: string, bytes: Uint8Array | undefined): void {
-    if (name === standingName) this.standing = bytes && standingCodec.decode(name, bytes).value;
+    if (name === acceptorStateName)
+      this.standing = bytes && acceptorStateCodec.decode(name, bytes).value;
     if (!name.startsWith(txnPrefix)) return;
     const txnId = name.slice(txnPrefix.length);
     if (bytes === undefined) this.records.delete(txnId);
@@ -75,7 +76,7 @@ export class Disk {
 
   #report(name: string, bytes: Uint8Array): void {
     const oracle = this.#oracle;
-    if (name === standingName) oracle.stands(this);
+    if (name === acceptorStateName) oracle.stands(this);
     else if (name.startsWith(votePrefix)) oracle.voted(this, voteCodec.decode(name, bytes).value);
     else if (name.startsWith(txnPrefix)) oracle.recorded(this, decodeTxn(name, bytes));
     else if (name.startsWith(markerPrefix)) oracle.recorded(this, decodeMarker(name, bytes));
