@@ -210,7 +210,7 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
-  const { placeOf } = await import("./storage/store-place.ts");
+  const { locationOf: placeOf } = await import("./storage/store-place.ts");
   const mayFailOver = (await placeOf(store)).kind === "log";
   const client = clientOver(open, { ...rest, mayFailOver }, alone ? undefined : extending);
   try {

@@ -7,7 +7,7 @@ import type { LogPorts } from "./log/log-ports.ts";
  * How a store is used: `shared` by several short-lived processes, or `exclusive` by one server
  * that owns it. A memory store is always exclusive.
  */
-export type Gear = "shared" | "exclusive";
+export type AccessMode = "shared" | "exclusive";
 
 /** What only a shared log goes by. */
 export interface LogOptions {
@@ -25,7 +25,7 @@ export interface LogOptions {
 }
 
 export interface OpenLastingOptions {
-  readonly gear: Gear;
+  readonly gear: AccessMode;
   readonly log?: LogOptions | undefined;
   /** Called with a stable event name for what an operator should know (copied directory, ...). */
   readonly onNotice?: (event: string, fields: Readonly<Record<string, string | number>>) => void;

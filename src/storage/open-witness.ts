@@ -4,7 +4,7 @@ import type { Witness } from "../engine/ports/peers.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
 import { type OpenStoreOptions, openStore } from "./open.ts";
-import { placeOf } from "./store-place.ts";
+import { locationOf } from "./store-place.ts";
 import { type LogUrl, parseStoreUrl } from "./store-url.ts";
 import { votingPlace } from "./voting-place.ts";
 
@@ -34,7 +34,7 @@ export async function openWitness(
     return {
       store,
       url,
-      place: await votingPlace(await placeOf(url), { ...settings, ...elsewhere }),
+      place: await votingPlace(await locationOf(url), { ...settings, ...elsewhere }),
     };
   } catch (error) {
     await store.close();

@@ -2,13 +2,13 @@ import { failure } from "../api/errors.ts";
 import type { Random } from "../engine/ports/random.ts";
 import { refuseUnreadable, type Store, StoreFailure } from "../engine/ports/store.ts";
 import { hash } from "../platform/bytes/checksums.ts";
-import type { KeyNote } from "./encryption/encryption-metadata.ts";
+import type { EncryptionMetadata } from "./encryption/encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption/encryption-options.ts";
 import type { LastingStore, LogOptions, OpenLastingOptions } from "./lasting-store.ts";
-import { kindHeldIn, placeOf, type StorePlace, wantsLog } from "./store-place.ts";
+import { kindHeldIn, locationOf, type StoreLocation, wantsLog } from "./store-place.ts";
 import { parseStoreUrl, storeLabel } from "./store-url.ts";
 
-export type { Gear } from "./lasting-store.ts";
+export type { AccessMode } from "./lasting-store.ts";
 export { networkNotice } from "./store-place.ts";
 
 export interface OpenStoreOptions
@@ -75,18 +75,21 @@ export async function openLastingStore(
   url: string,
   options: OpenLastingOptions,
 ): Promise<LastingStore> {
-  const place = await placeOf(url);
+  const place = await locationOf(url);
   try {
     return await openPlace(place, options);
   } catch (error) {
     // Another process may have founded the other kind of store in the directory, or converted it.
-    const now = await placeOf(url);
+    const now = await locationOf(url);
     if (now.kind === place.kind) throw error;
     return openPlace(now, options);
   }
 }
 
-async function openPlace(parsed: StorePlace, options: OpenLastingOptions): Promise<LastingStore> {
+async function openPlace(
+  parsed: StoreLocation,
+  options: OpenLastingOptions,
+): Promise<LastingStore> {
   if (parsed.kind === "memory") throw failure("invalid_store", "mem:// is never encrypted");
   if (parsed.kind === "log") {
     const { openLogStore, unopened } = await import("./log/open-log.ts");
@@ -103,8 +106,8 @@ async function openPlace(parsed: StorePlace, options: OpenLastingOptions): Promi
 export async function settledPlace(
   url: string,
   options: Pick<OpenLastingOptions, "log" | "onNotice">,
-): Promise<StorePlace> {
-  const place = await placeOf(url);
+): Promise<StoreLocation> {
+  const place = await locationOf(url);
   const parsed = parseStoreUrl(url);
   if (place.kind !== "sqlite" || parsed.kind !== "disk" || !(await wantsLog(parsed))) return place;
   const { convertToLog } = await import("./disk/convert-to-log.ts").catch(databaseMissing);
@@ -112,14 +115,14 @@ export async function settledPlace(
     await convertToLog(place.directory, options);
   } catch (error) {
     // Another server may have been faster.
-    if ((await placeOf(url)).kind !== "log") throw error;
+    if ((await locationOf(url)).kind !== "log") throw error;
   }
-  return placeOf(url);
+  return locationOf(url);
 }
 
 /** False also for a memory store. Changes nothing. @throws invalid_store, store_unusable */
 export async function storeExists(url: string, log?: LogOptions): Promise<boolean> {
-  const place = await placeOf(url);
+  const place = await locationOf(url);
   if (place.kind === "memory") return false;
   if (place.kind === "sqlite") return kindHeldIn(place.directory) !== undefined;
   const { isLogFounded, unopened } = await import("./log/open-log.ts");
@@ -130,14 +133,17 @@ export async function storeExists(url: string, log?: LogOptions): Promise<boolea
  * Which keys a store needs; undefined if it is plaintext or does not exist. Needs no key, changes
  * nothing, and works beside a server. @throws invalid_store, store_unusable, store_version_unknown
  */
-export async function storeEncryption(url: string, log?: LogOptions): Promise<KeyNote | undefined> {
+export async function storeEncryption(
+  url: string,
+  log?: LogOptions,
+): Promise<EncryptionMetadata | undefined> {
   const note = await storedKeyNote(url, log);
   if (note === undefined) return undefined;
   return (await import("./encryption/encryption-metadata.ts")).decodeKeyNote(note, storeLabel(url));
 }
 
 export async function storedKeyNote(url: string, log?: LogOptions): Promise<string | undefined> {
-  const place = await placeOf(url);
+  const place = await locationOf(url);
   if (place.kind === "memory") return undefined;
   if (place.kind === "log") {
     const { readLogKeyNote, unopened } = await import("./log/open-log.ts");

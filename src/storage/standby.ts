@@ -12,7 +12,7 @@ import {
   storedKeyNote,
   withEncryption,
 } from "./open.ts";
-import { placeOf, type StorePlace } from "./store-place.ts";
+import { locationOf, type StoreLocation } from "./store-place.ts";
 import { type LogUrl, storeLabel } from "./store-url.ts";
 
 type StandbyOptions = Omit<OpenStoreOptions, "gear">;
@@ -34,7 +34,7 @@ export interface Occupied {
 }
 
 export interface Standby {
-  readonly place: StorePlace;
+  readonly place: StoreLocation;
   /** Identifies this process in a shared log. */
   readonly writer?: string;
   /** For a start: throws if this server could never use the store. Claims nothing. */
@@ -62,7 +62,7 @@ function isOwned(error: unknown): error is LockdApiError {
   return error instanceof LockdApiError && error.code === "store_owned";
 }
 
-async function startingPlace(url: string, options: StandbyOptions): Promise<StorePlace> {
+async function startingPlace(url: string, options: StandbyOptions): Promise<StoreLocation> {
   for (let waitedMs = 0; ; waitedMs += convertEveryMs) {
     try {
       return await settledPlace(url, options);
@@ -89,7 +89,7 @@ export async function openStandby(url: string, options: StandbyOptions): Promise
     place,
     check: async () => refuseLocked(storeLabel(url), await storedKeyNote(url), options),
     async take({ cas, node }) {
-      if ((await placeOf(url)).kind === "log") {
+      if ((await locationOf(url)).kind === "log") {
         const detail = `${storeLabel(url)} has become a shared log; start this server again`;
         throw failure("store_unusable", detail);
       }

@@ -5,7 +5,7 @@ import { orUndefined } from "../api/or-undefined.ts";
 import { type DiskUrl, type LogUrl, parseStoreUrl, storeLabel } from "./store-url.ts";
 
 /** What kind of store a URL stands for. */
-export type StorePlace =
+export type StoreLocation =
   | { readonly kind: "memory" }
   | { readonly kind: "sqlite"; readonly directory: string }
   | { readonly kind: "log"; readonly url: LogUrl };
@@ -14,7 +14,7 @@ export type StorePlace =
  * A directory is what it holds, and an empty one what it should be.
  * @throws invalid_store; store_unusable if an interrupted conversion cannot be finished
  */
-export async function placeOf(text: string): Promise<StorePlace> {
+export async function locationOf(text: string): Promise<StoreLocation> {
   const url = parseStoreUrl(text);
   if (url.kind === "memory") return url;
   if (url.kind !== "disk") return { kind: "log", url };
@@ -70,7 +70,7 @@ export async function networkNotice(text: string) {
   const { kindAt, whyNoDatabase } = await import("./disk/file-systems.ts");
   const system = orUndefined(() => kindAt(directory));
   if (system?.trait !== "network" || kindHeldIn(directory) === "log") return undefined;
-  if ((await placeOf(text)).kind === "log") {
+  if ((await locationOf(text)).kind === "log") {
     const made = "so it becomes a shared log, which works across machines but is slower";
     const message = `${directory} is on ${system.name}, ${made}; see lockd verify store`;
     return { message, isUnsafe: false };

@@ -3,7 +3,7 @@ import type { LogOptions } from "./lasting-store.ts";
 import type { LogFacts } from "./log/stored-log.ts";
 import { openLastingStore, storeEncryption } from "./open.ts";
 import { messageOf, type StoreCheck } from "./run-checks.ts";
-import { placeOf } from "./store-place.ts";
+import { locationOf } from "./store-place.ts";
 import { storeLabel } from "./store-url.ts";
 
 export type { StoreCheck } from "./run-checks.ts";
@@ -47,7 +47,7 @@ export interface VerifyOptions {
  * @throws invalid_store, the signal's reason
  */
 export async function verifyStore(url: string, options: VerifyOptions = {}): Promise<StoreReport> {
-  const place = await placeOf(url);
+  const place = await locationOf(url);
   const store = storeLabel(url);
   if (place.kind === "memory") return { store, provider: "mem", checks: [], passed: true };
   if (place.kind === "log") {

@@ -5,13 +5,13 @@ import path from "node:path";
 import { orUndefined } from "../api/or-undefined.ts";
 import { azureAccess } from "./blobs/azure-access.ts";
 import type { BlobSettings } from "./blobs/blob-settings.ts";
-import type { StorePlace } from "./store-place.ts";
+import type { StoreLocation } from "./store-place.ts";
 
 /** All of these lead to the same bucket; a load balancer at AWS does not. */
 const s3OfAws = /^(?!.*\.elb\.)(.*\.)?s3([.-].*)?\.amazonaws\.com(\.cn)?$/;
 
 /** Of a store that exists. @throws invalid_store, errors of the file system */
-export async function votingPlace(place: StorePlace, settings: BlobSettings): Promise<string> {
+export async function votingPlace(place: StoreLocation, settings: BlobSettings): Promise<string> {
   if (place.kind === "memory") return `mem|${randomUUID()}`;
   if (place.kind === "sqlite") {
     const directory = realpathSync(place.directory);

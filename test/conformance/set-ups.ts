@@ -14,7 +14,7 @@ import { SystemClock } from "../../src/platform/clock.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { openIndex } from "../../src/storage/index/open-index.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
-import { type Gear, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { NaiveIndex } from "../support/naive-index.ts";
 import { type RealServer, startRealServer } from "../support/real-server.ts";
@@ -67,7 +67,7 @@ function engineOver(store: Store, index?: (store: Store) => NamespaceIndex): Ope
   );
 }
 
-function engineOnDisk(gear: Gear, { indexed = false } = {}): Open {
+function engineOnDisk(gear: AccessMode, { indexed = false } = {}): Open {
   return inDirectory(async (directory) => {
     const url = `disk://${directory}`;
     return engineOver(await openStore(url, { gear }), indexed ? indexAt(url) : undefined);

@@ -7,12 +7,12 @@ import { observedStore } from "../../src/storage/decorators/observed-store.ts";
 import { encryptedStore } from "../../src/storage/encryption/encrypted-store.ts";
 import type { EncryptionOptions } from "../../src/storage/encryption/encryption-options.ts";
 import { MemoryBackend, MemoryStore } from "../../src/storage/memory/memory-store.ts";
-import { type Gear, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { TestCa } from "../support/certificates.ts";
 import { MemoryBlobs } from "../support/memory-blobs.ts";
 import { describeStore, type OpenedStore } from "./store-suite.ts";
 
-async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<OpenedStore> {
+async function onDisk(gear: AccessMode, encryption?: EncryptionOptions): Promise<OpenedStore> {
   const directory = await mkdtemp(path.join(tmpdir(), "lockd-store-"));
   let store = await openStore(`disk://${directory}`, { gear, encryption });
   return {
@@ -30,7 +30,7 @@ async function onDisk(gear: Gear, encryption?: EncryptionOptions): Promise<Opene
 }
 
 async function onLog(
-  gear: Gear,
+  gear: AccessMode,
   encryption?: EncryptionOptions,
   cacheDirectory?: string,
 ): Promise<OpenedStore> {

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, statfsSync, truncateSync, writeFileSync
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
-import { type Gear, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
 const place = mkdtempSync(path.join(tmpdir(), "lockd-btrfs-"));
 const directory = path.join(place, "mounted");
@@ -110,7 +110,7 @@ describe("on a full copy-on-write file system", () => {
 });
 
 /** A process that has written to a store and to its index, and has both open. */
-async function storeProcess(store: string, gear: Gear): Promise<ChildProcess> {
+async function storeProcess(store: string, gear: AccessMode): Promise<ChildProcess> {
   const child = fork(path.join(import.meta.dirname, "store-process.ts"), [store, gear]);
   await once(child, "message");
   return child;

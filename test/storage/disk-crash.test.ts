@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Database from "better-sqlite3";
 import { afterEach, describe, expect, test } from "vitest";
 import type { Store } from "../../src/engine/ports/store.ts";
-import { type Gear, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
 import { mountTmpfs } from "../support/own-file-system.ts";
 import { until } from "../support/until.ts";
 
@@ -25,7 +25,7 @@ function directoryOf(name: string): string {
   return directory;
 }
 
-async function opened(directory: string, gear: Gear): Promise<Store> {
+async function opened(directory: string, gear: AccessMode): Promise<Store> {
   const store = await openStore(`disk://${directory}`, { gear });
   cleanUps.push(() => store.close());
   return store;
@@ -44,7 +44,7 @@ async function textOf(store: Store, name: string): Promise<string | undefined> {
 /** Lets a writer run for a while and kills it; the last acknowledged number of each lane. */
 async function killedWriter(
   directory: string,
-  gear: Gear,
+  gear: AccessMode,
   first: number,
 ): Promise<Map<number, number>> {
   const writer = path.join(import.meta.dirname, "store-writer.ts");

@@ -6,11 +6,11 @@ import { once } from "node:events";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../src/platform/clock.ts";
 import { openIndex } from "../../src/storage/index/open-index.ts";
-import { type Gear, openStore } from "../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../src/storage/open.ts";
 
 const [directory = "", gear = "shared"] = process.argv.slice(2);
 const storeUrl = `disk://${directory}`;
-const store = await openStore(storeUrl, { gear: gear as Gear });
+const store = await openStore(storeUrl, { gear: gear as AccessMode });
 const bytes = Buffer.from("one");
 await store.apply([{ kind: "put", name: "k/1", bytes, when: { kind: "any" } }]);
 const clock = new SystemClock();

@@ -3,11 +3,11 @@
  * Arguments: directory, gear, first number.
  */
 import { randomBytes } from "node:crypto";
-import type { Gear } from "../../src/storage/open.ts";
+import type { AccessMode } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 
 const [directory = "", gear = "shared", first = "0"] = process.argv.slice(2);
-const store = await openStore(`disk://${directory}`, { gear: gear as Gear });
+const store = await openStore(`disk://${directory}`, { gear: gear as AccessMode });
 process.stdout.write("ready\n");
 const names = 16;
 for (let number = Number(first); ; number += names) {

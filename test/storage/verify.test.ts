@@ -15,7 +15,7 @@ import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, expect, test } from "vitest";
 import { checkStoredData } from "../../src/storage/disk/disk-checks.ts";
-import type { Gear } from "../../src/storage/open.ts";
+import type { AccessMode } from "../../src/storage/open.ts";
 import { openStore } from "../../src/storage/open.ts";
 import { type StoreReport, verifyStore } from "../../src/storage/verify.ts";
 import { needsProgram } from "../support/needs.ts";
@@ -33,7 +33,7 @@ function newDirectory(): string {
 }
 
 /** A store with a few dozen objects that is still open. */
-async function filled(directory: string, gear: Gear) {
+async function filled(directory: string, gear: AccessMode) {
   const store = await openStore(`disk://${directory}`, { gear });
   for (let n = 0; n < 40; n += 1) {
     const step = { kind: "put", name: `x/${n}`, bytes: Buffer.alloc(2000, n) } as const;

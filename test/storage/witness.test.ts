@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, test } from "vitest";
 import { openStore } from "../../src/storage/open.ts";
 import { openWitness, witnessUrl } from "../../src/storage/open-witness.ts";
-import { placeOf } from "../../src/storage/store-place.ts";
+import { locationOf } from "../../src/storage/store-place.ts";
 import { parseStoreUrl } from "../../src/storage/store-url.ts";
 import { votingPlace } from "../../src/storage/voting-place.ts";
 import { TestCa } from "../support/certificates.ts";
@@ -26,7 +26,7 @@ test.each([
 });
 
 test("a copy at a host that the environment chooses is another voter", async () => {
-  const place = await placeOf("aws://b/p");
+  const place = await locationOf("aws://b/p");
   const at = (AWS_ENDPOINT_URL: string) =>
     votingPlace(place, { ...settings, env: { AWS_ENDPOINT_URL, AWS_CONFIG_FILE: "/dev/null" } });
   expect(await at("")).toBe("aws|endpoint=|bucket=b|prefix=p");

@@ -76,7 +76,7 @@ async function measureYardsticks(
 ): Promise<Yardstick[]> {
   const found: Yardstick[] = [];
   if (mode.kind === "inline") {
-    const { placeOf } = await import("../../storage/store-place.ts");
+    const { locationOf: placeOf } = await import("../../storage/store-place.ts");
     const place = await placeOf(mode.storeUrl);
     if (place.kind === "sqlite") {
       found.push(await syncedWriteYardstick(place.directory, { ms, signal }));

@@ -177,7 +177,7 @@ async function openInline(
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
   const { inlineKeys } = await import("./inline-keys.ts");
-  const { placeOf } = await import("../../storage/store-place.ts");
+  const { locationOf: placeOf } = await import("../../storage/store-place.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
   // A wrong URL shows with the first call.

@@ -8,7 +8,7 @@ import type { ServerNode } from "../../engine/membership/server-node.ts";
 import { pause } from "../../engine/ports/clock.ts";
 import type { IslandOptions, Peers } from "../../engine/ports/peers.ts";
 import { nodeIdIn } from "../../security/certificate.ts";
-import type { StorePlace } from "../../storage/store-place.ts";
+import type { StoreLocation } from "../../storage/store-place.ts";
 import { reasonOf, UsageError } from "../usage-error.ts";
 import { HttpPeers } from "./http-peers.ts";
 import type { IslandPlan } from "./island-plan.ts";
@@ -75,7 +75,7 @@ export class ServedIsland {
   }
 
   /** For an engine on the store, which is open. */
-  async options(place: StorePlace): Promise<IslandOptions> {
+  async options(place: StoreLocation): Promise<IslandOptions> {
     const { votingPlace } = await import("../../storage/voting-place.ts");
     const { plan, observers } = this.#parts;
     const { fanOut, fanOutGate } = this.#plan;

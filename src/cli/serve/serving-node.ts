@@ -13,7 +13,7 @@ import type { LockdMetrics } from "../../server/metrics/lockd-metrics.ts";
 import type { GuardParts } from "../../server/protection/connection-guard.ts";
 import type { DrainSummary, HandOver, RunningServer } from "../../server/server.ts";
 import type { Standby } from "../../storage/standby.ts";
-import type { StorePlace } from "../../storage/store-place.ts";
+import type { StoreLocation } from "../../storage/store-place.ts";
 import { reasonOf } from "../usage-error.ts";
 import { reachableAt } from "./ha-plan.ts";
 import type { KeyWatch } from "./key-watch.ts";
@@ -184,7 +184,7 @@ class Node {
   }
 
   /** After a takeover: the socket in the store directory is the owner's alone. */
-  async #listenInside(place: StorePlace): Promise<void> {
+  async #listenInside(place: StoreLocation): Promise<void> {
     const { telemetry } = this.#parts.observers;
     const server = this.#server;
     if (server === undefined) return;
@@ -197,14 +197,14 @@ class Node {
 }
 
 /** A local store does not say where its owner listens, so nothing can be handed on. */
-function haOn(place: StorePlace, { ha }: ServePlan, telemetry: Telemetry): ServePlan["ha"] {
+function haOn(place: StoreLocation, { ha }: ServePlan, telemetry: Telemetry): ServePlan["ha"] {
   if (place.kind === "log" || ha.mode !== "concurrent") return ha;
   const fields = { requested: ha.mode, mode: "failover", reason: "the store is local" };
   telemetry.warn("server.lifecycle.init", "ha.mode.override", fields);
   return { ...ha, mode: "failover" };
 }
 
-async function ownerSocket(place: StorePlace, telemetry: Telemetry): Promise<ListenPlan[]> {
+async function ownerSocket(place: StoreLocation, telemetry: Telemetry): Promise<ListenPlan[]> {
   if (place.kind !== "sqlite") return [];
   const { accessIn } = await import("../../storage/inherited-access.ts");
   const path = `${place.directory}/${socketName}`;

@@ -23,7 +23,7 @@ export async function logOptionsOf(
   env: NodeJS.ProcessEnv,
   flags: Readonly<Record<string, unknown>> = {},
 ): Promise<LogOptions | undefined> {
-  const { placeOf } = await import("../../storage/store-place.ts");
+  const { locationOf: placeOf } = await import("../../storage/store-place.ts");
   if ((await placeOf(store)).kind !== "log") return undefined;
   const { commandBlobSettings } = await import("./blob-settings.ts");
   return { settings: commandBlobSettings(config, env, typedSettings(flags)) };

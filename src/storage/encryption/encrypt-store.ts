@@ -11,8 +11,8 @@ import { openLastingStore, storeEncryption } from "../open.ts";
 import { parseStoreUrl, storeLabel } from "../store-url.ts";
 import {
   decodeKeyNote,
+  type EncryptionMetadata,
   encodeKeyNote,
-  type KeyNote,
   newKeyNote,
   refuseForgedNote,
   settled,
@@ -108,13 +108,20 @@ export async function encryptStore(url: string, options: EncryptOptions): Promis
  * The first frame of a log that holds no old data; undefined if none is left. Deleting frames
  * before their keep time is over would let a stalled process write to their numbers again.
  */
-function oldFramesEnd({ log, oldestFrame = 0 }: LastingStore, note: KeyNote): number | undefined {
+function oldFramesEnd(
+  { log, oldestFrame = 0 }: LastingStore,
+  note: EncryptionMetadata,
+): number | undefined {
   if (log === undefined) return undefined;
   const end = note.oldDataBefore ?? log.status().frame + 1;
   return oldestFrame < end ? end : undefined;
 }
 
-function rootKeysOf(url: string, note: KeyNote | undefined, from: EncryptionOptions): StorageKeys {
+function rootKeysOf(
+  url: string,
+  note: EncryptionMetadata | undefined,
+  from: EncryptionOptions,
+): StorageKeys {
   if (note !== undefined) return keysFor(url, note.keyIds, from);
   const { keys, report } = searchKeys(from);
   if (keys !== undefined) return keys;
@@ -123,7 +130,7 @@ function rootKeysOf(url: string, note: KeyNote | undefined, from: EncryptionOpti
 }
 
 /** Lists the active key, and marks a plaintext store as being converted. */
-async function begin(store: LastingStore, roots: StorageKeys): Promise<KeyNote> {
+async function begin(store: LastingStore, roots: StorageKeys): Promise<EncryptionMetadata> {
   const { keyNote, label } = store;
   const note =
     keyNote === undefined

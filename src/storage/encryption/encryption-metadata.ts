@@ -9,7 +9,7 @@ import { derivedKey } from "./data-keys.ts";
 
 const formatVersion = 1;
 
-export interface KeyNote {
+export interface EncryptionMetadata {
   /** Random; the store's keys are derived with it, so nothing of another store decrypts here. */
   readonly salt: string;
   /** Every root key that something in the store may depend on; the first encrypts what is new. */
@@ -24,22 +24,22 @@ export interface KeyNote {
 
 export function newKeyNote(
   keyId: string,
-  { isConverting }: Pick<KeyNote, "isConverting">,
-): KeyNote {
+  { isConverting }: Pick<EncryptionMetadata, "isConverting">,
+): EncryptionMetadata {
   return { salt: randomUUID(), keyIds: [keyId], isConverting, hasOldData: false };
 }
 
 /** The note once new data is encrypted with this key. */
-export function withActiveKey(note: KeyNote, keyId: string): KeyNote {
+export function withActiveKey(note: EncryptionMetadata, keyId: string): EncryptionMetadata {
   if (note.keyIds[0] === keyId) return note;
   return { ...note, keyIds: [...new Set([keyId, ...note.keyIds])], oldDataBefore: undefined };
 }
 
 /** The note once everything is encrypted with the active key. */
 export function settled(
-  { salt, keyIds }: KeyNote,
-  oldData: Pick<KeyNote, "hasOldData" | "oldDataBefore">,
-): KeyNote {
+  { salt, keyIds }: EncryptionMetadata,
+  oldData: Pick<EncryptionMetadata, "hasOldData" | "oldDataBefore">,
+): EncryptionMetadata {
   return { salt, keyIds: keyIds.slice(0, 1), isConverting: false, ...oldData };
 }
 
@@ -47,7 +47,7 @@ export function settled(
  * Ends with a MAC under the active key, so that nobody else can declare a conversion and have
  * plaintext of theirs encrypted, and with a checksum for readers that have no key.
  */
-export function encodeKeyNote(note: KeyNote, roots: StorageKeys): string {
+export function encodeKeyNote(note: EncryptionMetadata, roots: StorageKeys): string {
   const { salt, keyIds, isConverting, hasOldData, oldDataBefore } = note;
   const root = [roots.active, ...roots.retired].find(({ id }) => id === keyIds[0]);
   assert(root !== undefined, "the keys of a note were found before");
@@ -62,7 +62,7 @@ function withChecksum(members: object): string {
 }
 
 /** Needs no key, and so cannot tell a forgery. @throws store_version_unknown, store_unusable */
-export function decodeKeyNote(text: string, label: string): KeyNote {
+export function decodeKeyNote(text: string, label: string): EncryptionMetadata {
   const { crc: _crc, ...members } = parsed(text);
   const { v, mac: _mac, ...note } = members;
   if (typeof v === "number" && v !== formatVersion) {
@@ -71,7 +71,7 @@ export function decodeKeyNote(text: string, label: string): KeyNote {
   }
   const hasKeys = Array.isArray(note.keyIds) && /^[0-9a-f,]+$/.test(note.keyIds.join());
   if (!hasKeys || withChecksum(members) !== text) throw damagedNote(label);
-  return note as unknown as KeyNote;
+  return note as unknown as EncryptionMetadata;
 }
 
 /** `roots` must hold the note's keys. @throws store_unusable */

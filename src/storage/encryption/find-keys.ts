@@ -9,7 +9,7 @@ import { usages } from "../../security/certificate.ts";
 import { invalidBundle, parsePem } from "../../security/pem.ts";
 import { type RootKey, type StorageKeys, storageKeysIn } from "../../security/storage-keys.ts";
 import { derivedKey } from "./data-keys.ts";
-import type { KeyNote } from "./encryption-metadata.ts";
+import type { EncryptionMetadata } from "./encryption-metadata.ts";
 import type { EncryptionOptions } from "./encryption-options.ts";
 
 interface ReadBundle {
@@ -116,7 +116,7 @@ function wayOut(
 }
 
 /** A store's own keys, derived from the root keys that its note lists; all must be there. */
-export function keysOfStore(roots: StorageKeys, { keyIds, salt }: KeyNote): StorageKeys {
+export function keysOfStore(roots: StorageKeys, { keyIds, salt }: EncryptionMetadata): StorageKeys {
   const [active, ...retired] = keyIds.map((id): RootKey => {
     const root = keyById(roots, id);
     assert(root !== undefined, `the storage key ${id} was found before`);

@@ -6,8 +6,8 @@ import type { LastingStore } from "../lasting-store.ts";
 import { encryptedStore } from "./encrypted-store.ts";
 import {
   decodeKeyNote,
+  type EncryptionMetadata,
   encodeKeyNote,
-  type KeyNote,
   newKeyNote,
   refuseForgedNote,
   settled,
@@ -66,9 +66,9 @@ export function unlock(
  */
 async function withKeyOfBundle(
   bare: LastingStore,
-  note: KeyNote,
+  note: EncryptionMetadata,
   roots: StorageKeys,
-): Promise<KeyNote> {
+): Promise<EncryptionMetadata> {
   if (note.keyIds[0] === roots.active.id) return note;
   const next = withActiveKey(note, roots.active.id);
   try {

@@ -6,7 +6,7 @@ import type { Store } from "../../../src/engine/ports/store.ts";
 import { openDiskStore } from "../../../src/storage/disk/open-disk-store.ts";
 import { SqliteRows } from "../../../src/storage/disk/sqlite-rows.ts";
 import { openLastingStore, openStore, settledPlace } from "../../../src/storage/open.ts";
-import { placeOf } from "../../../src/storage/store-place.ts";
+import { locationOf } from "../../../src/storage/store-place.ts";
 import { bytesOf, inPieces } from "../../engine/backup/restored-store.ts";
 import { ownDirectory } from "../../support/test-blobs.ts";
 
@@ -44,7 +44,7 @@ describe("a conversion", () => {
   test("keeps records, bodies and the key note, and nothing of the database", async (context) => {
     const directory = ownDirectory(context);
     await filled(directory, "a note");
-    expect(await placeOf(`disk://${directory}?shared=1`)).toMatchObject({ kind: "sqlite" });
+    expect(await locationOf(`disk://${directory}?shared=1`)).toMatchObject({ kind: "sqlite" });
     expect(await settledPlace(`disk://${directory}`, {})).toMatchObject({ kind: "sqlite" });
     await settledPlace(`disk://${directory}?shared=1`, {});
 
@@ -92,7 +92,7 @@ describe("a conversion", () => {
     const converting = settledPlace(`disk://${directory}?shared=1`, { onNotice });
     await expect(converting).rejects.toThrow("another machine used it");
     rows.close();
-    expect(await placeOf(`disk://${directory}`)).toMatchObject({ kind: "sqlite" });
+    expect(await locationOf(`disk://${directory}`)).toMatchObject({ kind: "sqlite" });
   });
 
   test("that dies after retiring the database is finished by a command", async (context) => {
@@ -117,7 +117,7 @@ describe("a new directory", () => {
     await expect(openDiskStore({ directory, gear: "shared" })).rejects.toMatchObject({
       code: "store_unusable",
     });
-    expect(await placeOf(`disk://${directory}?shared=0`)).toMatchObject({ kind: "log" });
+    expect(await locationOf(`disk://${directory}?shared=0`)).toMatchObject({ kind: "log" });
   });
 
   test("becomes one store when the founder of a log overtakes", async (context) => {

@@ -5,7 +5,7 @@ import path from "node:path";
 import Database from "better-sqlite3";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Store } from "../../../src/engine/ports/store.ts";
-import { type Gear, openStore } from "../../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let directory: string;
 
@@ -29,7 +29,7 @@ function makeFirstLayout(): void {
   db.close();
 }
 
-async function withStore<T>(name: string, gear: Gear, use: (store: Store) => Promise<T>) {
+async function withStore<T>(name: string, gear: AccessMode, use: (store: Store) => Promise<T>) {
   const store = await openStore(`disk://${directory}/${name}`, { gear });
   try {
     return await use(store);
@@ -55,7 +55,7 @@ async function lookOver(store: Store) {
   return { objects, changes, names: (await store.list("k/", { limit: 1_000 })).names };
 }
 
-test.each<Gear>(["shared", "exclusive"])("%s: answers like a new database", async (gear) => {
+test.each<AccessMode>(["shared", "exclusive"])("%s: answers like a new database", async (gear) => {
   await withStore("old", "shared", async () => {});
   for (const end of ["", "-wal", "-shm"])
     rmSync(`${directory}/old/lockd.db${end}`, { force: true });

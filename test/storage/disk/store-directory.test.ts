@@ -20,7 +20,7 @@ import { storeFindings } from "../../../src/cli/doctor/store-findings.ts";
 import { saysLost } from "../../../src/client/lease-keeper.ts";
 import { LocalLockd } from "../../../src/client/transports/in-process/local-lockd.ts";
 import { cacheRoot } from "../../../src/storage/log/cache/cache-place.ts";
-import { type Gear, openStore } from "../../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 
 let top: string;
 beforeEach(() => {
@@ -33,7 +33,7 @@ const user = 54_321;
 const put = { kind: "put", name: "a", bytes: Buffer.from("x"), when: { kind: "any" } } as const;
 
 /** Fills a store, and looks at everything below `top` while it is open. */
-async function partsOf(url: string, gear: Gear) {
+async function partsOf(url: string, gear: AccessMode) {
   const store = await openStore(url, { gear });
   try {
     await store.apply([put]);

@@ -20,7 +20,7 @@ import path from "node:path";
 import type { Worker } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { checkSelector } from "../../../src/lql/selector/check-selector.ts";
-import type { Gear } from "../../../src/storage/open.ts";
+import type { AccessMode } from "../../../src/storage/open.ts";
 import { until } from "../../support/until.ts";
 import { expectIndexEqualsScan } from "./index-truth.ts";
 import { IndexedStore, marker, serverBundle } from "./indexed-store.ts";
@@ -34,7 +34,7 @@ afterEach(() => rmSync(directory, { recursive: true, force: true }));
 const program = path.join(import.meta.dirname, "index-process.ts");
 
 /** Starts a writer; resolves when it has reported `reports` rounds. */
-async function startWriter(gear: Gear, name: string, reports: number, ...bundle: string[]) {
+async function startWriter(gear: AccessMode, name: string, reports: number, ...bundle: string[]) {
   const child = fork(program, [directory, gear, name, ...bundle], { execArgv: ["--no-warnings"] });
   await new Promise<void>((resolve, reject) => {
     let seen = 0;
@@ -47,7 +47,7 @@ async function startWriter(gear: Gear, name: string, reports: number, ...bundle:
   return child;
 }
 
-async function reopened(gear: Gear): Promise<IndexedStore> {
+async function reopened(gear: AccessMode): Promise<IndexedStore> {
   return IndexedStore.onDisk(gear, { directory });
 }
 

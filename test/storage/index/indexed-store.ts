@@ -11,7 +11,7 @@ import type { CheckedSelector } from "../../../src/lql/selector/selector.ts";
 import { openIndex } from "../../../src/storage/index/open-index.ts";
 import type { IndexLimits } from "../../../src/storage/index/sealed-index.ts";
 import type { StoreIndex } from "../../../src/storage/index/store-index.ts";
-import { type Gear, openStore } from "../../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 export interface PutOptions {
@@ -65,7 +65,7 @@ export class IndexedStore {
     this.index = this.openIndex();
   }
 
-  static async onDisk(gear: Gear, options: StoreOptions = {}): Promise<IndexedStore> {
+  static async onDisk(gear: AccessMode, options: StoreOptions = {}): Promise<IndexedStore> {
     const place = options.directory ?? (await mkdtemp(path.join(tmpdir(), "lockd-index-")));
     const encryption = { bundle: options.bundle };
     const store = await openStore(`disk://${place}`, { gear, encryption });

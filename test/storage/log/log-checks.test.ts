@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { expect, type TestContext, test, vi } from "vitest";
 import { verifyText } from "../../../src/cli/store/verified-store.ts";
-import { type Gear, openStore } from "../../../src/storage/open.ts";
+import { type AccessMode, openStore } from "../../../src/storage/open.ts";
 import { type StoreReport, type VerifyOptions, verifyStore } from "../../../src/storage/verify.ts";
 import { blobsAt, ownS3 } from "../../support/test-blobs.ts";
 
@@ -16,7 +16,7 @@ async function bucket(context: TestContext) {
     s3,
     verify: (options: VerifyOptions = {}, url = s3.url()) =>
       verifyStore(url, { log: { settings }, ...options }),
-    async filled(gear: Gear) {
+    async filled(gear: AccessMode) {
       const log = { ports: { blobs: await blobsAt(s3.url(), settings) } };
       const store = await openStore(s3.url(), { gear, log });
       for (const name of ["x/1", "x/2", "x/3"]) {

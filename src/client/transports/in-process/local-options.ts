@@ -34,7 +34,7 @@ export async function openLink(
   clock: ClientClock,
   onDied: () => void,
 ): Promise<OpenedLink> {
-  const { placeOf } = await import("../../../storage/store-place.ts");
+  const { locationOf: placeOf } = await import("../../../storage/store-place.ts");
   const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
   const place = await placeOf(store);
   const owner = { ...options.owner, clock };
