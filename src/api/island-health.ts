@@ -58,7 +58,7 @@ export function neededText({ needed }: Quorum): string {
   return needed > 1 ? `, and it takes ${needed}` : "";
 }
 
-export interface IslandTrouble {
+export interface IslandProblem {
   readonly kind:
     | "not served"
     | "not founded"
@@ -75,7 +75,7 @@ export interface IslandTrouble {
 }
 
 /** Those that block come first. None for a store that has nothing to do with other islands. */
-export function islandTroubles(status: IslandsStatus): readonly IslandTrouble[] {
+export function islandProblems(status: IslandsStatus): readonly IslandProblem[] {
   const { config, selfEndpoint } = status;
   if (selfEndpoint === undefined) return hasCompany(status) ? [notServed] : [];
   if (config === undefined) return [notFounded(status)];
@@ -103,14 +103,14 @@ export function hasCompany({ config }: IslandsStatus): boolean {
   return config.islands.length > 1 || config.voters.some(({ store }) => store !== undefined);
 }
 
-const notServed: IslandTrouble = {
+const notServed: IslandProblem = {
   kind: "not served",
   blocks: true,
   text: "this store belongs to a cluster of islands, and no server with --self runs it",
   fix: "start lockd serve with --self and --join",
 };
 
-const noLeader: IslandTrouble = {
+const noLeader: IslandProblem = {
   kind: "no leader",
   blocks: true,
   text: "no leader is known",
@@ -119,7 +119,7 @@ const noLeader: IslandTrouble = {
     "other, and that no two share a bundle (tc.* in the log of each)",
 };
 
-function notFounded({ awaited = [] }: IslandsStatus): IslandTrouble {
+function notFounded({ awaited = [] }: IslandsStatus): IslandProblem {
   const head = { kind: "not founded", blocks: true } as const;
   if (awaited.length === 0) {
     const text = "this island belongs to no cluster yet";
@@ -135,7 +135,7 @@ function notFounded({ awaited = [] }: IslandsStatus): IslandTrouble {
   };
 }
 
-export function noMajority(quorum: Quorum): IslandTrouble {
+export function noMajority(quorum: Quorum): IslandProblem {
   return {
     kind: "no majority",
     blocks: true,
@@ -156,9 +156,9 @@ function whileCatchingUp({ islands, witnesses }: IslandsStatus, { answering, nee
   };
 }
 
-function islandTrouble(island: IslandSighting): readonly IslandTrouble[] {
+function islandTrouble(island: IslandSighting): readonly IslandProblem[] {
   const name = islandName(island);
-  const trouble = (kind: IslandTrouble["kind"], text: string, fix: string) => [
+  const trouble = (kind: IslandProblem["kind"], text: string, fix: string) => [
     { kind, blocks: false, text: `${name} ${text}`, fix },
   ];
   if (!island.reachable) {
@@ -174,7 +174,7 @@ function islandTrouble(island: IslandSighting): readonly IslandTrouble[] {
   return trouble("joining", `is still ${island.role}`, fix);
 }
 
-function silentWitness(store: string): IslandTrouble {
+function silentWitness(store: string): IslandProblem {
   const fix = "see tc.witness.silent in the server's log; lockd tc vote names another one";
   return { kind: "away", blocks: false, text: `the witness ${store} does not answer`, fix };
 }
@@ -183,7 +183,7 @@ function silentWitness(store: string): IslandTrouble {
 function silentElsewhere(
   { islands }: IslandsStatus,
   { store, reachable, silentTo = [] }: WitnessSighting,
-): readonly IslandTrouble[] {
+): readonly IslandProblem[] {
   const names = islands.filter(({ backendHash }) => silentTo.includes(backendHash)).map(islandName);
   if (!reachable || names.length === 0) return [];
   const text = `${names.join(" and ")} cannot use the witness ${store}`;
@@ -191,7 +191,7 @@ function silentElsewhere(
   return [{ kind: "away", blocks: false, text, fix }];
 }
 
-function noWitness({ config, islands }: IslandsStatus): IslandTrouble {
+function noWitness({ config, islands }: IslandsStatus): IslandProblem {
   const [voter = {}] = config?.voters ?? [];
   const both = (config?.islands ?? []).map(
     (hash) => islands.find(({ backendHash }) => backendHash === hash)?.endpoint ?? hash,

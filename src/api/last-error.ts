@@ -12,7 +12,7 @@ const textLengths = [8_192, 4_096, 2_048, 1_024, 256, 64];
 const summaryLength = 2_048;
 
 /** The message of any thrown value, and its code if it is a `LockdError`. */
-export function errorFacts(error: unknown): { readonly message: string; readonly code?: string } {
+export function errorInfo(error: unknown): { readonly message: string; readonly code?: string } {
   let message: string;
   try {
     message = String(error instanceof Error ? error.message : error);
@@ -28,7 +28,7 @@ export function errorFacts(error: unknown): { readonly message: string; readonly
  */
 export function lastErrorOf(given: unknown): unknown {
   if (given === undefined || given === null) return undefined;
-  let error = given instanceof Error ? errorFacts(given) : given;
+  let error = given instanceof Error ? errorInfo(given) : given;
   let text: string | undefined;
   try {
     text = printJson(error);
@@ -36,7 +36,7 @@ export function lastErrorOf(given: unknown): unknown {
     // The value is circular, is nested too deeply, or throws when serialized.
   }
   if (text === undefined) {
-    error = errorFacts(given);
+    error = errorInfo(given);
     text = printJson(error);
   }
   if (isShort(text)) return error;

@@ -1,4 +1,4 @@
-import { writeMembers } from "../api/operations/fields.ts";
+import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/kept-place.ts";
@@ -65,7 +65,7 @@ export default class Acquire extends BaseCommand {
     if (named !== undefined && named !== lease.txnId) {
       note(`transaction ${txnId} is over; ${lease.key} is held under a new one: ${lease.txnId}`);
     }
-    const json = writeMembers(keyCalls.acquire.answer, lease);
+    const json = writeFields(keyCalls.acquire.answer, lease);
     const isStoreTyped = ["store", "context"].some((name) => this.input.typed.has(name));
     if (flags.json || flags.output === "json") return await writeResult(flags, json, "");
     const isEither = txnId !== undefined && (await mayBeShared(lockd, txn, call));

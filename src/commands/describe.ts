@@ -1,5 +1,5 @@
 import { failure } from "../api/errors.ts";
-import { writeMembers } from "../api/operations/fields.ts";
+import { writeFields } from "../api/operations/fields.ts";
 import { keyCalls } from "../api/operations/keys.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { allIslandsFlag, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
@@ -28,7 +28,7 @@ export default class Describe extends BaseCommand {
       if (found.updatedAtUnix === undefined) {
         throw failure("not_found", `${found.namespace}/${found.key} was never acquired`);
       }
-      const value = writeMembers(keyCalls.describe.answer, found);
+      const value = writeFields(keyCalls.describe.answer, found);
       await writeResult(flags, value, memberLines(value));
     });
   }

@@ -1,4 +1,4 @@
-import { writeMembers } from "../api/operations/fields.ts";
+import { writeFields } from "../api/operations/fields.ts";
 import { queueCalls } from "../api/operations/queues.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atQueuePlace } from "../cli/connection/kept-place.ts";
@@ -27,7 +27,7 @@ export default class Stats extends BaseCommand {
     await this.onIslands(formOf(flags), async () => {
       const { lockd } = await this.connect(atQueuePlace(this.input, messageId));
       const stats = await lockd.queues.stats(address, this.call);
-      const json = writeMembers(queueCalls.stats.answer, stats);
+      const json = writeFields(queueCalls.stats.answer, stats);
       const value = { ...json, correlation_id: undefined, head_age_seconds: stats.headAgeSeconds };
       await writeResult(flags, value, memberLines(value));
     });

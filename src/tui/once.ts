@@ -1,6 +1,6 @@
 /** Prints one plain frame or one JSON document, for scripts and non-interactive output. */
 import type { Overview } from "../api/observation.ts";
-import { writeMembers } from "../api/operations/fields.ts";
+import { writeFields } from "../api/operations/fields.ts";
 import { observationCalls } from "../api/operations/observation.ts";
 import { deadLetter } from "../api/operations/queues.ts";
 import { clean } from "../cli/output/cells.ts";
@@ -77,11 +77,11 @@ function overviewJson({ servers }: DashboardState): unknown {
       ? { server: label, error: failure?.code, detail: failure?.detail }
       : {
           server: label,
-          ...writeMembers(observationCalls.overview.answer, look as Overview),
+          ...writeFields(observationCalls.overview.answer, look as Overview),
           dead_letters: look.letters?.map((letter) => ({
             namespace: letter.namespace,
             queue: letter.queue,
-            ...writeMembers(deadLetter, letter),
+            ...writeFields(deadLetter, letter),
           })),
         },
   );

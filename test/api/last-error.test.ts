@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { failure } from "../../src/api/errors.ts";
 import { printJson } from "../../src/api/json-text.ts";
-import { beginningOf, errorFacts, lastErrorOf } from "../../src/api/last-error.ts";
+import { beginningOf, errorInfo, lastErrorOf } from "../../src/api/last-error.ts";
 
 const bytesMax = 16 * 1024;
 const sizeOf = (value: unknown): number => Buffer.byteLength(printJson(value));
@@ -60,7 +60,7 @@ describe("an error that cannot be serialized", () => {
     ["an error whose message throws", angry],
   ])("%s still gets a message", (_what, given) => {
     expect(lastErrorOf(given)).toEqual({ message: expect.any(String) });
-    expect(errorFacts(given)).toEqual({ message: expect.any(String) });
+    expect(errorInfo(given)).toEqual({ message: expect.any(String) });
   });
 });
 

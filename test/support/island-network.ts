@@ -1,7 +1,7 @@
 /** The network between the servers of `islands.ts`, and its faults. */
 import type { Cluster } from "../../src/api/cluster.ts";
 import type { Lockd, LockdCall } from "../../src/api/lockd.ts";
-import { type Fields, writeMembers } from "../../src/api/operations/fields.ts";
+import { type Fields, writeFields } from "../../src/api/operations/fields.ts";
 import type { PlainOperation } from "../../src/api/operations/operation.ts";
 import type { CallerRights } from "../../src/api/transactions.ts";
 import { readMembers } from "../../src/client/transports/http/read-response.ts";
@@ -137,5 +137,5 @@ function never(): Promise<never> {
 }
 
 export function overWire<T>(fields: Fields<T>, value: T): T {
-  return readMembers(fields, JSON.parse(JSON.stringify(writeMembers(fields, value))));
+  return readMembers(fields, JSON.parse(JSON.stringify(writeFields(fields, value))));
 }

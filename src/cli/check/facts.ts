@@ -1,6 +1,6 @@
 /** The data that each probe collects; `judge.ts` turns it into a verdict. */
 import { hostname } from "node:os";
-import { islandsSummary, islandTroubles, quorumOf } from "../../api/island-health.ts";
+import { islandProblems, islandsSummary, quorumOf } from "../../api/island-health.ts";
 import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
@@ -204,7 +204,7 @@ export const islandMetrics = ["answering", "voters", "members", "in-doubt", "lag
 /** The islands as the server that answers sees them. */
 export async function islandFacts(lockd: Lockd, call: LockdCall): Promise<CheckFacts> {
   const status = await lockd.islands.status({}, call);
-  const findings = islandTroubles(status).map(
+  const findings = islandProblems(status).map(
     ({ blocks, text, fix }): Finding => ({
       status: blocks ? "CRITICAL" : "WARNING",
       text: `${text} (${fix})`,

@@ -2,7 +2,7 @@
 
 import { errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdError } from "../../api/errors.ts";
-import { islandsSummary, islandTroubles } from "../../api/island-health.ts";
+import { islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
@@ -71,7 +71,7 @@ async function clusterFindings({ label, lockd }: ServerToExamine): Promise<Findi
 
 /** Nothing for a store that is no island. */
 export function islandFindings(label: string, status: IslandsStatus): Finding[] {
-  const troubles = islandTroubles(status).map(({ blocks, text, fix }) =>
+  const troubles = islandProblems(status).map(({ blocks, text, fix }) =>
     (blocks ? failed : warned)("islands", `${label}: ${text}`, fix),
   );
   const works =

@@ -1,7 +1,7 @@
 /** `lockd status --ha`: who owns the store, and how far each standby is behind. */
 import { LockdProtocolError } from "../../api/errors.ts";
 import type { HaStatus } from "../../api/observation.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { haStatus } from "../../api/operations/observation.ts";
 import type { Connection } from "../connection/connect.ts";
 import { columns, plainText } from "../output/plain-text.ts";
@@ -23,7 +23,7 @@ export async function haReport(connection: Connection) {
   const rows = await rowsOf(connection);
   const json = rows.map(({ status, ...rest }) => ({
     ...rest,
-    ...(status && writeMembers(haStatus, status)),
+    ...(status && writeFields(haStatus, status)),
   }));
   if (rows.length === 0) return { json, text: "no server owns this store\n" };
   const head = ["SERVER", "STATE", "MODE", "FRAME", "BEHIND", "OWNER"];

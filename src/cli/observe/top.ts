@@ -4,7 +4,7 @@ import { islandsSummary } from "../../api/island-health.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { StatusResult } from "../../api/lockd.ts";
 import type { Overview, OverviewLease } from "../../api/observation.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
 import { appliedText } from "../../api/transactions.ts";
 import { cellWidth, clean, cut, sized, wrapped } from "../output/cells.ts";
@@ -30,7 +30,7 @@ export interface TopOptions {
   readonly signal: AbortSignal;
 }
 
-const jsonOf = (overview: Overview) => writeMembers(observationCalls.overview.answer, overview);
+const jsonOf = (overview: Overview) => writeFields(observationCalls.overview.answer, overview);
 
 /** Prints later errors and keeps polling. @throws the first poll's error, refusals, Interrupted */
 export async function topLoop(options: TopOptions): Promise<void> {

@@ -1,7 +1,7 @@
 /** `lockd watch -q`: whether a queue has a message. */
 
 import { LockdTimeoutError } from "../../api/errors.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { QueueAddress, Queues } from "../../api/queues.ts";
 import { Flags, type Given } from "../flags.ts";
@@ -94,7 +94,7 @@ export async function watchQueue(
           if (state !== last) {
             last = state;
             seen += 1;
-            const json = (): string => JSON.stringify(writeMembers(queueCalls.watch.answer, event));
+            const json = (): string => JSON.stringify(writeFields(queueCalls.watch.answer, event));
             await writeOut(asLines(asText ? `${changedAtUnix} ${state}` : json()));
           }
           if ((watched.untilAvailable && available) || seen >= count) return;

@@ -2,7 +2,7 @@
 import { LockdTimeoutError } from "../../api/errors.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { ChangeEvent, ChangeKind, Observation } from "../../api/observation.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
@@ -97,7 +97,7 @@ export async function showChanges(
       }
       // Awaiting the write bounds memory; the server counts the events that a slow reader misses.
       if (asJson) {
-        const json = writeMembers(observationCalls.changes.answer, event);
+        const json = writeFields(observationCalls.changes.answer, event);
         await writeOut(`${printJson({ id: event.id, ...json })}\n`);
       } else if (event.kind === "missed") note(missedText(event, keepsStates));
       else await writeOut(asLines(changeLine(event)));

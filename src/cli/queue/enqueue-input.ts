@@ -3,7 +3,7 @@
 import { fstatSync } from "node:fs";
 import { keptJson } from "../../api/json-text.ts";
 import type { BodyIn } from "../../api/lockd.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
 import { maxDeliveriesDefault } from "../../client/queue/queue-terms.ts";
@@ -119,7 +119,7 @@ export function enqueueText(result: EnqueueResult): string {
 }
 
 export function enqueueJson(result: EnqueueResult): Readonly<Record<string, unknown>> {
-  const json = writeMembers(queueCalls.enqueue.answer, result);
+  const json = writeFields(queueCalls.enqueue.answer, result);
   return { ...json, duplicate: result.duplicate ? true : undefined };
 }
 

@@ -14,7 +14,7 @@ import { isReplayable } from "../../api/bodies.ts";
 import { escapeControls } from "../../api/control-characters.ts";
 import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { verifiedBody } from "../../client/attachments.ts";
 import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
@@ -45,11 +45,11 @@ export function selectorInput(flags: Given<typeof selectorFlags>): AttachmentSel
 
 /** The wire format, which omits unknown fields. */
 export function attachmentJson(info: AttachmentInfo) {
-  return writeMembers(attachmentInfo, info);
+  return writeFields(attachmentInfo, info);
 }
 
 export function listText(list: AttachmentList, output: string): string {
-  if (output === "json") return jsonText(writeMembers(attachmentCalls.list.answer, list));
+  if (output === "json") return jsonText(writeFields(attachmentCalls.list.answer, list));
   // A tab or line break inside a name must not look like one between the columns.
   const rows = list.attachments.map(({ name, size, id }) => {
     const shown = name.replace(/\p{Cc}/gu, " ");

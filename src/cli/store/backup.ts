@@ -7,7 +7,7 @@ import { isReplayable } from "../../api/bodies.ts";
 import { failure } from "../../api/errors.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { backupCalls } from "../../api/operations/backups.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import type { BackupEnd, BackupHeader } from "../../engine/backup/backup-format.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
@@ -220,5 +220,5 @@ export function refuseDamage(consequence: string, damaged: readonly string[]): v
 
 /** The counts as JSON, with their wire names. */
 export function countsJson(result: RestoreResult): Record<string, unknown> {
-  return writeMembers(backupCalls.restore.answer, result);
+  return writeFields(backupCalls.restore.answer, result);
 }

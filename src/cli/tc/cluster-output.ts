@@ -1,5 +1,5 @@
 /** What `lockd tc list` and the changes of the voters print. */
-import { islandTroubles, quorumOf, shortHash } from "../../api/island-health.ts";
+import { islandProblems, quorumOf, shortHash } from "../../api/island-health.ts";
 import type {
   IslandSighting,
   IslandsStatus,
@@ -7,7 +7,7 @@ import type {
   VoterConfig,
   VoterSighting,
 } from "../../api/islands.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
 import { type FormFlags, writeResult } from "../output/output.ts";
 import { columns, numbered, paragraphs, plainText, spanText, table } from "../output/plain-text.ts";
@@ -29,7 +29,7 @@ export function adviceOf(status: IslandsStatus, names: IslandNames): string | un
   if (selfEndpoint === "" && islands.length === 0) {
     return "this is a standby; the server that owns its store knows the islands";
   }
-  const [trouble] = islandTroubles(status);
+  const [trouble] = islandProblems(status);
   if (trouble !== undefined) return names.inText(`${trouble.text}; ${trouble.fix}`);
   const holding = islands.filter(({ open, inDoubt }) => open + inDoubt > 0);
   if (holding.length === 0) return undefined;
@@ -37,7 +37,7 @@ export function adviceOf(status: IslandsStatus, names: IslandNames): string | un
 }
 
 export function clusterJson(status: IslandsStatus, names: IslandNames) {
-  const { members: endpoints, ...json } = writeMembers(islandCalls.status.answer, status);
+  const { members: endpoints, ...json } = writeFields(islandCalls.status.answer, status);
   const islands = ((json.islands ?? []) as readonly object[]).map((island, at) => {
     return { name: names.nameOf(status.islands[at]?.backendHash ?? ""), ...island };
   });
@@ -84,7 +84,7 @@ export async function writeConfig(flags: FormFlags, config: VoterConfig, names: 
     ["voters", labels(config.voters, names)],
     ["epoch", String(config.epoch)],
   ]);
-  await writeResult(flags, writeMembers(islandCalls.nameVoters.answer, { config }), text);
+  await writeResult(flags, writeFields(islandCalls.nameVoters.answer, { config }), text);
 }
 
 /** The live members, one a line. */

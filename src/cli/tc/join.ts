@@ -1,6 +1,6 @@
 /** Makes a running server known to another, and follows its island into the cluster. */
 import { failure, LockdTransportError } from "../../api/errors.ts";
-import { hasCompany, islandTroubles } from "../../api/island-health.ts";
+import { hasCompany, islandProblems } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { serverPlaces } from "../auth/bundle-places.ts";
@@ -129,7 +129,7 @@ function whyNot(
   if (island?.reachable !== true) {
     return `${other} cannot ask it; each server needs a TC client bundle (lockd auth new tcclient)`;
   }
-  const trouble = islandTroubles(status).find(({ blocks }) => blocks);
+  const trouble = islandProblems(status).find(({ blocks }) => blocks);
   if (trouble !== undefined) return names.inText(`${trouble.text}; ${trouble.fix}`);
   return "it is not admitted yet; see tc.*.waiting in the servers' logs";
 }

@@ -1,6 +1,6 @@
 import { LockdApiError, MessageSettledError } from "../../api/errors.ts";
 import { plainJson } from "../../api/json-text.ts";
-import { errorFacts } from "../../api/last-error.ts";
+import { errorInfo } from "../../api/last-error.ts";
 import type {
   Delivery,
   DequeueRequest,
@@ -296,7 +296,7 @@ export class Message implements QueueMessage {
     try {
       if (!why.failed) await this.defer({ timeoutMs });
       else {
-        const error = "error" in why ? errorFacts(why.error) : undefined;
+        const error = "error" in why ? errorInfo(why.error) : undefined;
         await this.nack({ delayMs: this.#parts.onCloseDelayMs, timeoutMs, error });
       }
     } catch (error) {

@@ -1,6 +1,6 @@
 import { failure } from "../../api/errors.ts";
 import { clusterCalls } from "../../api/operations/cluster.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
@@ -27,7 +27,7 @@ export default class TcLeader extends BaseCommand {
         .leader({}, this.call)
         .catch((error: unknown) => explainUnavailable(lockd, error));
       if (!leader.leaderEndpoint) throw failure("tc_unavailable", "no leader is elected yet");
-      const json = writeMembers(clusterCalls.leader.answer, leader);
+      const json = writeFields(clusterCalls.leader.answer, leader);
       const shown = { ...json, expires_at: isoTime(Math.floor((leader.expiresAtMs ?? 0) / 1000)) };
       await writeResult(flags, json, memberLines(shown));
     });

@@ -1,5 +1,5 @@
 import { clusterCalls } from "../../api/operations/cluster.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { allIslandsFlag, Flags } from "../../cli/flags.ts";
 import { formOf, writeList, writeResult } from "../../cli/output/output.ts";
 import { plainText } from "../../cli/output/plain-text.ts";
@@ -39,7 +39,7 @@ export default class TcList extends ClusterCommand {
       const lines = registry.backends.map(({ backendHash, endpoints }) => {
         return `${plainText(`${backendHash} ${endpoints.join(",")}`)}\n`;
       });
-      const json = writeMembers(clusterCalls.registry.answer, registry);
+      const json = writeFields(clusterCalls.registry.answer, registry);
       await writeList(flags, json, lines.join(""), "no backend is registered");
     });
   }

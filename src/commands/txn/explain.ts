@@ -1,4 +1,4 @@
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { atTxnPlace } from "../../cli/connection/kept-place.ts";
@@ -20,6 +20,6 @@ export default class TxnExplain extends BaseCommand {
     const connection = await this.connect(atTxnPlace(this.input, txnId));
     const txn = await connection.lockd.transactions.explain({ txnId }, this.call);
     const text = explanationText(txn, await namesFor({ input: this.input, connection }, txn));
-    await writeResult(flags, writeMembers(txnCalls.explain.answer, txn), text);
+    await writeResult(flags, writeFields(txnCalls.explain.answer, txn), text);
   }
 }

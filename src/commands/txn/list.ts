@@ -1,4 +1,4 @@
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { txnCalls } from "../../api/operations/transactions.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
@@ -35,7 +35,7 @@ export default class TxnList extends BaseCommand {
     };
     const connection = await this.connect();
     const page = await connection.lockd.transactions.list(request, this.call);
-    const json = writeMembers(txnCalls.list.answer, page);
+    const json = writeFields(txnCalls.list.answer, page);
     const names = await namesForList({ input: this.input, connection }, page);
     await writeList(flags, json, listText(page, names), "no such transaction is recorded");
     noteDamaged(page.damaged.map(({ txnId, detail }) => [txnId, detail]));

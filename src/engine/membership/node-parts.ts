@@ -1,6 +1,6 @@
 /** What a cluster node is given, and what its parts share. */
 import { failure, LockdApiError } from "../../api/errors.ts";
-import { errorFacts } from "../../api/last-error.ts";
+import { errorInfo } from "../../api/last-error.ts";
 import type { PlainOperation } from "../../api/operations/operation.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { FanOutSettings, Peers } from "../ports/peers.ts";
@@ -53,5 +53,5 @@ export function callPeer<Request, Answer>(
 
 export function reasonOf(error: unknown): string {
   if (error instanceof LockdApiError) return `status ${error.status}: ${error.code}`;
-  return errorFacts(error).message;
+  return errorInfo(error).message;
 }

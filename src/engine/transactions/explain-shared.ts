@@ -1,9 +1,9 @@
 /** The story of a transaction over islands, put together from what each of them says. Pure. */
 import { failure } from "../../api/errors.ts";
 import {
-  type IslandTrouble,
+  type IslandProblem,
   islandName,
-  islandTroubles,
+  islandProblems,
   majorityOf,
   noMajority,
   type Quorum,
@@ -67,7 +67,7 @@ export function explainShared(asked: Inquiry): api.TxnExplanation {
 }
 
 /** What an undecided transaction waits for, given what keeps the islands from deciding. */
-export function awaitedOf(trouble: IslandTrouble | undefined): string {
+export function awaitedOf(trouble: IslandProblem | undefined): string {
   if (trouble?.kind === "not served") return "a server with --self";
   if (trouble?.kind === "not founded") return "the founding of the cluster";
   if (trouble?.kind === "no majority") return "a majority of the voters";
@@ -211,11 +211,11 @@ interface End {
   readonly story: readonly string[];
 }
 
-function troubleOf(inquiry: Inquiry): IslandTrouble | undefined {
+function troubleOf(inquiry: Inquiry): IslandProblem | undefined {
   const quorum = quorumNow(inquiry);
   const isAsked = inquiry.voters.length > 0;
   if (isAsked && quorum.answering < quorum.needed) return noMajority(quorum);
-  return islandTroubles(inquiry.status).find(
+  return islandProblems(inquiry.status).find(
     ({ blocks, kind }) => blocks && kind !== "no majority",
   );
 }

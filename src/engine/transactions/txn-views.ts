@@ -1,6 +1,6 @@
 /** Lists and explains transactions. Changes nothing. */
 import { failure } from "../../api/errors.ts";
-import { islandTroubles, voterName } from "../../api/island-health.ts";
+import { islandProblems, voterName } from "../../api/island-health.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import { isAllowed } from "../../api/operations/operation.ts";
 import { toCoordinate } from "../../api/operations/transactions.ts";
@@ -87,7 +87,7 @@ export class TxnViews {
   async #withReasons(all: readonly api.TxnSummary[]): Promise<readonly api.TxnSummary[]> {
     const waits = ({ shared, inDoubt }: api.TxnSummary): boolean => shared === true && inDoubt;
     if (!all.some(waits)) return all;
-    const troubles = islandTroubles(await this.#across.islands.status({}));
+    const troubles = islandProblems(await this.#across.islands.status({}));
     const awaited = awaitedOf(troubles.find(({ blocks }) => blocks));
     return all.map((txn) => {
       if (!waits(txn)) return txn;

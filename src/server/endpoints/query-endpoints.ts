@@ -1,5 +1,5 @@
 import { normalizeNamespace } from "../../api/names.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { queryCalls, queryEndHeader } from "../../api/operations/queries.ts";
 import type { IndexFlushResult, QueryDocuments, QueryEnd } from "../../api/queries.ts";
 import type { Exchange } from "../exchange.ts";
@@ -70,7 +70,7 @@ function endFields({ cursor, indexSeq, metadata }: QueryEnd): [name: string, val
 }
 
 function sendFlushed(exchange: Exchange, result: IndexFlushResult): void {
-  const { namespace, mode, ...rest } = writeMembers(queryCalls.flushIndex.answer, result);
+  const { namespace, mode, ...rest } = writeFields(queryCalls.flushIndex.answer, result);
   const json = JSON.stringify({ namespace, mode, accepted: true, ...rest });
   exchange.json(mode === "async" ? 202 : 200, json, []);
 }

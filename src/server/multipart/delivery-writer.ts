@@ -3,7 +3,7 @@ import assert from "node:assert";
 import { randomUUID } from "node:crypto";
 import { printJson } from "../../api/json-text.ts";
 import type { BodyOut } from "../../api/lockd.ts";
-import { writeMembers } from "../../api/operations/fields.ts";
+import { writeFields } from "../../api/operations/fields.ts";
 import { deliveredState, queueCalls } from "../../api/operations/queues.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { Exchange } from "../exchange.ts";
@@ -19,9 +19,9 @@ export function newBoundary(): string {
 
 /** JSON of the meta part. Add no members: an existing client rejects more than 4096 bytes. */
 export function deliveryMeta(delivery: Delivery): string {
-  const message = writeMembers(queueCalls.dequeue.answer, delivery);
+  const message = writeFields(queueCalls.dequeue.answer, delivery);
   const { state } = delivery;
-  if (state !== undefined) Object.assign(message, writeMembers(deliveredState, state));
+  if (state !== undefined) Object.assign(message, writeFields(deliveredState, state));
   return `${printJson({ message })}\n`;
 }
 

@@ -5,7 +5,7 @@ import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
-import { type AnyFields, type Json, writeMembers } from "../../api/operations/fields.ts";
+import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
 import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
 import {
   frameBodyBytesMax,
@@ -143,7 +143,7 @@ export class FrameCall implements LockdCall, AnswerReader, OpenCall {
     this.caller?.require(permissionsFor(form.operation, request));
     const result = await run(router.lockd, request, this);
     if (form.streams) await this.#relay(form.answer, result as AsyncIterable<Json>);
-    const last = form.streams ? "" : `,${printJson(writeMembers(form.answer, result as Json))}`;
+    const last = form.streams ? "" : `,${printJson(writeFields(form.answer, result as Json))}`;
     session.end(this, `[${this.id}${last}]`);
   }
 
@@ -154,7 +154,7 @@ export class FrameCall implements LockdCall, AnswerReader, OpenCall {
     try {
       if (!(await this.#goesOn())) return;
       for await (const item of items) {
-        session.send(`[${this.id},${printJson(writeMembers(fields, item))}]`);
+        session.send(`[${this.id},${printJson(writeFields(fields, item))}]`);
         this.#window -= 1;
         if (!(await this.#goesOn())) return;
       }

@@ -1,5 +1,5 @@
 /** The rows of the first screen: what is stuck, then as much of the ordinary work as fits. */
-import { islandTroubles } from "../../api/island-health.ts";
+import { islandProblems } from "../../api/island-health.ts";
 import type { QueueSummary } from "../../api/queues.ts";
 import type { Look } from "../source/dashboard-source.ts";
 import { queueId } from "./looks.ts";
@@ -72,7 +72,7 @@ export function stuckOf(look: Look | undefined) {
     awaited,
     dead: queues.reduce((sum, { dead }) => sum + dead, 0),
     doubtful: transactions.filter(({ inDoubt }) => inDoubt),
-    blocks: look?.islands ? islandTroubles(look.islands).filter(({ blocks }) => blocks) : [],
+    blocks: look?.islands ? islandProblems(look.islands).filter(({ blocks }) => blocks) : [],
   };
 }
 

@@ -1,6 +1,6 @@
 /** The cluster screen: servers, who owns their store, the islands' leader, and what is wrong. */
 import {
-  islandTroubles,
+  islandProblems,
   neededText,
   quorumOf,
   quorumText,
@@ -139,7 +139,7 @@ export function islandLines(drawing: Drawing): readonly Line[] {
       : fact(state, "votes", votes, quorum.answering < quorum.needed ? "bad" : "plain")),
     ...fact(state, "members", members.join("  ") || "none"),
     ...(holders.length > 1 ? [emptyLine, ...holders] : []),
-    ...islandTroubles(status).flatMap(({ blocks, text, fix }, at) => [
+    ...islandProblems(status).flatMap(({ blocks, text, fix }, at) => [
       ...(at === 0 ? [emptyLine] : []),
       ...fact(state, blocks ? "blocked" : "warning", text, blocks ? "bad" : "caution"),
       ...fact(state, "", fix, "faint"),
@@ -200,7 +200,7 @@ function roleOf({ role }: Holder): Span {
 
 /** For the header, in at most `width` cells: who leads, or what keeps the islands from deciding. */
 export function leaderSpan(status: IslandsStatus, width: number): Span {
-  const trouble = islandTroubles(status).find(({ blocks }) => blocks);
+  const trouble = islandProblems(status).find(({ blocks }) => blocks);
   const { leaderEndpoint, selfEndpoint } = status;
   if (trouble !== undefined || leaderEndpoint === undefined) {
     return span(trouble?.kind ?? "no leader", "bad");

@@ -3,7 +3,7 @@
  * nothing that changes every second.
  */
 
-import { islandName, islandsSummary, islandTroubles } from "../../api/island-health.ts";
+import { islandName, islandProblems, islandsSummary } from "../../api/island-health.ts";
 import { clean } from "../../cli/output/cells.ts";
 import { confirmation, consequences } from "../view-model/actions.ts";
 import { queueId } from "../view-model/looks.ts";
@@ -98,7 +98,7 @@ function islandSentences({ look }: ServerState): readonly string[] {
     `${islandsSummary(status)}.`,
     ...status.islands.map((one) => `${islandName(one)}: ${one.role}, ${one.inDoubt} in doubt.`),
     ...status.witnesses.map(({ store, role }) => `Witness ${store}: ${role}.`),
-    ...islandTroubles(status).map(({ text, fix }) => `Problem: ${text}. Fix: ${fix}.`),
+    ...islandProblems(status).map(({ text, fix }) => `Problem: ${text}. Fix: ${fix}.`),
   ];
 }
 

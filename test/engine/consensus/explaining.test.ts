@@ -1,7 +1,7 @@
 /** What people are told about a transaction over islands, and about the islands. */
 
 import { describe, expect, test } from "vitest";
-import { islandTroubles } from "../../../src/api/island-health.ts";
+import { islandProblems } from "../../../src/api/island-health.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { explanationText, listText } from "../../../src/cli/txn/txn-output.ts";
 import { explainShared } from "../../../src/engine/transactions/explain-shared.ts";
@@ -20,7 +20,7 @@ async function begun(options: Partial<IslandsOptions> = {}, ttlSeconds = 300) {
 }
 
 async function troublesAt(rig: Islands, server: string) {
-  return islandTroubles(await rig.engine(server).islands.status({}));
+  return islandProblems(await rig.engine(server).islands.status({}));
 }
 
 describe("a witness that fails", () => {

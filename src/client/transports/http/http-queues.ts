@@ -3,7 +3,7 @@ import { LockdApiError, LockdError, LockdProtocolError } from "../../../api/erro
 import { splitExact } from "../../../api/exact-seconds.ts";
 import { printJson } from "../../../api/json-text.ts";
 import type { BodyIn } from "../../../api/lockd.ts";
-import { writeMembers } from "../../../api/operations/fields.ts";
+import { writeFields } from "../../../api/operations/fields.ts";
 import { carried } from "../../../api/operations/operation.ts";
 import { queueCalls } from "../../../api/operations/queues.ts";
 import type {
@@ -317,7 +317,7 @@ function enqueueForm(request: EnqueueRequest): Envelope {
   const { randomBytes } = process.getBuiltinModule("node:crypto");
   const boundary = randomBytes(boundaryRandomBytes).toString("hex");
   const fields = queueCalls.enqueue.request;
-  const meta = printJson(writeMembers(fields, splitExact(fields, request).whole));
+  const meta = printJson(writeFields(fields, splitExact(fields, request).whole));
   // Informational only: the server uses the type in the meta part. It must not contain CR or LF.
   const { payloadContentType: given = "" } = request;
   const partType = /^[\x20-\x7e]+$/.test(given) ? given : "application/octet-stream";

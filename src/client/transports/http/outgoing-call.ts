@@ -6,7 +6,7 @@ import {
   type Json,
   type Row,
   rowsOf,
-  writeMembers,
+  writeFields,
   written,
 } from "../../../api/operations/fields.ts";
 import type { Operation } from "../../../api/operations/operation.ts";
@@ -147,7 +147,7 @@ export class OutgoingCall {
     if (form === undefined || !isWellTyped(form, whole)) return undefined;
     if (body !== undefined && (bytes === undefined || bytes.length > frameBodyBytesMax))
       return undefined;
-    const args = writeMembers(form.request, whole);
+    const args = writeFields(form.request, whole);
     args.body = bytes && frameBytes(bytes);
     const window = form.streams ? (this.#details.window ?? windowDefault) : undefined;
     let text = `"${form.name}",${printJson(args)}`;
