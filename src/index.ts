@@ -210,8 +210,8 @@ async function localClient(options: OpenOptions): Promise<Lockd> {
   const alone = store.trim().toLowerCase().startsWith("mem:");
   if (!alone) needNativeNode();
   const extending = { kind: "local" as const, store, encryption, log, owner: access };
-  const { locationOf: placeOf } = await import("./storage/store-place.ts");
-  const mayFailOver = (await placeOf(store)).kind === "log";
+  const { locationOf } = await import("./storage/store-place.ts");
+  const mayFailOver = (await locationOf(store)).kind === "log";
   const client = clientOver(open, { ...rest, mayFailOver }, alone ? undefined : extending);
   try {
     await local?.open();

@@ -1,4 +1,6 @@
-/** How a command line and its flags are spelled out, alike in the help and in docs/reference/cli. */
+/**
+ * How a command line and its flags are spelled out, alike in the help and in docs/reference/cli.
+ */
 import { type ManifestCommand, type ManifestFlag, typed } from "./manifest.ts";
 
 /** Flags of this group have a page of their own. */

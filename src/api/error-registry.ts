@@ -1,7 +1,7 @@
 /**
  * Every error code of lockd, in one place: HTTP status, exit code, whether the same request may be
- * retried, what it means and what to do next. `docs/reference/errors.md` is kept equal to this table by
- * `test/api/error-registry.test.ts`.
+ * retried, what it means and what to do next. `docs/reference/errors.md` is kept equal to this
+ * table by `test/api/error-registry.test.ts`.
  */
 
 /** Exit codes of the command line; scripts rely on them. */

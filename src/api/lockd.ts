@@ -1,7 +1,7 @@
 /**
  * The one interface of lockd. Implemented twice: by the engine in this process
- * (`src/engine/engine.ts`) and over HTTP (`src/client/transports/http/http-lockd.ts`). Commands, sessions, the server
- * and most tests hold a `Lockd` and cannot tell which.
+ * (`src/engine/engine.ts`) and over HTTP (`src/client/transports/http/http-lockd.ts`). Commands,
+ * sessions, the server and most tests hold a `Lockd` and cannot tell which.
  *
  * Requests carry raw input: names as typed, numbers as values or decimal text. The engine validates
  * it, always in the same order, so that both implementations (the "carriers") give the same code

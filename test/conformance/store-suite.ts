@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import {
+  type BatchStep,
   changesPrefix,
   getManyMax,
   type NamedObject,
@@ -12,7 +13,6 @@ import {
   type Store,
   scanBytesMax,
   type VersionTag,
-  type WriteBatch,
 } from "../../src/engine/ports/store.ts";
 import { snapshotCases } from "./snapshot-cases.ts";
 import { chunksOf, reusing, streamBytes } from "./store-streams.ts";
@@ -27,11 +27,7 @@ export interface OpenedStore {
 const absent: Precondition = { kind: "absent" };
 const any: Precondition = { kind: "any" };
 
-function put(
-  name: string,
-  text: string | Uint8Array,
-  when: Precondition = any,
-): WriteBatch[number] {
+function put(name: string, text: string | Uint8Array, when: Precondition = any): BatchStep {
   return { kind: "put", name, bytes: Buffer.from(text), when };
 }
 
@@ -44,7 +40,7 @@ async function textOf(store: Store, name: string): Promise<string | undefined> {
   return stored === undefined ? undefined : Buffer.from(stored.bytes).toString();
 }
 
-async function tagAfter(store: Store, ...plan: WriteBatch[number][]): Promise<VersionTag> {
+async function tagAfter(store: Store, ...plan: BatchStep[]): Promise<VersionTag> {
   const result = await store.apply(plan);
   const tag = result.kind === "applied" ? result.tags.at(-1) : undefined;
   if (tag === undefined) throw new Error(`not applied: ${JSON.stringify(result)}`);

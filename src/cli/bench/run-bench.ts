@@ -76,8 +76,8 @@ async function measureYardsticks(
 ): Promise<Yardstick[]> {
   const found: Yardstick[] = [];
   if (mode.kind === "inline") {
-    const { locationOf: placeOf } = await import("../../storage/store-place.ts");
-    const place = await placeOf(mode.storeUrl);
+    const { locationOf } = await import("../../storage/store-place.ts");
+    const place = await locationOf(mode.storeUrl);
     if (place.kind === "sqlite") {
       found.push(await syncedWriteYardstick(place.directory, { ms, signal }));
     }

@@ -177,11 +177,11 @@ async function openInline(
   mode: Mode & { readonly kind: "inline" },
 ): Promise<Connection> {
   const { inlineKeys } = await import("./inline-keys.ts");
-  const { locationOf: placeOf } = await import("../../storage/store-place.ts");
+  const { locationOf } = await import("../../storage/store-place.ts");
   const keys = await inlineKeys(input, config);
   const { encryption, ignored } = keys;
   // A wrong URL shows with the first call.
-  const place = await placeOf(mode.storeUrl).catch(() => undefined);
+  const place = await locationOf(mode.storeUrl).catch(() => undefined);
   const shared =
     place?.kind === "log"
       ? (await import("./shared-store.ts")).sharedStore(input, config, { mode, client: ignored })

@@ -23,8 +23,8 @@ export async function logOptionsOf(
   env: NodeJS.ProcessEnv,
   flags: Readonly<Record<string, unknown>> = {},
 ): Promise<LogOptions | undefined> {
-  const { locationOf: placeOf } = await import("../../storage/store-place.ts");
-  if ((await placeOf(store)).kind !== "log") return undefined;
+  const { locationOf } = await import("../../storage/store-place.ts");
+  if ((await locationOf(store)).kind !== "log") return undefined;
   const { commandBlobSettings } = await import("./blob-settings.ts");
   return { settings: commandBlobSettings(config, env, typedSettings(flags)) };
 }

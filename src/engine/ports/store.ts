@@ -43,7 +43,10 @@ export type Precondition =
   | { readonly kind: "absent" }
   | { readonly kind: "tag"; readonly tag: VersionTag };
 
-/** One change inside a {@link WriteBatch}. Deleting an absent object with precondition `any` succeeds. */
+/**
+ * One change inside a {@link WriteBatch}. Deleting an absent object with precondition `any`
+ * succeeds.
+ */
 export type BatchStep =
   | {
       readonly kind: "put";

@@ -51,7 +51,7 @@ export class AcrossIslands {
   async start(code: IslandCode): Promise<void> {
     const { options, settings, votes, meter } = this.#parts;
     if (options.island === undefined) return;
-    const chaser = new code.Chaser(this.#parts, this.#recovery);
+    const chaser = new code.InDoubtResolver(this.#parts, this.#recovery);
     const terms = { ...options, ...settings, island: options.island };
     const island = new code.Island(terms, votes, chaser, meter);
     [this.island, this.chaser, this.code] = [island, chaser, code];

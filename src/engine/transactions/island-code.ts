@@ -6,6 +6,6 @@ import { Island } from "../consensus/island.ts";
 import { askAround } from "./ask-around.ts";
 import { InDoubtResolver } from "./in-doubt-resolver.ts";
 
-export const islandCode = { Island, InDoubtResolver: Chaser, askAround };
+export const islandCode = { Island, InDoubtResolver, askAround };
 
 export type IslandCode = typeof islandCode;

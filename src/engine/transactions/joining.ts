@@ -53,7 +53,7 @@ export class Joining {
   }
 
   /**
-   * As `RecordShell.transact`, for changes made under a lease. Under an implicit transaction only
+   * As `KeyRepository.transact`, for changes made under a lease. Under an implicit transaction only
    * the key's own record is written.
    * @throws txn_conflict when the transaction is decided already
    */

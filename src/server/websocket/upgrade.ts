@@ -34,7 +34,7 @@ export function offerWire(server: Server, { router, pipelines, callsMax }: Upgra
     // Node has removed its own listeners; a connection reset must not crash the process.
     socket.on("error", () => socket.destroy());
     loading ??= import("./websocket-server.ts").then(
-      ({ WireServer: WebSocketEndpoint }) =>
+      ({ WebSocketEndpoint: WebSocketEndpoint }) =>
         new WebSocketEndpoint(router, callsMax || callsMaxDefault),
     );
     loading.then((wire) => wire.accept(request, socket, head)).catch(() => socket.destroy());

@@ -121,7 +121,7 @@ export const islandMutants: readonly IslandMutant[] = [
     name: "closeBook",
     bug: "a voter goes on after it was read for its successors",
     play: plays.staleVoters,
-    patches: [[book, "now : informed(now, config)", "now : now"]],
+    patches: [[book, "now : applyConfig(now, config)", "now : now"]],
   },
   {
     name: "takeBooks",

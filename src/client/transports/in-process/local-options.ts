@@ -34,9 +34,9 @@ export async function openLink(
   clock: ClientClock,
   onDied: () => void,
 ): Promise<OpenedLink> {
-  const { locationOf: placeOf } = await import("../../../storage/store-place.ts");
+  const { locationOf } = await import("../../../storage/store-place.ts");
   const { store, log = {}, onRoute = () => {}, onNotice = () => {} } = options;
-  const place = await placeOf(store);
+  const place = await locationOf(store);
   const owner = { ...options.owner, clock };
   if (place.kind !== "log") {
     const link =

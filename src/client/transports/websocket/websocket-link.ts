@@ -102,7 +102,7 @@ export class WebSocketLink {
 
   /** Resolves as the connection's `greeted`. */
   async #connect(): Promise<Error | undefined> {
-    const { WireConnection: WebSocketConnection } = await import("./websocket-connection.ts");
+    const { WebSocketConnection: WebSocketConnection } = await import("./websocket-connection.ts");
     const connect = await this.#parts.connector();
     // `ws` gets the socket while it connects: Node.js drops one with unread bytes.
     const socket = connect();
