@@ -1,6 +1,7 @@
 import type { Interfaces } from "@oclif/core";
 import { parse } from "@oclif/core/parser";
 import { printJson } from "../api/json-text.ts";
+import { parseSwitch } from "../platform/values.ts";
 import { type ConnectInput, type Connection, connect } from "./connection/connect.ts";
 import { useContextNamespace } from "./connection/contexts.ts";
 import { globalFlags } from "./flags.ts";
@@ -15,7 +16,6 @@ import { note, noteLines } from "./output/output.ts";
 import { plainWords } from "./plain-words.ts";
 import { refuseBytes } from "./run/given-bytes.ts";
 import { interruption } from "./run/signals.ts";
-import { parseSwitch } from "./values.ts";
 
 type ParserInput = Interfaces.Input<
   Interfaces.OutputFlags<Interfaces.FlagInput>,

@@ -2,7 +2,7 @@
 import type { Interfaces } from "@oclif/core";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { parseLogLevel, parseTimeout } from "./values.ts";
+import { parseLogLevel, parseTimeout } from "../platform/values.ts";
 
 /** The only parts of oclif that commands need; all of it loads slower than most commands run. */
 export { Flags };

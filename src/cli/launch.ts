@@ -2,12 +2,14 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
+import { UsageError } from "../api/usage-error.ts";
+import { homeDirectory } from "../platform/home-directory.ts";
+import { withoutSecrets } from "../platform/text.ts";
 import type { Outline } from "./completion/plan.ts";
-import { homeDirectory, loadConfig, serverValue } from "./connection/config-file.ts";
+import { loadConfig, serverValue } from "./connection/config-file.ts";
 import { ownWords } from "./output/eval-output.ts";
 import { failureReport } from "./output/failure-report.ts";
 import { note, noteLines, quietOnClosedPipe, writeOut } from "./output/output.ts";
-import { withoutSecrets } from "./output/plain-text.ts";
 import { leavePipesBlocking } from "./output/shared-pipe.ts";
 import {
   type FlagShape,
@@ -21,7 +23,6 @@ import {
 } from "./program.ts";
 import { exactWords } from "./run/given-bytes.ts";
 import { keepIgnoring } from "./run/signals.ts";
-import { UsageError } from "./usage-error.ts";
 
 /** Runs one command line; the exit code is left in `process.exitCode`. Never rejects. */
 export async function launch(given: readonly string[], root: string): Promise<void> {

@@ -1,8 +1,9 @@
 /** Points in time as users type them: a duration from now, or a date. */
+
+import { UsageError } from "../api/usage-error.ts";
+import { isoTime } from "../platform/text.ts";
+import { parseDuration } from "../platform/values.ts";
 import { note } from "./output/output.ts";
-import { isoTime } from "./output/plain-text.ts";
-import { UsageError } from "./usage-error.ts";
-import { parseDuration } from "./values.ts";
 
 const dateForm =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$/i;

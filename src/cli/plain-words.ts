@@ -3,9 +3,9 @@
  * more than oclif's parser does, so a command line is first rewritten into a form that it knows.
  */
 import type { Interfaces } from "@oclif/core";
+import { UsageError } from "../api/usage-error.ts";
+import { parseSwitch } from "../platform/values.ts";
 import { ownWords } from "./output/eval-output.ts";
-import { UsageError } from "./usage-error.ts";
-import { parseSwitch } from "./values.ts";
 
 export interface Grammar {
   readonly flags: Interfaces.FlagInput;

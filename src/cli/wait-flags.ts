@@ -1,7 +1,8 @@
 /** `--wait`, `--no-wait` and `--block`: the same three flags on every command that waits. */
+
+import { UsageError } from "../api/usage-error.ts";
+import { parseDuration, timeLimitMsMax } from "../platform/values.ts";
 import { Flags, type Given } from "./flags.ts";
-import { UsageError } from "./usage-error.ts";
-import { parseDuration, timeLimitMsMax } from "./values.ts";
 
 /** For example `waitFlags("for the key", "10s")`; pass the same default to the reader. */
 export const waitFlags = (forWhat: string, byDefault: string) => ({

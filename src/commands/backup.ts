@@ -1,7 +1,7 @@
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, requiredArg } from "../cli/flags.ts";
 import { jsonText, note, noteLines, writeOut } from "../cli/output/output.ts";
-import { asLines, withoutSecrets } from "../cli/output/plain-text.ts";
+import { asLines } from "../cli/output/plain-text.ts";
 import { progressFlag, progressMode } from "../cli/output/progress.ts";
 import {
   backupWarnings,
@@ -11,6 +11,7 @@ import {
   saveBackup,
 } from "../cli/store/backup.ts";
 import { refuseMissingStore, withOwnerAccess } from "../cli/store/backup-place.ts";
+import { withoutSecrets } from "../platform/text.ts";
 
 export default class Backup extends BaseCommand {
   static override summary = "Copy a store into one file while it is used";

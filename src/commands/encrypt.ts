@@ -1,3 +1,4 @@
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { clientConfig, selectMode } from "../cli/connection/connect.ts";
 import { writeResult } from "../cli/output/output.ts";
@@ -10,7 +11,6 @@ import {
   refuseUndecrypted,
 } from "../cli/store/encrypt.ts";
 import { logOptionsOf } from "../cli/store/store-place.ts";
-import { UsageError } from "../cli/usage-error.ts";
 
 export default class Encrypt extends BaseCommand {
   static override summary = "Encrypt a plaintext store, or finish a rotation of its key";

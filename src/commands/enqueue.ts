@@ -1,3 +1,4 @@
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { atTxnPlace } from "../cli/connection/kept-place.ts";
 import { Flags, optionalArg, outputIn } from "../cli/flags.ts";
@@ -15,7 +16,6 @@ import {
 import { namedQueue, namedQueueFlags } from "../cli/queue/queue-input.ts";
 import { noteIsland, ownTxnId } from "../cli/run/own-transaction.ts";
 import { joinTxn } from "../cli/txn/join-txn.ts";
-import { UsageError } from "../cli/usage-error.ts";
 
 export default class Enqueue extends BaseCommand {
   static override summary = "Put a message, or many, into a queue";

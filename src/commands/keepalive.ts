@@ -5,9 +5,10 @@ import { timeText } from "../cli/lease/lease-output.ts";
 import { noteShortLease } from "../cli/lease/short-lease.ts";
 import { exportLine } from "../cli/output/eval-output.ts";
 import { formOf, jsonText, writeOut } from "../cli/output/output.ts";
-import { asLines, isoTime } from "../cli/output/plain-text.ts";
+import { asLines } from "../cli/output/plain-text.ts";
 import { pauseOrAbort } from "../cli/pause.ts";
-import { parseTimeLimit, parseTtlSeconds } from "../cli/values.ts";
+import { isoTime } from "../platform/text.ts";
+import { parseTimeLimit, parseTtlSeconds } from "../platform/values.ts";
 
 export default class KeepAlive extends BaseCommand {
   static override summary = "Move the end of a lease";

@@ -1,9 +1,9 @@
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags, keyArgs, keyFlags, outputIn } from "../cli/flags.ts";
 import { keyInput } from "../cli/lease/lease-input.ts";
 import { statusJson, statusText } from "../cli/lease/lease-output.ts";
 import { writeResult } from "../cli/output/output.ts";
-import { UsageError } from "../cli/usage-error.ts";
 
 export default class Status extends BaseCommand {
   static override summary = "Show who holds a key, since when, and for how much longer";

@@ -1,9 +1,9 @@
 import { overviewLeasesMax } from "../api/observation.ts";
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { Flags } from "../cli/flags.ts";
 import { topLoop } from "../cli/observe/top.ts";
-import { UsageError } from "../cli/usage-error.ts";
-import { parseTimeLimit, parseWhole } from "../cli/values.ts";
+import { parseTimeLimit, parseWhole } from "../platform/values.ts";
 
 /** Faster polling would load the server without being readable. */
 const refreshMsMin = 250;

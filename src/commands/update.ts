@@ -1,11 +1,11 @@
 import { existsSync } from "node:fs";
+import { UsageError } from "../api/usage-error.ts";
 import { BaseCommand } from "../cli/base-command.ts";
 import { casFlags, dataFlags, Flags, leaseOnlyFlags, optionalArg, outputIn } from "../cli/flags.ts";
 import { casInput, leaseInput } from "../cli/lease/lease-input.ts";
 import { formOf, writeResult } from "../cli/output/output.ts";
 import { changeLines, writeChange } from "../cli/state/change-output.ts";
 import { type StateType, sendState, stateTypes } from "../cli/state/state-format.ts";
-import { UsageError } from "../cli/usage-error.ts";
 
 export default class Update extends BaseCommand {
   static override summary = "Stage a new state for a key you hold";

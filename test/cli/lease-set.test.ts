@@ -1,9 +1,9 @@
 /** A command that holds several leases is bound by the one that expires first. */
 import { expect, test } from "vitest";
 import { apiErrorOf, LockdTransportError } from "../../src/api/errors.ts";
+import { UsageError } from "../../src/api/usage-error.ts";
 import { LeaseSet, leaseTiming, RunClock } from "../../src/cli/run/leases.ts";
 import { runAcquires, runKeys, runPlan } from "../../src/cli/run/run-plan.ts";
-import { UsageError } from "../../src/cli/usage-error.ts";
 import { ProbedLockd } from "../support/probed-lockd.ts";
 import { testEngine } from "../support/test-engine.ts";
 

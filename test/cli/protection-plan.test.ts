@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { UsageError } from "../../src/api/usage-error.ts";
 import { configJson } from "../../src/cli/serve/settings.ts";
-import { UsageError } from "../../src/cli/usage-error.ts";
 import { protectionOf, type SettingFlags } from "../support/protection-settings.ts";
 
 const off = { soft: 0, hard: 0 };

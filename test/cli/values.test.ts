@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { nearest } from "../../src/api/nearest.ts";
+import { UsageError } from "../../src/api/usage-error.ts";
 import { arrangeWords } from "../../src/cli/launch.ts";
 import { exportLine } from "../../src/cli/output/eval-output.ts";
 import { prettyJson } from "../../src/cli/output/output.ts";
-import { spanText } from "../../src/cli/output/plain-text.ts";
 import { parseCommitOn } from "../../src/cli/run/run-plan.ts";
-import { UsageError } from "../../src/cli/usage-error.ts";
+import { spanText } from "../../src/platform/text.ts";
 import {
   parseDuration,
   parseSize,
@@ -13,7 +13,7 @@ import {
   parseTimeout,
   parseTtlSeconds,
   parseWhole,
-} from "../../src/cli/values.ts";
+} from "../../src/platform/values.ts";
 
 describe("values as users type them", () => {
   test.each([

@@ -3,8 +3,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import path from "node:path";
 import { parseEnv } from "node:util";
-import { expandStoreUrl } from "../../src/cli/connection/config-file.ts";
 import { readText } from "../../src/platform/bytes/text-encoding.ts";
+import { expandStoreUrl } from "../../src/platform/home-directory.ts";
 import { parseStoreUrl, storeLabel } from "../../src/storage/store-url.ts";
 import type { SharedStore } from "../support/shared-stores.ts";
 

@@ -6,7 +6,7 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, utimesSync } from "nod
 import path from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { exitCodeOf } from "../../src/cli/output/failure-report.ts";
-import { lockFileName, withFileLock } from "../../src/cli/output/file-lock.ts";
+import { lockFileName, withFileLock } from "../../src/storage/file-lock.ts";
 import { Place } from "./lockd-process.ts";
 
 let place: Place;
@@ -25,7 +25,7 @@ const add = (name: string) => place.run(["context", "add", name, "--server", "ht
 /** Starts a process that takes the lock, and keeps it until it is killed or its input ends. */
 async function startHolder(): Promise<ChildProcess> {
   mkdirSync(directory, { recursive: true });
-  const module = new URL("../../src/cli/output/file-lock.ts", import.meta.url);
+  const module = new URL("../../src/storage/file-lock.ts", import.meta.url);
   const script = `const { withFileLock } = await import("${module}");
     await withFileLock(process.argv[1], async () => {
       console.log("held");

@@ -1,6 +1,7 @@
 /** What a PEM file holds, without its secrets. It need not be a complete bundle. */
 import type { X509Certificate } from "node:crypto";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { isoTime } from "../../platform/text.ts";
 import { certificatesIn, denylistIn } from "../../security/bundle.ts";
 import {
   altNamesOf,
@@ -12,7 +13,7 @@ import {
 import { readClaims } from "../../security/claims.ts";
 import { invalidBundle, type PemBlock } from "../../security/pem.ts";
 import { storageKeysIn } from "../../security/storage-keys.ts";
-import { asLines, columns, isoTime } from "../output/plain-text.ts";
+import { asLines, columns } from "../output/plain-text.ts";
 import type { BundleKind } from "./bundle-places.ts";
 
 export function endOf({ validToDate }: X509Certificate): string {

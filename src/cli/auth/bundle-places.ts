@@ -2,10 +2,11 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { failure } from "../../api/errors.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { configDirectory, expandHome } from "../../platform/home-directory.ts";
 import { expandPath } from "../../security/bundle-file.ts";
-import { configDirectory, expandHome, loadConfig } from "../connection/config-file.ts";
+import { loadConfig } from "../connection/config-file.ts";
 import { readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
-import { UsageError } from "../usage-error.ts";
 
 /** Each kind's file is called `<kind>.pem`; further ones have a number before the dot. */
 export const bundleKinds = ["ca", "server", "client", "tc-client"] as const;

@@ -3,6 +3,8 @@ import type { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { plural, shellWord } from "../../platform/text.ts";
 import type { ClientBundle, ServerBundle } from "../../security/bundle.ts";
 import {
   altNamesOf,
@@ -15,9 +17,6 @@ import {
 import { readClaims } from "../../security/claims.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { numbered } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
 import { endOf, kindOf, startOf } from "./bundle-facts.ts";
 import type { ServerPlaces } from "./bundle-places.ts";
 import { type Family, readCa, readClient, readServer } from "./read-bundle.ts";
@@ -94,7 +93,7 @@ export function validityProblems(
     return [{ level: "fail", text, fix: "check the clock here, and where it was issued" }];
   }
   if (leftMs > expiryWarningMs) return [];
-  const days = numbered(Math.ceil(leftMs / dayMs), "day");
+  const days = plural(Math.ceil(leftMs / dayMs), "day");
   return [{ level: "warn", text: `${name} expires within ${days}, at ${endOf(certificate)}`, fix }];
 }
 

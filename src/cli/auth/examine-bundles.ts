@@ -2,12 +2,13 @@
 import { existsSync } from "node:fs";
 import { exitCodes } from "../../api/error-registry.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { configDirectory } from "../../platform/home-directory.ts";
+import { plainText } from "../../platform/text.ts";
 import { certificatesIn } from "../../security/bundle.ts";
 import { serialOf } from "../../security/certificate.ts";
-import { configDirectory } from "../connection/config-file.ts";
 import { Flags, optionalArg } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
-import { asLines, paragraphs, plainText } from "../output/plain-text.ts";
+import { asLines, paragraphs } from "../output/plain-text.ts";
 import { bundleFacts, factsText, mainCertificate } from "./bundle-facts.ts";
 import { placeOf, type ServerPlaces, serverPlaces } from "./bundle-places.ts";
 import { admissionOf, bundleProblems, issuerAmong } from "./bundle-problems.ts";

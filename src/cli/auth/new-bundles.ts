@@ -7,6 +7,7 @@ import { existsSync, realpathSync } from "node:fs";
 import path from "node:path";
 import { v7 as uuidV7 } from "uuid";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import {
   type CaBundle,
   certificatesIn,
@@ -38,7 +39,6 @@ import {
   storageBlocks,
   storageLabels,
 } from "../../security/storage-keys.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
 import { endOf } from "./bundle-facts.ts";
 import { readCa } from "./read-bundle.ts";
 import { blocksAt, saveBundle } from "./save-bundle.ts";

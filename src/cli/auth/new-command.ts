@@ -1,9 +1,11 @@
 /** What the four `auth new` commands share. */
+
 import path from "node:path";
+import { plainText } from "../../platform/text.ts";
 import type { CaBundle } from "../../security/bundle.ts";
 import type { Given } from "../flags.ts";
 import { type FormFlags, note, writeResult } from "../output/output.ts";
-import { asLines, plainText } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
 import { bundleFacts } from "./bundle-facts.ts";
 import { type BundleKind, fileFor, placeOf, targetOf } from "./bundle-places.ts";
 import type { Written } from "./new-bundles.ts";

@@ -5,28 +5,15 @@
 import { existsSync, readdirSync, rmSync, statSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { replaceFile, writing } from "../../platform/replace-file.ts";
 import { certificatesIn } from "../../security/bundle.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import { formatPem, type PemBlock, parsePem } from "../../security/pem.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
-import { withFileLock } from "../output/file-lock.ts";
-import { replaceFile, writing } from "../output/replace-file.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
 
 /** The start of the labels of storage keys and denylists, which cannot be issued again. */
 const irreplaceable = /-----(BEGIN|END) (KRYPT-|LOCKD )/;
-
-/** Makes the directory if need be, and keeps other commands from changing its bundles. */
-export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
-  const { makeDirectory } = await import("../../storage/make-directory.ts");
-  await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
-  return await withFileLock(directory, async () => {
-    // Left by a killed command: keys that nothing uses, and that nobody would think of.
-    const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));
-    for (const name of left) rmSync(path.join(directory, name), { force: true });
-    return await change();
-  });
-}
 
 /**
  * The blocks of a file that may be missing or hold anything.
@@ -62,4 +49,17 @@ function isCa(blocks: readonly PemBlock[], file: string): boolean {
   const certificates = orUndefined(() => certificatesIn(blocks, file)) ?? [];
   const hasKey = blocks.some(({ label }) => label.endsWith("PRIVATE KEY"));
   return hasKey && certificates.length > 0 && certificates.every(({ ca }) => ca);
+}
+
+/** Makes the directory if need be, and keeps other commands from changing its bundles. */
+export async function changeBundlesIn<T>(directory: string, change: () => Promise<T>): Promise<T> {
+  const { makeDirectory } = await import("../../storage/make-directory.ts");
+  const { withFileLock } = await import("../../storage/file-lock.ts");
+  await writing(directory, () => makeDirectory(directory, 0o700, "owner"));
+  return await withFileLock(directory, async () => {
+    // Left by a killed command: keys that nothing uses, and that nobody would think of.
+    const left = readdirSync(directory).filter((name) => /\.pem\.tmp-[0-9a-f]{8}$/.test(name));
+    for (const name of left) rmSync(path.join(directory, name), { force: true });
+    return await change();
+  });
 }

@@ -1,6 +1,8 @@
 /** The flags of `auth new`, and the terms of a certificate that they give. */
 import { isIP } from "node:net";
 import { domainToASCII } from "node:url";
+import { UsageError } from "../../api/usage-error.ts";
+import { listItems } from "../../platform/values.ts";
 import {
   type Claims,
   claimsFrom,
@@ -12,8 +14,6 @@ import {
 import type { Terms } from "../../security/issue.ts";
 import { Flags, outputIn } from "../flags.ts";
 import { msUntil } from "../moments.ts";
-import { UsageError } from "../usage-error.ts";
-import { listItems } from "../values.ts";
 import type { BundleKind } from "./bundle-places.ts";
 
 /** The limit of X.509. */

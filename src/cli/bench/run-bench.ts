@@ -1,10 +1,11 @@
 /** One benchmark run: baselines ("yardsticks"), measurements, and cleanup whatever happens. */
 
+import { reasonOf } from "../../api/usage-error.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
 import type { Connection } from "../connection/connect.ts";
 import { note } from "../output/output.ts";
-import { asLines, columns, withoutSecrets } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
+import { asLines, columns } from "../output/plain-text.ts";
 import type { BenchPlan, MeasureName } from "./bench-plan.ts";
 import { benchCycles } from "./cycles.ts";
 import { type Load, load } from "./load.ts";

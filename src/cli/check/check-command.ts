@@ -2,13 +2,13 @@
 import type { Credentials } from "../../api/credentials.ts";
 import { exitCodes } from "../../api/error-registry.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { parseTimeLimit } from "../../platform/values.ts";
 import { BaseCommand } from "../base-command.ts";
 import type { ConnectFlags } from "../connection/connect.ts";
 import { Flags, type Given } from "../flags.ts";
 import { failureReport, parseFailure } from "../output/failure-report.ts";
 import { jsonText, writeOut } from "../output/output.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseTimeLimit } from "../values.ts";
 import {
   type CheckFacts,
   type CheckResult,

@@ -5,8 +5,8 @@ import type { Lockd, LockdCall, StatusResult } from "../../api/lockd.ts";
 import { pagesOf } from "../../api/pages.ts";
 import type { QueueAddress } from "../../api/queues.ts";
 import type { DamagedTxn, TxnSummary } from "../../api/transactions.ts";
+import { spanText } from "../../platform/text.ts";
 import { heldForMs } from "../lease/lease-output.ts";
-import { spanText } from "../output/plain-text.ts";
 import { counted, listedQueues } from "../queue/queue-summary.ts";
 import type { CheckFacts, Finding, Metric } from "./judge.ts";
 

@@ -1,6 +1,8 @@
 /** The verdict of a probe: the worst status found, one line of text, and performance data. */
-import { asLines, plainText } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
+
+import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
+import { asLines } from "../output/plain-text.ts";
 
 /** The index is the exit code that monitoring systems expect. */
 const statuses = ["OK", "WARNING", "CRITICAL", "UNKNOWN"] as const;

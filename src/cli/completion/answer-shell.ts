@@ -2,7 +2,7 @@
  * `lockd complete SHELL ...`, called by the completion scripts. Prints a directive (`words`,
  * `nospace` or `files`), then one candidate per line. Never reports errors.
  */
-import { parseTimeLimit } from "../values.ts";
+import { parseTimeLimit } from "../../platform/values.ts";
 import {
   isOfferable,
   lineLengthMax,

@@ -1,9 +1,9 @@
 /** `--all-islands`: a reading command runs once for each island of the config file. */
 import { printJson } from "../../api/json-text.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
 import { failureReport } from "../output/failure-report.ts";
 import { collectOut, note, noteLines, prettyJson, writeOut } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
 import { allIslandNames, type ConnectInput, clientConfig } from "./connect.ts";
 import { islandInput, knownIsland, namedIslands, placeFlags } from "./named-islands.ts";
 

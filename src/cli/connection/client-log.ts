@@ -1,12 +1,13 @@
 /** What `--verbose` and `--log-level` tell about the way to a store or server. */
 
 import { appendFileSync } from "node:fs";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { expandHome } from "../../platform/home-directory.ts";
+import { logLevels, parseLogLevel } from "../../platform/values.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
-import { logLevels, parseLogLevel } from "../values.ts";
-import { clientValue, expandHome, type LoadedConfig } from "./config-file.ts";
+import { clientValue, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput } from "./connect.ts";
 
 type ClientLog = (level: "warn" | "debug", text: string) => void;

@@ -1,71 +1,12 @@
 /** Finds and reads the optional configuration file. */
 
-import { existsSync, lstatSync, readFileSync, statSync } from "node:fs";
+import { lstatSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
-import { pathToFileURL } from "node:url";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { homeDirectory } from "../../security/home-directory.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { expandHome, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
 import type { ActiveContext, ContextSetting } from "./contexts.ts";
-
-export { homeDirectory };
-
-/** Directory of configuration, certificates and the default store; undefined without a home. */
-export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined {
-  const given = env.LOCKD_CONFIG_DIR;
-  if (given !== undefined && given !== "") return path.resolve(expandHome(given, env));
-  const home = homeDirectory(env);
-  return home === undefined ? undefined : path.join(home, ".lockd");
-}
-
-/** Where the server bundle lies unless one is named; undefined without a home. */
-export function defaultServerBundle(env: NodeJS.ProcessEnv): string | undefined {
-  const directory = knownConfigDirectory(env);
-  return directory && path.join(directory, "server.pem");
-}
-
-/** @throws UsageError when the user has no home directory */
-export function configDirectory(env: NodeJS.ProcessEnv): string {
-  return needed(knownConfigDirectory(env));
-}
-
-function needed(directory: string | undefined): string {
-  if (directory !== undefined) return directory;
-  throw new UsageError(
-    "this user has no home directory: name a store with --store, or set HOME or LOCKD_CONFIG_DIR",
-  );
-}
-
-/** The home directory at the start of a path, as config files and systemd units leave it. */
-const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
-
-/**
- * Expands a leading `~` or `$HOME`.
- * @throws UsageError when the user has no home directory, and for `~user` or another variable
- */
-export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
-  const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
-  // What is kept in a directory of that very name must not be left behind.
-  if (word !== undefined && existsSync(word)) return text;
-  if (homeWord.test(text)) return text.replace(homeWord, () => homeOf(text, env));
-  if (word === undefined) return text;
-  // Taken as it is, it would be another place in each working directory.
-  throw new UsageError(`no shell has expanded ${word} in ${text}; write the whole path`);
-}
-
-/** Expands the `~` in `disk://~/store`, which shells leave alone, and `$HOME` there. */
-export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
-  const [, scheme = "", rest = ""] = /^\s*(disk:\/\/)(.*)$/is.exec(url) ?? [];
-  if (!homeWord.test(rest)) return url;
-  return scheme + rest.replace(homeWord, () => pathToFileURL(homeOf(rest, env)).pathname);
-}
-
-/** The home that a path begins with. */
-function homeOf(text: string, env: NodeJS.ProcessEnv): string {
-  const inside = text.replace(homeWord, "").replace(/\?.*/s, "");
-  return needed(homeDirectory(env, inside || undefined));
-}
 
 export interface LoadedConfig {
   /** Undefined when there is no file. */
@@ -158,3 +99,12 @@ function textOf(value: unknown): string | undefined {
   if (value === undefined || value === null || value === "") return undefined;
   return Array.isArray(value) ? value.join(",") : String(value);
 }
+
+// Forwarding
+export {
+  configDirectory,
+  defaultServerBundle,
+  expandHome,
+  expandStoreUrl,
+  knownConfigDirectory,
+} from "../../platform/home-directory.ts";

@@ -5,19 +5,18 @@ import { pathToFileURL } from "node:url";
 import type { Credentials } from "../../api/credentials.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import { nearest } from "../../api/nearest.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
+import { configDirectory, expandStoreUrl } from "../../platform/home-directory.ts";
+import { plainText, withoutSecrets } from "../../platform/text.ts";
+import { listItems, parseSwitch, parseTimeout, parseTtlSeconds } from "../../platform/values.ts";
 import type { Given, globalFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { plainText, withoutSecrets } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
-import { listItems, parseSwitch, parseTimeout, parseTtlSeconds } from "../values.ts";
 import { clientLog } from "./client-log.ts";
 import {
   clientSetting,
   clientValue,
-  configDirectory,
-  expandStoreUrl,
   type LoadedConfig,
   loadConfig,
   serverValue,

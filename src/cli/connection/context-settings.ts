@@ -2,13 +2,14 @@
 
 import { existsSync } from "node:fs";
 import path from "node:path";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
+import { expandHome } from "../../platform/home-directory.ts";
+import { withoutSecrets } from "../../platform/text.ts";
+import { parseWhole } from "../../platform/values.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { columns, table, withoutSecrets } from "../output/plain-text.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
-import { parseWhole } from "../values.ts";
-import { expandHome } from "./config-file.ts";
+import { columns, table } from "../output/plain-text.ts";
 import {
   type Context,
   type ContextFile,

@@ -8,11 +8,10 @@ import path from "node:path";
 import { LockdError } from "../../api/errors.ts";
 import { isJsonObject } from "../../api/json-text.ts";
 import { nearest } from "../../api/nearest.ts";
-import { isClosed } from "../../security/home-directory.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { configDirectory, isClosed, knownConfigDirectory } from "../../platform/home-directory.ts";
 import { fileText } from "../input/input-text.ts";
 import { lastValue } from "../output/eval-output.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
-import { configDirectory, knownConfigDirectory } from "./config-file.ts";
 
 /** A sanity limit. */
 const contextsMax = 1_000;
@@ -105,8 +104,8 @@ export async function changeContexts(
 ): Promise<ContextFile> {
   if (dryRun) return change(readContexts(env));
   const file = contextFilePath(env);
-  const { withFileLock } = await import("../output/file-lock.ts");
-  const { replaceFile } = await import("../output/replace-file.ts");
+  const { withFileLock } = await import("../../storage/file-lock.ts");
+  const { replaceFile } = await import("../../platform/replace-file.ts");
   const { makeDirectory } = await import("../../storage/make-directory.ts");
   try {
     makeDirectory(path.dirname(file), 0o700, "owner");

@@ -1,10 +1,12 @@
 /** Where a command that opens a store itself looks for the store's key. */
+
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { expandHome } from "../../platform/home-directory.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { commandEncryption } from "../serve/encryption-plan.ts";
-import { expandHome, type LoadedConfig } from "./config-file.ts";
+import type { LoadedConfig } from "./config-file.ts";
 import type { ConnectInput } from "./connect.ts";
 import type { Variables } from "./hand-off.ts";
 

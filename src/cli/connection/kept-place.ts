@@ -3,8 +3,9 @@
  * variables of its own, which count only for that message or transaction: a script that moves
  * messages from one server to another must not find its `enqueue` redirected.
  */
+
+import { withoutToken } from "../../platform/text.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
-import { withoutToken } from "../output/plain-text.ts";
 import type { ConnectInput, Mode } from "./connect.ts";
 import { namesPlace } from "./hand-off.ts";
 

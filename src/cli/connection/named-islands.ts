@@ -1,6 +1,6 @@
 /** Islands by their names: those under `client.islands` in the config file, and contexts. */
 import { nearest } from "../../api/nearest.ts";
-import { UsageError } from "../usage-error.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { clientValue, type LoadedConfig } from "./config-file.ts";
 import {
   type ConnectInput,

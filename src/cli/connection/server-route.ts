@@ -1,6 +1,6 @@
 /** What a command presents to the servers at some endpoints. */
 import type { HttpLockdOptions } from "../../client/transports/http/http-options.ts";
-import { parseSwitch } from "../values.ts";
+import { parseSwitch } from "../../platform/values.ts";
 import { clientLog } from "./client-log.ts";
 import { clientSetting, clientValue, type LoadedConfig } from "./config-file.ts";
 import type { ConnectInput, Mode } from "./connect.ts";

@@ -2,9 +2,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { homeDirectory } from "../../security/home-directory.ts";
+import { homeDirectory } from "../../platform/home-directory.ts";
+import { plainText } from "../../platform/text.ts";
 import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
 
 const noted = new Set<string>();
 

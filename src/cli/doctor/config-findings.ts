@@ -3,19 +3,14 @@
 import { readdirSync, type Stats, statSync } from "node:fs";
 import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { knownConfigDirectory } from "../../platform/home-directory.ts";
+import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { readBlocks } from "../auth/read-bundle.ts";
-import {
-  clientValue,
-  knownConfigDirectory,
-  type LoadedConfig,
-  serverValue,
-} from "../connection/config-file.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
+import { clientValue, type LoadedConfig, serverValue } from "../connection/config-file.ts";
 import { servePlan } from "../serve/serve-plan.ts";
 import { readSettings, secretSettings, serverSettings, unknownKeys } from "../serve/settings.ts";
-import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Valid keys under `client:`. */

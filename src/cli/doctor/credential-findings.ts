@@ -2,6 +2,8 @@
 import { existsSync } from "node:fs";
 import path from "node:path";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { shellWord } from "../../platform/text.ts";
 import { bundleFilesIn } from "../../security/bundle-file.ts";
 import { readDenylist } from "../../security/denylist.ts";
 import { rootKeysIn } from "../../security/storage-keys.ts";
@@ -27,9 +29,7 @@ import {
   readClient,
   readServer,
 } from "../auth/read-bundle.ts";
-import { shellWord } from "../output/eval-output.ts";
 import type { SettingValues } from "../serve/settings.ts";
-import { reasonOf } from "../usage-error.ts";
 import { bundlesMax, openDirectoryFindings, readableFindings, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 

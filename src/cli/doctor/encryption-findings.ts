@@ -1,11 +1,10 @@
 /** Checks whether a store is encrypted, and whether its keys are at hand. */
 import { LockdError } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { LogOptions } from "../../storage/lasting-store.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 import { storeSocket } from "./store-socket.ts";
 

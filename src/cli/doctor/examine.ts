@@ -2,15 +2,12 @@
 
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { expandStoreUrl, knownConfigDirectory } from "../../platform/home-directory.ts";
+import { shellWord } from "../../platform/text.ts";
 import { expandPath } from "../../security/bundle-file.ts";
 import { namedBundle } from "../connection/client-bundle.ts";
-import {
-  expandStoreUrl,
-  knownConfigDirectory,
-  type LoadedConfig,
-  loadConfig,
-  serverValue,
-} from "../connection/config-file.ts";
+import { type LoadedConfig, loadConfig, serverValue } from "../connection/config-file.ts";
 import {
   type ConnectInput,
   clientConfig,
@@ -21,12 +18,10 @@ import {
 } from "../connection/connect.ts";
 import { inlineKeys } from "../connection/inline-keys.ts";
 import { doubtAboutHome } from "../connection/store-notes.ts";
-import { shellWord } from "../output/eval-output.ts";
 import { encryptionPlan } from "../serve/encryption-plan.ts";
 import { haPlan } from "../serve/ha-plan.ts";
 import { readSettings } from "../serve/settings.ts";
 import { logOptionsOf } from "../store/store-place.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
 import { configFindings } from "./config-findings.ts";
 import { credentialFindings } from "./credential-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";

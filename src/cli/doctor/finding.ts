@@ -1,5 +1,7 @@
 /** The report of `lockd doctor`: one line per check, and a fix for each problem. */
-import { asLines, numbered, plainText, withoutSecrets } from "../output/plain-text.ts";
+
+import { plainText, plural, withoutSecrets } from "../../platform/text.ts";
+import { asLines } from "../output/plain-text.ts";
 
 export type Level = "ok" | "warn" | "fail";
 
@@ -39,7 +41,7 @@ export function diagnosisText({ findings, failures, warnings }: Diagnosis): stri
     `${level.padEnd(4)}  ${name.padEnd(width)}  ${plainText(text)}`,
     ...(fix === undefined ? [] : [`${" ".repeat(6 + width)}  fix: ${plainText(fix)}`]),
   ]);
-  const verdict = `${numbered(failures, "failure")}, ${numbered(warnings, "warning")}`;
+  const verdict = `${plural(failures, "failure")}, ${plural(warnings, "warning")}`;
   return asLines([...lines, verdict]);
 }
 

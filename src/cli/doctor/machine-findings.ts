@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { reasonOf } from "../usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { shellWord } from "../../platform/text.ts";
 import { abandonedDirectories } from "../work/owned-directories.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 

@@ -1,7 +1,7 @@
 /** Checks who may use a store directory: too few, or too many. */
 import type { Stats } from "node:fs";
 import path from "node:path";
-import { shellWord } from "../output/eval-output.ts";
+import { shellWord } from "../../platform/text.ts";
 import { modeText, statOf } from "./config-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 

@@ -6,8 +6,8 @@ import { islandProblems, islandsSummary } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import type { Lockd } from "../../api/lockd.ts";
 import type { HaStatus, Overview } from "../../api/observation.ts";
-import { spanText } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { spanText } from "../../platform/text.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";
 
 /** Tolerated difference between a server's clock and this machine's. */

@@ -2,15 +2,14 @@
 
 import { accessSync, constants } from "node:fs";
 import path from "node:path";
+import { reasonOf } from "../../api/usage-error.ts";
+import { shellWord, withoutSecrets } from "../../platform/text.ts";
 import type { FileSystem } from "../../storage/disk/file-systems.ts";
 import type { EncryptionOptions } from "../../storage/encryption/encryption-options.ts";
 import type { StoreCheck } from "../../storage/verify.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
 import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import type { StorePlace } from "../store/store-place.ts";
 import { verifiedStore } from "../store/verified-store.ts";
-import { reasonOf } from "../usage-error.ts";
 import { namesIn, statOf } from "./config-findings.ts";
 import { encryptionFindings, isLockedOut } from "./encryption-findings.ts";
 import { type Finding, failed, fine, warned } from "./finding.ts";

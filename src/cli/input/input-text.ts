@@ -1,4 +1,6 @@
 /** The reader of text for commands, where a file in another encoding is a usage error. */
+
+import { UsageError } from "../../api/usage-error.ts";
 import {
   checkedUtf8,
   NotText,
@@ -7,7 +9,6 @@ import {
   toUtf8Chunks,
 } from "../../platform/bytes/text-encoding.ts";
 import { utf8Text } from "../../platform/bytes/utf8-text.ts";
-import { UsageError } from "../usage-error.ts";
 
 /** The content as a string. @throws UsageError with the name, position and likely encoding */
 export function fileText(bytes: Uint8Array, name: string): string {

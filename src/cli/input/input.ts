@@ -3,8 +3,8 @@
 import { createReadStream } from "node:fs";
 import { type FileHandle, open, readFile } from "node:fs/promises";
 import type { ReplayableBody } from "../../api/bodies.ts";
+import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import { fileBody } from "../../platform/body-spool.ts";
-import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 
 /** A file, or standard input when the argument is `-` or missing. */
 export interface CommandInput {

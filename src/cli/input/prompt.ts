@@ -3,8 +3,8 @@
 import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
 import { escapeControls } from "../../api/control-characters.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { note } from "../output/output.ts";
-import { UsageError } from "../usage-error.ts";
 
 export function canAsk(): boolean {
   return isatty(0) && isatty(2);

@@ -2,7 +2,7 @@
 
 import type { Document, Node, Pair, ScalarTag, Tags, YAMLMap } from "yaml";
 import { escapeControls } from "../../api/control-characters.ts";
-import { emptyInput, reasonOf, UsageError } from "../usage-error.ts";
+import { emptyInput, reasonOf, UsageError } from "../../api/usage-error.ts";
 
 /** A decimal number, without what YAML allows and JSON does not: `+1`, `01`, `1.` */
 const decimal = /^(?:\+|(-))?0*(?=\.?\d)(\d*)(?:(\.\d+)|\.)?([eE][+-]?\d+)?$/;

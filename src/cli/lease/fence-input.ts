@@ -2,9 +2,9 @@
 
 import { createReadStream } from "node:fs";
 import { rm } from "node:fs/promises";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
+import { parseWhole } from "../../platform/values.ts";
 import { nonEmpty } from "../input/input.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
-import { parseWhole } from "../values.ts";
 import { firstGiven } from "./lease-input.ts";
 import { leaseOf } from "./listed-leases.ts";
 

@@ -1,11 +1,11 @@
 /** Takes a lease from its holder: `lockd release --force`. */
 import { failure } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
 import type { destructiveFlags, Given } from "../flags.ts";
 import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
 import { nameOf, namesText } from "../txn/txn-output.ts";
-import { UsageError } from "../usage-error.ts";
 import { forcibleLease } from "./forcible-lease.ts";
 import { firstGiven, type LeaseFlags, typedKey } from "./lease-input.ts";
 import { wouldRelease } from "./release.ts";

@@ -1,8 +1,8 @@
 import type { CasConditions, KeyAddress, LeaseAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { parseWhole } from "../../platform/values.ts";
 import type { casFlags, Given, keyFlags, leaseFlags } from "../flags.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseWhole } from "../values.ts";
 import { type IslandFlags, leaseOf, leaseOfIsland, refuseElsewhere } from "./listed-leases.ts";
 
 type Env = NodeJS.ProcessEnv;

@@ -1,18 +1,12 @@
 /** Output of the lease commands: assignments for `eval`, text and JSON. */
 import type { AcquireResult, StatusResult } from "../../api/lockd.ts";
+import { isoTime, plainText, spanText, withoutToken } from "../../platform/text.ts";
 import type { Mode } from "../connection/connect.ts";
 import { addedNames, addedVariable } from "../connection/hand-off.ts";
 import { placeOfVariable } from "../connection/kept-place.ts";
 import { exportLine, unsetLine } from "../output/eval-output.ts";
 import { note } from "../output/output.ts";
-import {
-  asLines,
-  columns,
-  isoTime,
-  plainText,
-  spanText,
-  withoutToken,
-} from "../output/plain-text.ts";
+import { asLines, columns } from "../output/plain-text.ts";
 import { eitherKind, txnClusterVariable, txnIslandsVariable } from "../txn/txn-locality.ts";
 import { leaseEntry, leasesVariable, listedLeases } from "./listed-leases.ts";
 

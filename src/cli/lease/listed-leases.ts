@@ -4,8 +4,8 @@
  */
 import type { AcquireResult, KeyAddress } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import type { Mode } from "../connection/connect.ts";
-import { UsageError } from "../usage-error.ts";
 
 type Env = NodeJS.ProcessEnv;
 

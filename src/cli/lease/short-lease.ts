@@ -2,9 +2,9 @@
 import type { Lockd } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest } from "../../api/queues.ts";
 import { type AskedLease, deliveryShortenedTo, shortenedTo } from "../../client/short-lease.ts";
+import { spanText } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig, maxTtlSecondsOf } from "../connection/connect.ts";
 import { noteOnce } from "../connection/store-notes.ts";
-import { spanText } from "../output/plain-text.ts";
 
 export function shortLeaseText(what: string, grantedSeconds: number, askedSeconds: number): string {
   const [granted, asked] = [grantedSeconds, askedSeconds].map((one) => spanText(one * 1_000));

@@ -4,7 +4,7 @@ import { ForbiddenError, LockdError, LockdTransportError } from "../../api/error
 import type { AcquireRequest, Lockd } from "../../api/lockd.ts";
 import { acquiredKeyText, normalizeNamespace } from "../../api/names.ts";
 import { withoutRetries } from "../../api/transport-call.ts";
-import { plainText, withoutSecrets } from "../output/plain-text.ts";
+import { plainText, withoutSecrets } from "../../platform/text.ts";
 
 /** Milliseconds of waiting that need no explanation. */
 const silentMs = 1_000;

@@ -1,7 +1,8 @@
 /** Flags and settings of the dashboard. */
+
+import { UsageError } from "../../api/usage-error.ts";
+import { listItems, parseTimeLimit } from "../../platform/values.ts";
 import { Flags, type Given } from "../flags.ts";
-import { UsageError } from "../usage-error.ts";
-import { listItems, parseTimeLimit } from "../values.ts";
 
 export const dashboardFlags = {
   namespace: Flags.string({

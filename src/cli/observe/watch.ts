@@ -4,13 +4,14 @@ import { printJson } from "../../api/json-text.ts";
 import type { ChangeEvent, ChangeKind, Observation } from "../../api/observation.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { observationCalls } from "../../api/operations/observation.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { plainText } from "../../platform/text.ts";
+import { parseTimeLimit, parseWhole } from "../../platform/values.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { type FormFlags, formOf, note, writeOut } from "../output/output.ts";
-import { asLines, plainText } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
 import { queueFlags } from "../queue/queue-input.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseTimeLimit, parseWhole } from "../values.ts";
 
 /** The flags of `lockd watch` for change events; those for a queue's head are in watch-queue.ts. */
 export const watchFlags = {

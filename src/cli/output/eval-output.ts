@@ -6,6 +6,7 @@
 import { writeSync } from "node:fs";
 import { constants } from "node:os";
 import { controlCharacters } from "../../api/control-characters.ts";
+import { plainShellWord, shellWord } from "../../platform/text.ts";
 import { asLines } from "./plain-text.ts";
 
 /** Commands whose usual output is assignments; others print them with `--output env`. */
@@ -76,12 +77,10 @@ export function lastValue(words: readonly string[], names: readonly string[]): s
   return value;
 }
 
-const plain = /^[A-Za-z0-9_./:@%+,=-]*$/;
-
 /** `export NAME="value"`, with single quotes if the value has special characters. */
 export function exportLine(name: string, value: string | number): string {
   const text = String(value);
-  if (plain.test(text)) return `export ${name}="${text}"`;
+  if (plainShellWord.test(text)) return `export ${name}="${text}"`;
   if (text.search(controlCharacters) === -1) return `export ${name}=${shellWord(text)}`;
   // The shell spells the control characters. The dot protects line breaks at the value's end.
   const spelled = text.replaceAll("\\", "\\\\").replace(controlCharacters, octalBytes);
@@ -96,7 +95,5 @@ export function unsetLine(name: string): string {
   return `unset ${name}`;
 }
 
-/** Quotes a word for a suggested shell command, only when it has special characters. */
-export function shellWord(text: string): string {
-  return text !== "" && plain.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
+// Forwarding
+export { shellWord } from "../../platform/text.ts";

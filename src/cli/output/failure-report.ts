@@ -1,9 +1,10 @@
 /** Turns an error into its text or JSON for stderr, and its exit code. */
 import { type ExitCode, errorEntry, exitCodes } from "../../api/error-registry.ts";
 import { LockdApiError, LockdError } from "../../api/errors.ts";
+import { Interrupted, UsageError } from "../../api/usage-error.ts";
+import { plainText, withoutSecrets } from "../../platform/text.ts";
 import { flagFor } from "../suggestion.ts";
-import { Interrupted, UsageError } from "../usage-error.ts";
-import { asLines, plainText, withoutSecrets } from "./plain-text.ts";
+import { asLines } from "./plain-text.ts";
 
 export interface FailureReport {
   readonly exitCode: number;

@@ -1,9 +1,5 @@
-import { controlCharacters, escapeControls } from "../../api/control-characters.ts";
-
-/** Replaces each control character by `?`, for a cell or a field whose width matters. */
-export function plainText(text: string): string {
-  return text.replace(controlCharacters, "?");
-}
+import { escapeControls } from "../../api/control-characters.ts";
+import { plainText } from "../../platform/text.ts";
 
 /** Ends each text with a line break, and escapes those inside it: no value can forge a line. */
 export function asLines(lines: string | readonly string[]): string {
@@ -33,26 +29,6 @@ export async function* escapedJson(chunks: AsyncIterable<Uint8Array | string>) {
   if (held !== "") yield Buffer.from(held, "latin1");
 }
 
-/** Masks the credentials of URLs and flags in a text that may quote what the user has typed. */
-export function withoutSecrets(text: string): string {
-  return (
-    text
-      // A secret key of S3 may contain a slash.
-      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
-      .replace(/(:\/\/)[^/@\s,]*@/g, "$1***@")
-      .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
-      .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
-      .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
-  );
-}
-
-/** A store URL without its SAS token; it works where the environment has one. */
-export function withoutToken(url: string): string {
-  if (!/^\s*azure:.*[?&]sas=/is.test(url)) return url;
-  const endpoint = /[?&](endpoint=[^&]*)/.exec(url)?.[1];
-  return url.replace(/\?.*/s, () => (endpoint === undefined ? "" : `?${endpoint}`));
-}
-
 /** Rows with aligned columns, two spaces between them. */
 export function columns(given: readonly (readonly string[])[]): string {
   const rows = given.map((row) => row.map(plainText));
@@ -72,19 +48,12 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   return rows.length === 0 ? "" : columns([head, ...rows]);
 }
 
-export function numbered(count: number, one: string, many = `${one}s`): string {
-  return `${count} ${count === 1 ? one : many}`;
-}
-
-export function isoTime(unix: number): string {
-  return new Date(unix * 1000).toISOString().replace(".000Z", "Z");
-}
-
-/** `2h 05m`, `3m 20s`, `12s`: two units are enough to act on. */
-export function spanText(ms: number): string {
-  const seconds = Math.max(0, Math.round(ms / 1000));
-  const minutes = Math.floor(seconds / 60);
-  const two = (value: number): string => String(value % 60).padStart(2, "0");
-  if (minutes >= 60) return `${Math.floor(minutes / 60)}h ${two(minutes)}m`;
-  return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
-}
+// Forwarding
+export {
+  isoTime,
+  plainText,
+  plural as numbered,
+  spanText,
+  withoutSecrets,
+  withoutToken,
+} from "../../platform/text.ts";

@@ -2,8 +2,10 @@
  * Progress on stderr, shown after the first second: a bar on a terminal, JSON lines on request,
  * otherwise nothing.
  */
+
+import { plainText, spanText } from "../../platform/text.ts";
 import { Flags } from "../flags.ts";
-import { asLines, plainText, spanText } from "./plain-text.ts";
+import { asLines } from "./plain-text.ts";
 
 export type ProgressMode = "bar" | "json" | "off";
 

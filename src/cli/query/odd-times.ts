@@ -7,7 +7,7 @@ import type { Queries, QueryRequest } from "../../api/queries.ts";
 import { checkSelector } from "../../lql/selector/check-selector.ts";
 import type { SelectorNode } from "../../lql/selector/selector.ts";
 import { parseTemporal } from "../../lql/temporal.ts";
-import { plainText } from "../output/plain-text.ts";
+import { plainText } from "../../platform/text.ts";
 
 /** Finding none means reading every document, which a hint is not worth in a large namespace. */
 const searchMsMax = { afterRows: 250, afterNone: 1_000 };

@@ -1,8 +1,9 @@
 /** Writes the rows of a documents query to standard output, one file, or one file each. */
+
 import path from "node:path";
 import type { DocumentRow } from "../../api/queries.ts";
+import { replaceFile, writing } from "../../platform/replace-file.ts";
 import { escapedJson } from "../output/plain-text.ts";
-import { replaceFile, writing } from "../output/replace-file.ts";
 import { writeTo } from "../state/state-format.ts";
 
 export interface RowsTarget {

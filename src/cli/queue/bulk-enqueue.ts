@@ -4,13 +4,13 @@ import { LockdError } from "../../api/errors.ts";
 import { isJsonObject, JsonText, parseJson, plainJson } from "../../api/json-text.ts";
 import type { LockdCall } from "../../api/lockd.ts";
 import type { EnqueueResult, QueueAddress, Queues } from "../../api/queues.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import type { Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
 import { lineText, utf8Chunks } from "../input/input-text.ts";
 import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note, writeOut } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
 import { type bulkFlags, enqueueJson, type MessageTerms } from "./enqueue-input.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 

@@ -11,16 +11,17 @@ import type {
   QueueAddress,
   Queues,
 } from "../../api/queues.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { damagedLetters } from "../../client/queue/queue-terms.ts";
 import { abortLater } from "../../platform/pause.ts";
+import { isoTime } from "../../platform/text.ts";
 import { BaseCommand } from "../base-command.ts";
 import { destructiveFlags, Flags, outputIn } from "../flags.ts";
 import { confirm } from "../input/prompt.ts";
 import { PartlyDone } from "../output/failure-report.ts";
 import { note, writeResult } from "../output/output.ts";
-import { asLines, isoTime, table } from "../output/plain-text.ts";
+import { asLines, table } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, progressFlag, progressMode } from "../output/progress.ts";
-import { UsageError } from "../usage-error.ts";
 import { namedQueueFlags, queueAndRest, queueArgs } from "./queue-input.ts";
 import { closePayload } from "./take-message.ts";
 

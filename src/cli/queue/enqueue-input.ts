@@ -6,6 +6,7 @@ import type { BodyIn } from "../../api/lockd.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { queueCalls } from "../../api/operations/queues.ts";
 import type { EnqueueRequest, EnqueueResult } from "../../api/queues.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { maxDeliveriesDefault } from "../../client/queue/queue-terms.ts";
 import { Flags, type Given } from "../flags.ts";
 import { commandInput } from "../input/input.ts";
@@ -13,7 +14,6 @@ import { firstGiven } from "../lease/lease-input.ts";
 import { delaySeconds, lifetimeSeconds } from "../moments.ts";
 import { note } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
 import { secondsInput, wholeInput } from "./queue-input.ts";
 
 export const enqueueFlags = {

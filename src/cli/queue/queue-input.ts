@@ -1,11 +1,11 @@
 /** Queue and delivery of a command: flags, then the environment that dequeue exported. */
 
 import type { AckRequest, DequeueRequest, QueueAddress } from "../../api/queues.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { defaultOwner } from "../../client/call-options.ts";
+import { parseDuration, parseWhole } from "../../platform/values.ts";
 import { Flags, type Given, optionalArg } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseWhole } from "../values.ts";
 
 export const queueArgs = { queue: optionalArg("the queue") };
 

@@ -9,12 +9,12 @@ import { exitCodes } from "../../api/error-registry.ts";
 import { failure, LockdError } from "../../api/errors.ts";
 import type { BodyOut, LockdCall } from "../../api/lockd.ts";
 import type { Delivery, DequeueRequest, Queues } from "../../api/queues.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { addressOf } from "../../client/queue/queue-terms.ts";
 import { abortLater } from "../../platform/pause.ts";
+import { writing } from "../../platform/replace-file.ts";
 import { noteShortDelivery } from "../lease/short-lease.ts";
 import { note, writeOut } from "../output/output.ts";
-import { writing } from "../output/replace-file.ts";
-import { reasonOf } from "../usage-error.ts";
 
 /** Timeout of the nack that returns a message. */
 const giveBackMsMax = 5_000;

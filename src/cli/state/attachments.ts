@@ -15,13 +15,13 @@ import { escapeControls } from "../../api/control-characters.ts";
 import type { BodyIn, LeaseAddress, Lockd, LockdCall } from "../../api/lockd.ts";
 import { attachmentCalls, attachmentInfo } from "../../api/operations/attachments.ts";
 import { writeFields } from "../../api/operations/fields.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { verifiedBody } from "../../client/attachments.ts";
 import { Flags, type Given } from "../flags.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { jsonText, writeOut } from "../output/output.ts";
 import { Progress, type ProgressFlags, progressMode } from "../output/progress.ts";
-import { UsageError } from "../usage-error.ts";
 import { writeTo } from "./state-format.ts";
 
 export const publicFlag = {

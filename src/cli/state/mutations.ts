@@ -8,6 +8,7 @@ import type {
   LockdCall,
   UpdateResult,
 } from "../../api/lockd.ts";
+import { emptyInput, UsageError, unreadableFile } from "../../api/usage-error.ts";
 import {
   type MutationInput,
   mutateLocal,
@@ -22,7 +23,6 @@ import { optionalArg } from "../flags.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText } from "../input/input-text.ts";
 import { prettyJson } from "../output/output.ts";
-import { emptyInput, UsageError, unreadableFile } from "../usage-error.ts";
 import { compactInput, writeTo } from "./state-format.ts";
 
 export const mutationArgs = { mutation: optionalArg("LQL expression, several allowed") };

@@ -1,4 +1,5 @@
 /** Reads and writes states as JSON, with number literals preserved, or as YAML. */
+
 import path from "node:path";
 import type {
   Lockd,
@@ -7,13 +8,13 @@ import type {
   UpdateRequest,
   UpdateResult,
 } from "../../api/lockd.ts";
+import { emptyInput, UsageError } from "../../api/usage-error.ts";
 import { positionAfter } from "../../platform/bytes/text-encoding.ts";
+import { type Content, replaceFile } from "../../platform/replace-file.ts";
 import { collected, commandInput } from "../input/input.ts";
 import { fileText, textChunks } from "../input/input-text.ts";
 import { jsonToYaml, yamlToJson } from "../input/yaml-json.ts";
 import { prettyJson, writeOut } from "../output/output.ts";
-import { type Content, replaceFile } from "../output/replace-file.ts";
-import { emptyInput, UsageError } from "../usage-error.ts";
 
 export const stateTypes = ["auto", "raw", "json", "yaml"] as const;
 export type StateType = (typeof stateTypes)[number];

@@ -2,11 +2,11 @@
 import type { Credentials } from "../../api/credentials.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { BackupHeader } from "../../engine/backup/backup-format.ts";
+import { plainText } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig, type Mode, selectMode } from "../connection/connect.ts";
 import { inlineKeys } from "../connection/inline-keys.ts";
 import { encryptionFindings } from "../doctor/encryption-findings.ts";
 import { note } from "../output/output.ts";
-import { plainText } from "../output/plain-text.ts";
 import { logOptionsOf, requireStore } from "./store-place.ts";
 
 /** Opening a store creates it, and the backup would then be empty. @throws not_found */

@@ -9,11 +9,11 @@ import type { LockdCall } from "../../api/lockd.ts";
 import { backupCalls } from "../../api/operations/backups.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import type { BackupEnd, BackupHeader } from "../../engine/backup/backup-format.ts";
+import { openReplacement } from "../../platform/replace-file.ts";
+import { plural } from "../../platform/text.ts";
 import { openFileBody, untilAborted } from "../input/input.ts";
 import { writeOut } from "../output/output.ts";
-import { numbered } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
-import { openReplacement } from "../output/replace-file.ts";
 
 export interface SaveBackup {
   /** A file, or - for standard output. */
@@ -161,10 +161,10 @@ export function countsText({
   bodies,
   bodyBytes,
 }: BackupCounts): string {
-  const parts = [numbered(keys, "key"), numbered(messages, "message")];
-  if (deadLetters > 0) parts.push(numbered(deadLetters, "dead letter"));
+  const parts = [plural(keys, "key"), plural(messages, "message")];
+  if (deadLetters > 0) parts.push(plural(deadLetters, "dead letter"));
   if (bodies > 0)
-    parts.push(`${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`);
+    parts.push(`${plural(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`);
   return parts.join(", ");
 }
 

@@ -1,10 +1,12 @@
 /** The settings of a shared store, from flags, environment and config file. */
+
+import { UsageError } from "../../api/usage-error.ts";
+import { expandHome } from "../../platform/home-directory.ts";
+import { parseSize, parseTimeLimit } from "../../platform/values.ts";
 import type { BlobSettings, RetryPolicy } from "../../storage/blobs/blob-settings.ts";
-import { expandHome, type LoadedConfig } from "../connection/config-file.ts";
+import type { LoadedConfig } from "../connection/config-file.ts";
 import { noteOnce } from "../connection/store-notes.ts";
 import { readers, readSettings, type SettingName, type SettingValues } from "../serve/settings.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseSize, parseTimeLimit } from "../values.ts";
 
 /** The vendors' own variables are left to the adapters, which get `env`. @throws UsageError */
 export function blobSettingsOf(settings: SettingValues, env: NodeJS.ProcessEnv): BlobSettings {

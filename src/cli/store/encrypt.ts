@@ -1,9 +1,10 @@
 /** `lockd encrypt`: runs the conversion and words its result. */
 import { failure, LockdApiError } from "../../api/errors.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { plural } from "../../platform/text.ts";
 import type { Encrypted } from "../../storage/encryption/encrypt-store.ts";
-import { asLines, numbered } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
 import { Progress, type ProgressMode, sizeText } from "../output/progress.ts";
-import { UsageError } from "../usage-error.ts";
 import { refuseDamage } from "./backup.ts";
 import type { StorePlace } from "./store-place.ts";
 
@@ -56,10 +57,10 @@ const oldDataText = {
 
 export function encryptedText(result: Encrypted): string {
   const { store, keyId, records, bodies, bodyBytes, retiredKeyIds, oldData } = result;
-  const large = `${numbered(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`;
+  const large = `${plural(bodies, "large body", "large bodies")} (${sizeText(bodyBytes)})`;
   const lines = [
     result.changed && (oldData === undefined || records + bodies > 0)
-      ? `${store}: encrypted ${numbered(records, "record")} and ${large} with storage key ${keyId}`
+      ? `${store}: encrypted ${plural(records, "record")} and ${large} with storage key ${keyId}`
       : `${store} is encrypted with storage key ${keyId} already`,
     ...(oldData === undefined ? [] : [oldDataText[oldData]]),
     ...retiredKeyIds.map(

@@ -2,10 +2,10 @@
 
 import { pagesOf } from "../../api/pages.ts";
 import type { Transactions } from "../../api/transactions.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import type { StoreCheck, StoreReport, VerifyOptions } from "../../storage/verify.ts";
 import { jsonText } from "../output/output.ts";
 import { asLines } from "../output/plain-text.ts";
-import { reasonOf } from "../usage-error.ts";
 import type { StorePlace } from "./store-place.ts";
 
 const checkName = "StoredTransactions";

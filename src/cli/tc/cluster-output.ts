@@ -9,8 +9,9 @@ import type {
 } from "../../api/islands.ts";
 import { writeFields } from "../../api/operations/fields.ts";
 import { islandCalls } from "../../api/operations/islands.ts";
+import { plainText, plural, spanText } from "../../platform/text.ts";
 import { type FormFlags, writeResult } from "../output/output.ts";
-import { columns, numbered, paragraphs, plainText, spanText, table } from "../output/plain-text.ts";
+import { columns, paragraphs, table } from "../output/plain-text.ts";
 import type { IslandNames } from "./island-names.ts";
 
 function labels(some: readonly Omit<Voter, "storeId">[], names: IslandNames): string {
@@ -73,7 +74,7 @@ export function clusterText(status: IslandsStatus, names: IslandNames, nowMs: nu
 }
 
 function heldBack({ open, inDoubt }: IslandSighting): string {
-  const old = open > 0 ? [numbered(open, "old transaction")] : [];
+  const old = open > 0 ? [plural(open, "old transaction")] : [];
   return [...(inDoubt > 0 ? [`${inDoubt} in doubt`] : []), ...old].join(", ") || "-";
 }
 

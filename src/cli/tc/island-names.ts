@@ -5,12 +5,12 @@ import { shortHash } from "../../api/island-health.ts";
 import type { IslandsStatus } from "../../api/islands.ts";
 import { nearest } from "../../api/nearest.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { parseEndpoints } from "../../client/transports/http/endpoints.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { connectIsland, type NamedIsland, namedIslands } from "../connection/named-islands.ts";
 import { describeFailure } from "../output/failure-report.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
 
 /** The fewest leading characters that may stand for a hash. */
 const prefixLengthMin = 4;

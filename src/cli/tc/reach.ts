@@ -1,6 +1,8 @@
 /** How commands reach the servers of a cluster, the leader among them. */
 import type { Credentials } from "../../api/credentials.ts";
 import { endpointRule, normalEndpoint } from "../../api/endpoints.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { withoutSecrets } from "../../platform/text.ts";
 import { readBundleFile } from "../../security/bundle-file.ts";
 import { alsoTrusting, credentialsIn } from "../../security/client-credentials.ts";
 import { readTrustDirectory } from "../../security/trust-directory.ts";
@@ -14,8 +16,6 @@ import {
 } from "../connection/connect.ts";
 import { islandInput } from "../connection/named-islands.ts";
 import { isTcBundle } from "../connection/tc-bundle.ts";
-import { withoutSecrets } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
 import { islandAt, islandsByName } from "./island-names.ts";
 
 export interface ReachFlags {

@@ -1,11 +1,11 @@
 /** `lockd tc recover`: what is given up, and the outcomes that only an operator can choose. */
 import type { Outcome, TxnOutcome } from "../../api/islands.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { plainText, plural } from "../../platform/text.ts";
 import { ask, canAsk, notConfirmed } from "../input/prompt.ts";
 import { note } from "../output/output.ts";
-import { numbered, plainText } from "../output/plain-text.ts";
 import { txnIdInput } from "../txn/txn-input.ts";
 import { nameOf } from "../txn/txn-output.ts";
-import { UsageError } from "../usage-error.ts";
 import type { ClusterView } from "./cluster-command.ts";
 
 export interface Choices {
@@ -53,7 +53,7 @@ export async function chooseOutcomes(
   const open = inDoubt.filter((txnId) => (byId.get(txnId) ?? rest) === undefined);
   const answers = new Map<string, Outcome>();
   if (open.length > 0 && canAsk()) {
-    note(`No store that is left knows the outcome of ${numbered(open.length, "transaction")}:`);
+    note(`No store that is left knows the outcome of ${plural(open.length, "transaction")}:`);
     for (const txnId of open) note(`  ${await doubtLine(view, txnId)}`);
     note("Roll back, unless you know that a lost island has committed it.");
     for (const txnId of open) answers.set(txnId, await askOutcome(txnId));

@@ -4,7 +4,8 @@ import { revoke, serialsOf, shortSerialNotes } from "../../cli/auth/revoke.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags, optionalArg, outputIn, serverBundleFlag } from "../../cli/flags.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
-import { asLines, plainText } from "../../cli/output/plain-text.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
+import { plainText } from "../../platform/text.ts";
 
 export default class AuthRevoke extends BaseCommand {
   static override summary = "Shut certificates out, by their serials";

@@ -1,9 +1,9 @@
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { contextJson, contextText } from "../../cli/connection/context-settings.ts";
 import { activeContext, knownContext, readContexts } from "../../cli/connection/contexts.ts";
 import { optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
-import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ContextShow extends BaseCommand {
   static override summary = "Show the settings of a context";

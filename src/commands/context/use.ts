@@ -1,10 +1,10 @@
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { noteContextOverrides } from "../../cli/connection/context-settings.ts";
 import { changeContexts, knownContext } from "../../cli/connection/contexts.ts";
 import { Flags, optionalArg } from "../../cli/flags.ts";
 import { writeResult } from "../../cli/output/output.ts";
 import { asLines } from "../../cli/output/plain-text.ts";
-import { UsageError } from "../../cli/usage-error.ts";
 
 export default class ContextUse extends BaseCommand {
   static override summary = "Choose the context that commands use from now on";

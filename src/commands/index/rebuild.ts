@@ -1,11 +1,11 @@
+import { UsageError } from "../../api/usage-error.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { destructiveFlags, Flags } from "../../cli/flags.ts";
 import { progressFlag, progressMode } from "../../cli/output/progress.ts";
 import { printRebuilds } from "../../cli/query/print-rebuilds.ts";
 import { storeFlags } from "../../cli/serve/settings.ts";
 import { serverPlace } from "../../cli/store/store-place.ts";
-import { UsageError } from "../../cli/usage-error.ts";
-import { parseTimeLimit } from "../../cli/values.ts";
+import { parseTimeLimit } from "../../platform/values.ts";
 
 export default class IndexRebuild extends BaseCommand {
   static override summary = "Rebuild the index of a namespace";

@@ -1,10 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { formOf, note } from "../../cli/output/output.ts";
-import { numbered, plainText } from "../../cli/output/plain-text.ts";
 import { adviceOf, writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { IslandNames } from "../../cli/tc/island-names.ts";
 import { announceFlags, announcement, join } from "../../cli/tc/join.ts";
 import { waitFlags, waitMsOf } from "../../cli/wait-flags.ts";
+import { plainText, plural } from "../../platform/text.ts";
 
 export default class TcJoin extends BaseCommand {
   static override summary = "Join a running server's island to the cluster of another";
@@ -33,7 +33,7 @@ export default class TcJoin extends BaseCommand {
     const { backendHash, role } = island;
     await writeEndpoints(flags, status.members, { backend_hash: backendHash, role, advice });
     if (formOf(flags) === "json") return;
-    const size = numbered(status.config?.islands.length ?? 0, "island");
+    const size = plural(status.config?.islands.length ?? 0, "island");
     note(plainText(`joined: ${names.server(told.self)} is in a cluster of ${size}`));
     if (advice !== undefined) note(plainText(`advice: ${advice}`));
   }

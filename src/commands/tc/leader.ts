@@ -4,9 +4,9 @@ import { writeFields } from "../../api/operations/fields.ts";
 import { BaseCommand } from "../../cli/base-command.ts";
 import { allIslandsFlag } from "../../cli/flags.ts";
 import { formOf, memberLines, writeResult } from "../../cli/output/output.ts";
-import { isoTime } from "../../cli/output/plain-text.ts";
 import { clusterFlags, explainUnavailable } from "../../cli/tc/cluster-command.ts";
 import { clusterInput } from "../../cli/tc/reach.ts";
+import { isoTime } from "../../platform/text.ts";
 
 export default class TcLeader extends BaseCommand {
   static override summary = "Show which server coordinates transactions over islands";

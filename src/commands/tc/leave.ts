@@ -1,10 +1,10 @@
 import { BaseCommand } from "../../cli/base-command.ts";
 import { serverBundleFlag } from "../../cli/flags.ts";
 import { formOf, note } from "../../cli/output/output.ts";
-import { plainText } from "../../cli/output/plain-text.ts";
 import { clusterFlags, explainUnavailable, statusOf } from "../../cli/tc/cluster-command.ts";
 import { writeEndpoints } from "../../cli/tc/cluster-output.ts";
 import { serverInput } from "../../cli/tc/reach.ts";
+import { plainText } from "../../platform/text.ts";
 
 export default class TcLeave extends BaseCommand {
   static override summary = "Take a server out of the members";

@@ -1,8 +1,8 @@
 import { requiredArg } from "../../cli/flags.ts";
 import { confirm } from "../../cli/input/prompt.ts";
-import { plainText } from "../../cli/output/plain-text.ts";
 import { atLeader, LeaderCommand, leaderFlags, yesFlag } from "../../cli/tc/cluster-command.ts";
 import { writeConfig } from "../../cli/tc/cluster-output.ts";
+import { plainText } from "../../platform/text.ts";
 
 export default class TcRemove extends LeaderCommand {
   static override summary = "Give up an island that will not come back";

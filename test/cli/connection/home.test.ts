@@ -3,10 +3,15 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
-import { expandHome, expandStoreUrl, loadConfig } from "../../../src/cli/connection/config-file.ts";
+import { loadConfig } from "../../../src/cli/connection/config-file.ts";
 import { doubtAboutHome } from "../../../src/cli/connection/store-notes.ts";
+import {
+  expandHome,
+  expandStoreUrl,
+  homeDirectory,
+  passwdHome,
+} from "../../../src/platform/home-directory.ts";
 import { expandPath } from "../../../src/security/bundle-file.ts";
-import { homeDirectory, passwdHome } from "../../../src/security/home-directory.ts";
 
 const top = mkdtempSync(path.join(tmpdir(), "lockd-home-"));
 afterAll(() => rmSync(top, { recursive: true, force: true }));

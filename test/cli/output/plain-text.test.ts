@@ -4,7 +4,8 @@ import { failure } from "../../../src/api/errors.ts";
 import { checkLine } from "../../../src/cli/check/judge.ts";
 import { statusText } from "../../../src/cli/lease/lease-output.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
-import { asLines, columns, plainText } from "../../../src/cli/output/plain-text.ts";
+import { asLines, columns } from "../../../src/cli/output/plain-text.ts";
+import { plainText } from "../../../src/platform/text.ts";
 
 const evil = "bob\u001b]0;title\u0007\nstate  none\u202egnp.exe | held-for=0s";
 const harmless = /^[\x20-\x7e\n]*$/;

@@ -14,7 +14,7 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { replaceFile } from "../../../src/cli/output/replace-file.ts";
+import { replaceFile } from "../../../src/platform/replace-file.ts";
 
 let place: string;
 beforeEach(() => {

@@ -2,9 +2,9 @@
 import { describe, expect, test } from "vitest";
 import { failure } from "../../../src/api/errors.ts";
 import type { DeadLetterSelection, Queues } from "../../../src/api/queues.ts";
+import { Interrupted } from "../../../src/api/usage-error.ts";
 import { failureReport } from "../../../src/cli/output/failure-report.ts";
 import { changeLetters, type LetterWork } from "../../../src/cli/queue/dead-letters.ts";
-import { Interrupted } from "../../../src/cli/usage-error.ts";
 import { disabledQueues } from "../../support/disabled-queues.ts";
 
 const address = { namespace: "default", queue: "jobs" };

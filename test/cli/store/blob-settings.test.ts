@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { withoutSecrets, withoutToken } from "../../../src/cli/output/plain-text.ts";
 import { configJson } from "../../../src/cli/serve/settings.ts";
 import { commandBlobSettings } from "../../../src/cli/store/blob-settings.ts";
+import { withoutSecrets, withoutToken } from "../../../src/platform/text.ts";
 
 const read = (values: Readonly<Record<string, unknown>>, env = {}) =>
   commandBlobSettings({ path: undefined, values }, env);

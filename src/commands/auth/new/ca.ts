@@ -1,7 +1,7 @@
+import { UsageError } from "../../../api/usage-error.ts";
 import { newFlags, termsOf } from "../../../cli/auth/terms.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
-import { UsageError } from "../../../cli/usage-error.ts";
 
 export default class AuthNewCa extends BaseCommand {
   static override summary = "Make the CA that signs all bundles, and the storage key";

@@ -2,7 +2,7 @@ import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
 import { listTrust, trustFlags } from "../../../cli/auth/trust.ts";
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { writeResult } from "../../../cli/output/output.ts";
-import { plainText } from "../../../cli/output/plain-text.ts";
+import { plainText } from "../../../platform/text.ts";
 
 export default class TcTrustList extends BaseCommand {
   static override summary = "List the trusted CAs of other islands";

@@ -1,3 +1,4 @@
+import { UsageError } from "../../../api/usage-error.ts";
 import { serverPlaces } from "../../../cli/auth/bundle-places.ts";
 import {
   reloadNote,
@@ -8,8 +9,7 @@ import {
 import { BaseCommand } from "../../../cli/base-command.ts";
 import { Flags } from "../../../cli/flags.ts";
 import { note, writeResult } from "../../../cli/output/output.ts";
-import { plainText } from "../../../cli/output/plain-text.ts";
-import { UsageError } from "../../../cli/usage-error.ts";
+import { plainText } from "../../../platform/text.ts";
 
 export default class TcTrustRemove extends BaseCommand {
   static override summary = "Stop trusting the CA of another island";

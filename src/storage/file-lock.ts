@@ -1,9 +1,11 @@
 /** Lets commands take turns at changing the small files of a directory, so that none is lost. */
 import { statSync } from "node:fs";
 import path from "node:path";
-import { failure } from "../../api/errors.ts";
-import { StoreFailure } from "../../engine/ports/store.ts";
-import { unwritable } from "./replace-file.ts";
+import { failure } from "../api/errors.ts";
+import { StoreFailure } from "../engine/ports/store.ts";
+import { unwritable } from "../platform/replace-file.ts";
+import { OwnerLock } from "./disk/ownership.ts";
+import { whenFree } from "./disk/sqlite-failure.ts";
 
 /**
  * The lock on this file is the operating system's: it ends with its process, and never earlier. The
@@ -16,9 +18,6 @@ const lockWaitMsMax = 15_000;
 
 /** Runs `change` while this process holds the lock. @throws file_busy, file_unwritable */
 export async function withFileLock<T>(directory: string, change: () => Promise<T>): Promise<T> {
-  // These load SQLite, which commands that only read such files do not need.
-  const { OwnerLock } = await import("../../storage/disk/ownership.ts");
-  const { whenFree } = await import("../../storage/disk/sqlite-failure.ts");
   // In a sticky directory, such as /tmp, users can replace only their own files.
   const isSticky = (statSync(directory).mode & 0o1000) !== 0;
   const name = isSticky ? `${lockFileName}.${process.geteuid?.()}` : lockFileName;

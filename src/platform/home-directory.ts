@@ -1,0 +1,96 @@
+/** The user's home and config directories, and the expansion of `~` in paths. */
+import { accessSync, constants, existsSync } from "node:fs";
+import { userInfo } from "node:os";
+import path from "node:path";
+import { pathToFileURL } from "node:url";
+import { orUndefined } from "../api/or-undefined.ts";
+import { UsageError } from "../api/usage-error.ts";
+
+type Variables = Readonly<Record<string, string | undefined>>;
+
+/**
+ * `HOME`, or the user's passwd entry when `HOME` names no home of theirs: it is unset, empty,
+ * relative or `/`, as in containers and under init, or it is closed to them, as after `su -m`.
+ * Undefined for a user id without such an entry and without `HOME`.
+ * @param inside what is looked for in the home
+ */
+export function homeDirectory(
+  { HOME: home = "" }: Variables,
+  inside = "/.lockd",
+): string | undefined {
+  if (!path.isAbsolute(home)) return passwdHome();
+  // A store that is there already must not be left for another.
+  const isNone = home === "/" ? !existsSync(inside) : isClosed(home);
+  return (isNone ? passwdHome() : undefined) ?? home;
+}
+
+export function passwdHome(): string | undefined {
+  const home = orUndefined(() => userInfo().homedir) ?? "";
+  return path.isAbsolute(home) ? home : undefined;
+}
+
+/** True if this user may not enter the directory. */
+export function isClosed(directory: string): boolean {
+  try {
+    accessSync(directory, constants.X_OK);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "EACCES";
+  }
+}
+
+/** Directory of configuration, certificates and the default store; undefined without a home. */
+export function knownConfigDirectory(env: NodeJS.ProcessEnv): string | undefined {
+  const given = env.LOCKD_CONFIG_DIR;
+  if (given !== undefined && given !== "") return path.resolve(expandHome(given, env));
+  const home = homeDirectory(env);
+  return home === undefined ? undefined : path.join(home, ".lockd");
+}
+
+/** Where the server bundle lies unless one is named; undefined without a home. */
+export function defaultServerBundle(env: NodeJS.ProcessEnv): string | undefined {
+  const directory = knownConfigDirectory(env);
+  return directory && path.join(directory, "server.pem");
+}
+
+/** @throws UsageError when the user has no home directory */
+export function configDirectory(env: NodeJS.ProcessEnv): string {
+  return needed(knownConfigDirectory(env));
+}
+
+function needed(directory: string | undefined): string {
+  if (directory !== undefined) return directory;
+  throw new UsageError(
+    "this user has no home directory: name a store with --store, or set HOME or LOCKD_CONFIG_DIR",
+  );
+}
+
+/** The home directory at the start of a path, as config files and systemd units leave it. */
+const homeWord = /^(~|\$HOME|\$\{HOME\})(?=[/?]|$)/;
+
+/**
+ * Expands a leading `~` or `$HOME`.
+ * @throws UsageError when the user has no home directory, and for `~user` or another variable
+ */
+export function expandHome(text: string, env: NodeJS.ProcessEnv): string {
+  const [word] = /^(~[\w.-]+|\$\w+|\$\{\w+\})(?=\/)/.exec(text) ?? [];
+  // What is kept in a directory of that very name must not be left behind.
+  if (word !== undefined && existsSync(word)) return text;
+  if (homeWord.test(text)) return text.replace(homeWord, () => homeOf(text, env));
+  if (word === undefined) return text;
+  // Taken as it is, it would be another place in each working directory.
+  throw new UsageError(`no shell has expanded ${word} in ${text}; write the whole path`);
+}
+
+/** Expands the `~` in `disk://~/store`, which shells leave alone, and `$HOME` there. */
+export function expandStoreUrl(url: string, env: NodeJS.ProcessEnv): string {
+  const [, scheme = "", rest = ""] = /^\s*(disk:\/\/)(.*)$/is.exec(url) ?? [];
+  if (!homeWord.test(rest)) return url;
+  return scheme + rest.replace(homeWord, () => pathToFileURL(homeOf(rest, env)).pathname);
+}
+
+/** The home that a path begins with. */
+function homeOf(text: string, env: NodeJS.ProcessEnv): string {
+  const inside = text.replace(homeWord, "").replace(/\?.*/s, "");
+  return needed(homeDirectory(env, inside || undefined));
+}

@@ -1,0 +1,53 @@
+/** Values as they appear in messages: counts, times, shell words, and URLs without secrets. */
+import { controlCharacters } from "../api/control-characters.ts";
+
+/** Replaces each control character by `?`, for a cell or a field whose width matters. */
+export function plainText(text: string): string {
+  return text.replace(controlCharacters, "?");
+}
+
+/** `1 key`, `3 keys`. */
+export function plural(count: number, one: string, many = `${one}s`): string {
+  return `${count} ${count === 1 ? one : many}`;
+}
+
+export function isoTime(unix: number): string {
+  return new Date(unix * 1000).toISOString().replace(".000Z", "Z");
+}
+
+/** `2h 05m`, `3m 20s`, `12s`: two units are enough to act on. */
+export function spanText(ms: number): string {
+  const seconds = Math.max(0, Math.round(ms / 1000));
+  const minutes = Math.floor(seconds / 60);
+  const two = (value: number): string => String(value % 60).padStart(2, "0");
+  if (minutes >= 60) return `${Math.floor(minutes / 60)}h ${two(minutes)}m`;
+  return minutes > 0 ? `${minutes}m ${two(seconds)}s` : `${seconds}s`;
+}
+
+/** Masks the credentials of URLs and flags in a text that may quote what the user has typed. */
+export function withoutSecrets(text: string): string {
+  return (
+    text
+      // A secret key of S3 may contain a slash.
+      .replace(/\b((?:s3|aws|azure):\/\/)[^\s?]*@/gi, "$1***@")
+      .replace(/(:\/\/)[^/@\s,]*@/g, "$1***@")
+      .replace(/([?&]sas=)[^\s"']*?(?=&endpoint=|[\s"']|$)/gi, "$1***")
+      .replace(/((?:\b|%26|%3F)sig(?:=|%3D))[^\s&"']+/gi, "$1***")
+      .replace(/(--azure-(?:key|sas-token)=)\S+/g, "$1***")
+  );
+}
+
+/** A store URL without its SAS token; it works where the environment has one. */
+export function withoutToken(url: string): string {
+  if (!/^\s*azure:.*[?&]sas=/is.test(url)) return url;
+  const endpoint = /[?&](endpoint=[^&]*)/.exec(url)?.[1];
+  return url.replace(/\?.*/s, () => (endpoint === undefined ? "" : `?${endpoint}`));
+}
+
+/** Matches a text that a shell takes literally without quotes. */
+export const plainShellWord = /^[A-Za-z0-9_./:@%+,=-]*$/;
+
+/** Quotes a word for a suggested shell command, only when it has special characters. */
+export function shellWord(text: string): string {
+  return text !== "" && plainShellWord.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
