@@ -4,7 +4,9 @@
  *
  * As everywhere in `Lockd`, the engine validates requests. Timestamps are Unix seconds.
  */
-import type { BodyIn, BodyOut, Decimal, LeaseAddress, LockdCall } from "./lockd.ts";
+import type { BodyIn, BodyOut } from "./bodies.ts";
+import type { Decimal, LockdCall } from "./call.ts";
+import type { LeaseAddress } from "./keys.ts";
 
 export interface AttachmentInfo {
   /** UUIDv7; unchanged when the attachment is overwritten. */

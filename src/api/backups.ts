@@ -1,5 +1,6 @@
 /** Backup and restore of a whole store or of selected namespaces. */
-import type { BodyIn, BodyOutStream, LockdCall } from "./lockd.ts";
+import type { BodyIn, BodyOutStream } from "./bodies.ts";
+import type { LockdCall } from "./call.ts";
 
 export interface BackupRequest {
   /** Namespaces to back up; absent or empty: all. */

@@ -1,4 +1,15 @@
-import type { BodyIn, BodyOut } from "./lockd.ts";
+/** The bytes of a state, payload or attachment, in one piece or as a stream. */
+
+/** Input bytes. A stream is read once. */
+export type BodyIn = Uint8Array | AsyncIterable<Uint8Array>;
+
+/** Output bytes: a buffer if small, otherwise a stream that must be read or closed. */
+export type BodyOut = Uint8Array | BodyOutStream;
+
+export interface BodyOutStream extends AsyncIterable<Uint8Array> {
+  /** Releases the source without reading the rest; idempotent. */
+  close(): Promise<void>;
+}
 
 /** A body that can be read again from its start, so that a request may be repeated. */
 export interface ReplayableBody extends AsyncIterable<Uint8Array> {

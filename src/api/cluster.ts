@@ -3,8 +3,9 @@
  * part too. Nothing here makes an outcome unique; the votes of `islands.ts` do. Times are Unix
  * milliseconds.
  */
+
+import type { Decimal, LockdCall, NoRequest } from "./call.ts";
 import type { IslandsStatus, VoterConfig } from "./islands.ts";
-import type { Decimal, LockdCall } from "./lockd.ts";
 
 export interface AnnounceRequest {
   /** Where the caller listens. Its identity comes from its certificate. */
@@ -84,7 +85,7 @@ export interface Registry {
   readonly updatedAtMs: number | undefined;
 }
 
-export type NoRequest = Readonly<Record<never, never>>;
+export type { NoRequest };
 
 /** Without `--self` the lists are empty, and all other calls fail with `tc_unavailable`. */
 export interface Cluster {

@@ -1,7 +1,8 @@
 /** Numbers and flags as callers send them: header text or values. */
+
+import type { Decimal } from "./call.ts";
 import type { ErrorCode } from "./error-registry.ts";
 import { failure } from "./errors.ts";
-import type { Decimal } from "./lockd.ts";
 
 const decimalPattern = /^[+-]?\d{1,19}$/;
 const int64Max = 2n ** 63n - 1n;

@@ -2,8 +2,7 @@
  * How islands agree. An island is one store with its servers. Every transaction over several gets a
  * vote of its own among an odd number of stores, the voters (docs/decisions/0029-votes.md).
  */
-import type { NoRequest } from "./cluster.ts";
-import type { LockdCall } from "./lockd.ts";
+import type { LockdCall, NoRequest } from "./call.ts";
 
 export type Outcome = "commit" | "rollback";
 

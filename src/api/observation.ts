@@ -3,8 +3,10 @@
  * (`/v1/x/overview`, `/v1/x/names`, `/v1/x/messages`, `/v1/x/events`). Used by the dashboard,
  * `lockd top` and `lockd watch`.
  */
+
+import type { Decimal, LockdCall } from "./call.ts";
 import type { IslandsStatus } from "./islands.ts";
-import type { Decimal, LockdCall, StatusResult } from "./lockd.ts";
+import type { StatusResult } from "./keys.ts";
 import type { DeadLetter, QueueAddress, QueueSummary } from "./queues.ts";
 import type { TxnSummary } from "./transactions.ts";
 

@@ -4,8 +4,10 @@
  *
  * As everywhere in `Lockd`, the engine validates requests.
  */
+
+import type { BodyOut } from "./bodies.ts";
+import type { LockdCall } from "./call.ts";
 import { failure } from "./errors.ts";
-import type { BodyOut, LockdCall } from "./lockd.ts";
 
 export interface QueryRequest {
   readonly namespace?: string | undefined;

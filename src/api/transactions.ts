@@ -3,7 +3,8 @@
  * store with its servers, named by its backend hash. A local transaction is decided by its island
  * alone, any other by votes (`islands.ts`).
  */
-import type { Decimal, LockdCall } from "./lockd.ts";
+import type { CallerRights } from "./access.ts";
+import type { Decimal, LockdCall } from "./call.ts";
 
 export type TxnState = "pending" | "commit" | "rollback";
 
@@ -17,11 +18,7 @@ export interface TxnParticipant {
   readonly staged?: boolean | undefined;
 }
 
-/** Who a certificate is, and its claims in the form `lockd://ns/<namespace>?perm=r|w|rw`. */
-export interface CallerRights {
-  readonly identity: string;
-  readonly claims: readonly string[];
-}
+export type { CallerRights };
 
 export interface DecideRequest {
   /** The transaction's id, an xid. */

@@ -1,7 +1,6 @@
 /** What the holder of a client certificate may do. */
 import type { X509Certificate } from "node:crypto";
-import { failure } from "../api/errors.ts";
-import { normalizeNamespace } from "../api/names.ts";
+import type { CallerRights } from "../api/access.ts";
 import {
   type Access,
   type Caller,
@@ -9,8 +8,9 @@ import {
   type PeerRole,
   type Permission,
   somewhere,
-} from "../api/operations/operation.ts";
-import type { CallerRights } from "../api/transactions.ts";
+} from "../api/access.ts";
+import { failure } from "../api/errors.ts";
+import { normalizeNamespace } from "../api/names.ts";
 import {
   altNamesOf,
   identityOf,

@@ -1,7 +1,7 @@
+import { type Access, somewhere } from "../api/access.ts";
 import type { ErrorCode } from "../api/error-registry.ts";
 import { failure } from "../api/errors.ts";
 import type { BodyIn } from "../api/lockd.ts";
-import { type Access, somewhere } from "../api/operations/operation.ts";
 import { freeBytes } from "../platform/bytes/free-bytes.ts";
 import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../platform/bytes/text-encoding.ts";
 import { utf8Text } from "../platform/bytes/utf8-text.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert";
 import type { Socket } from "node:net";
-import type { Caller } from "../api/operations/operation.ts";
+import type { Caller } from "../api/access.ts";
 import { pause, within } from "../engine/ports/clock.ts";
 import { probed } from "./guarded-connections.ts";
 import type { HttpRequest, HttpResponse } from "./http-messages.ts";

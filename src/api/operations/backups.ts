@@ -1,7 +1,9 @@
 /** The backup and restore calls. Both stream bytes of any length. */
+
+import { everywhere } from "../access.ts";
 import type { BackupCounts, BackupRequest, Backups, RestoreResult } from "../backups.ts";
 import * as is from "./fields.ts";
-import { type AnyOperation, everywhere, type Operation } from "./operation.ts";
+import type { AnyOperation, Operation } from "./operation.ts";
 
 const counts: is.Fields<BackupCounts> = {
   keys: is.count,

@@ -1,8 +1,10 @@
 /** The calls of membership, election and registry. Standbys answer them too. */
+
+import type { Permission } from "../access.ts";
 import type * as api from "../cluster.ts";
 import * as is from "./fields.ts";
 import { config, sightings } from "./islands.ts";
-import { type AnyPlainOperation, type Operation, type Permission, plain } from "./operation.ts";
+import { type AnyPlainOperation, type Operation, plain } from "./operation.ts";
 import { betweenServers, toCoordinate, toOperate } from "./transactions.ts";
 
 const asServer = (): readonly Permission[] => [{ role: "server" }, ...toOperate()];

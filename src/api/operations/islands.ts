@@ -1,7 +1,9 @@
 /** The calls by which islands vote, and operators choose the voters. */
+
+import { somewhere } from "../access.ts";
 import type * as api from "../islands.ts";
 import * as is from "./fields.ts";
-import { type AnyPlainOperation, plain, somewhere } from "./operation.ts";
+import { type AnyPlainOperation, plain } from "./operation.ts";
 import { betweenServers, toOperate } from "./transactions.ts";
 
 const outcomes = ["commit", "rollback"] as const;

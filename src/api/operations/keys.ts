@@ -2,9 +2,12 @@
  * The calls for leases, states and key information. Except for describe and status, HTTP endpoints
  * are written by hand: the lease is sent in headers, and states are raw bytes.
  */
-import type * as api from "../lockd.ts";
+
+import type { Permission } from "../access.ts";
+import type * as api from "../keys.ts";
+import type { Lockd } from "../lockd.ts";
 import * as is from "./fields.ts";
-import type { AnyOperation, Operation, Permission, PlainOperation } from "./operation.ts";
+import type { AnyOperation, Operation, PlainOperation } from "./operation.ts";
 
 /** A key, addressed in the query string. */
 export const key: is.Fields<api.KeyAddress> = {
@@ -305,4 +308,4 @@ export const keyCalls = {
   updateMetadata,
   describe,
   status,
-} satisfies Record<Exclude<keyof api.Lockd, Faces>, AnyOperation>;
+} satisfies Record<Exclude<keyof Lockd, Faces>, AnyOperation>;

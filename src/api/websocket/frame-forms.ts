@@ -3,7 +3,7 @@
  * all members stand in its JSON, and so do the bytes that HTTP sends as a body.
  */
 import { headerValue } from "../header-value.ts";
-import type * as api from "../lockd.ts";
+import type * as api from "../keys.ts";
 import { attachmentCalls, attachmentInfo } from "../operations/attachments.ts";
 import * as is from "../operations/fields.ts";
 import { keyCalls, mutateCounters } from "../operations/keys.ts";

@@ -1,8 +1,9 @@
 /** Endpoints for the state and metadata of a key. */
+
+import { somewhere } from "../../api/access.ts";
 import { failure, LockdApiError } from "../../api/errors.ts";
 import type { UpdateResult } from "../../api/lockd.ts";
 import { keyCalls } from "../../api/operations/keys.ts";
-import { somewhere } from "../../api/operations/operation.ts";
 import type { Exchange } from "../exchange.ts";
 import { bodyValuesMax } from "../limits.ts";
 import {

@@ -1,7 +1,7 @@
 /** The callers that other servers name when they hand a request on. */
 import { X509Certificate } from "node:crypto";
+import type { Caller } from "../../api/access.ts";
 import { failure } from "../../api/errors.ts";
-import type { Caller } from "../../api/operations/operation.ts";
 import { altNamesOf, identityOf, rolesOf, usages } from "../../security/certificate.ts";
 import type { Trust } from "../access.ts";
 import type { Peer } from "../tls/client-trust.ts";

@@ -1,7 +1,7 @@
 /** The connections of a TLS listener: who is behind each, and for how long it is welcome. */
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Caller } from "../../api/operations/operation.ts";
+import type { Caller } from "../../api/access.ts";
 import type { ScheduledCall } from "../../engine/ports/clock.ts";
 import { identityOf, serialOf } from "../../security/certificate.ts";
 import { type AccessRules, callerOf, type Trust } from "../access.ts";

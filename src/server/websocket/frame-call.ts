@@ -1,12 +1,12 @@
 /** One call that came in a frame; also the call context that the engine gets. */
 import type { IncomingMessage } from "node:http";
+import { type Caller, permissionsFor } from "../../api/access.ts";
 import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import { joinExact } from "../../api/exact-seconds.ts";
 import { printJson } from "../../api/json-text.ts";
 import type { AnswerReader, LockdCall } from "../../api/lockd.ts";
 import type { HaStatus } from "../../api/observation.ts";
 import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
-import { type Caller, permissionsFor } from "../../api/operations/operation.ts";
 import {
   frameBodyBytesMax,
   type MessageContext,
