@@ -22,6 +22,18 @@ export class AcquirePauses {
   }
 }
 
+/** The pause before retry number `retry` (from 1): growing, jittered, and at least the hint. */
+export function backoffPauseMs(
+  { baseMs, multiplier, maxMs, jitterMs }: AcquireBackoff,
+  retry: number,
+  random: ClientRandom,
+  hintMs = 0,
+): number {
+  const grownMs = baseMs === 0 ? 0 : baseMs * multiplier ** (retry - 1);
+  const jitter = (random.fraction() * 2 - 1) * jitterMs;
+  return Math.max(0, Math.min(grownMs, maxMs) + jitter, Math.min(hintMs, retryHintMsMax));
+}
+
 /** Pauses that double with each retry (from 1) up to `maxMs`, which caps a server's hint too. */
 export function doublingPauses(firstMs: number, maxMs: number) {
   return (retry: number, hintMs = 0): number =>
