@@ -6,9 +6,8 @@
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AcquireResult, LeaseAddress } from "../src/api/lockd.ts";
+import type { AcquireResult, LeaseAddress } from "../src/api/keys.ts";
 import type { Key, Namespace } from "../src/api/names.ts";
 import { Engine } from "../src/engine/engine.ts";
 import { type KeyRecord, recordName } from "../src/engine/keys/key-record.ts";
@@ -21,6 +20,7 @@ import { SystemClock } from "../src/platform/clock.ts";
 import { systemRandom } from "../src/platform/random.ts";
 import { MemoryStore } from "../src/storage/memory/memory-store.ts";
 import { openStore } from "../src/storage/open.ts";
+import path from "node:path";
 
 const seconds = Number(process.argv[2] ?? 4);
 const recovered = Number(process.argv[3] ?? 100_000);

@@ -1,47 +1,80 @@
-/** The library's `acquire`: builds the request and turns the grant into a `HeldLease`. */
+/** Acquires a key or a slot, and turns the grant into a `HeldLease`. */
 
 import { failure, LockdApiError, LockdConfigError, LockdTimeoutError } from "../api/errors.ts";
-import type { AcquireResult, Lockd, StateResult } from "../api/lockd.ts";
+import type { AcquireResult, AcquireRequest as ProtocolRequest, StateResult } from "../api/keys.ts";
+import type { Lockd } from "../api/lockd.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { blockSeconds, checkOwner, slotsMax, wireSeconds } from "./call-options.ts";
 import type { ClientBase } from "./client-base.ts";
-import { HeldLease } from "./held-lease.ts";
+import { HeldLease, type LeaseHost } from "./held-lease.ts";
 import { mintRepeatKey } from "./retry/repeats.ts";
 import { clearlyShortenedTo, warnOfShort } from "./short-lease.ts";
-import { acquireSlot, type SlotTerms } from "./slots.ts";
+import { acquireSlot, type SlotOptions } from "./slots.ts";
 import type { AcquireRequest, CallOptions } from "./types.ts";
 
 /** Milliseconds that a grant is assumed to be in transit at most, however long its wait was. */
-const answerMsMax = 1_000;
+const transitMsMax = 1_000;
 
-/** A new lease, with its state if that was requested and the server sent it. */
-export interface Granted {
+export interface Grant {
   readonly lease: HeldLease;
+  /** The response, without the state. */
+  readonly result: Omit<AcquireResult, "state">;
+  /** The key's state, if that was requested and the server sent it. */
   readonly state: StateResult | undefined;
 }
 
-/** @throws LockdConfigError, LockdTimeoutError with code acquire_timeout, LockdApiError */
+/**
+ * Sends an acquire in the protocol's form. The hold counts from before the request was sent,
+ * however long the wait was. @throws what the transport throws
+ */
+export async function requestLease(
+  host: LeaseHost,
+  request: ProtocolRequest & { readonly ttlSeconds: number },
+  call: TransportCall & { readonly endpoint?: string },
+  slots?: SlotOptions,
+): Promise<Grant> {
+  const { lockd } = host;
+  const { ttlSeconds } = request;
+  const startedMs = host.options.clock.monotonicMs();
+  const slot = slots && (await acquireSlot(lockd, request, slots, call));
+  const response = slot?.lease ?? (await lockd.acquire(request, call));
+  const { state, replayed: _replayed, ...result } = response;
+  const lease = new HeldLease(host, {
+    ...result,
+    correlationId: result.correlationId || undefined,
+    endpoint: call.endpoint ?? "",
+    ttlSeconds,
+    wholeSeconds: request.exact !== true,
+    joined: request.txnId !== undefined,
+  });
+  lease.heldFor(slot?.sentAt ?? startedMs, ttlSeconds * 1_000);
+  return { lease, result, state };
+}
+
+/**
+ * The library's `acquire`.
+ * @throws LockdConfigError, LockdTimeoutError with code acquire_timeout, LockdApiError
+ */
 export async function acquireLease(
   client: ClientBase,
-  given: AcquireRequest,
+  input: AcquireRequest,
   options: CallOptions,
   returnState?: true,
-): Promise<Granted> {
+): Promise<Grant> {
   const { lockd } = client;
   const { clock, closeTimeoutMs } = client.options;
-  const noting = client.notingCall(options);
-  const call = { ...noting, backoff: given.backoff };
-  const ttlSeconds = wireSeconds("ttlMs", given.ttlMs);
-  checkOwner(given.owner, "acquire");
-  const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = given;
+  const call = Object.assign(client.notingCall(options), { backoff: input.backoff });
+  const ttlSeconds = wireSeconds("ttlMs", input.ttlMs);
+  checkOwner(input.owner, "acquire");
+  const { key, namespace = client.namespace, owner, ifNotExists, txnId, txnLocal } = input;
   // Shared by all retries of this call, so that they find a grant whose answer was lost.
-  const { idempotencyKey = mintRepeatKey() } = given;
-  const wait = blockSeconds(given.waitMs);
-  const terms = slotTerms(client, given);
+  const { idempotencyKey = mintRepeatKey() } = input;
+  const wait = blockSeconds(input.waitMs);
+  const slots = slotOptionsOf(client, input);
   const startedMs = clock.monotonicMs();
   try {
-    // Written out, here and below: a spread with further members is slow.
-    const asked = {
+    // The fields are written out, because a spread followed by more fields is slow.
+    const request = {
       namespace,
       key,
       owner,
@@ -54,42 +87,33 @@ export async function acquireLease(
       exact: true,
       returnState,
     };
-    const slot = terms && (await acquireSlot(lockd, asked, terms, call));
-    const result = slot?.lease ?? (await lockd.acquire(asked, call));
-    const sentAt = Math.max(slot?.sentAt ?? startedMs, clock.monotonicMs() - answerMsMax);
+    const grant = await requestLease(client, request, call, slots);
+    const { lease, result } = grant;
+    const earliestMs = clock.monotonicMs() - transitMsMax;
+    if (lease.knownHold.sentAt < earliestMs) lease.heldFor(earliestMs, ttlSeconds * 1_000);
     if (txnId !== undefined) {
       await checkJoined(lockd, result, txnId, { ...call, timeoutMs: closeTimeoutMs });
     }
-    const { state, replayed: _replayed, ...grant } = result;
-    const facts = {
-      ...grant,
-      correlationId: result.correlationId || undefined,
-      endpoint: noting.endpoint,
-      ttlSeconds,
-      joined: txnId !== undefined,
-    };
-    const lease = new HeldLease(client, facts);
-    lease.heldFor(sentAt, ttlSeconds * 1_000);
     const granted = clearlyShortenedTo(clock, result.expiresAtUnix, ttlSeconds);
     warnOfShort(client.options, result.key, { granted, asked: ttlSeconds });
-    return { lease, state };
+    return grant;
   } catch (error) {
     throw acquireFailure(error, wait, clock.monotonicMs() - startedMs);
   }
 }
 
 /** Undefined for a request without slots. @throws LockdConfigError */
-function slotTerms({ options }: ClientBase, given: AcquireRequest): SlotTerms | undefined {
-  const { slots, key, ifNotExists, idempotencyKey, backoff } = given;
+function slotOptionsOf({ options }: ClientBase, input: AcquireRequest): SlotOptions | undefined {
+  const { slots, key, ifNotExists, idempotencyKey, backoff } = input;
   if (slots === undefined) return undefined;
-  const refused = (why: string) => new LockdConfigError("invalid_option", `slots ${why}`);
+  const invalid = (why: string) => new LockdConfigError("invalid_option", `slots ${why}`);
   if (!Number.isInteger(slots) || slots < 1 || slots > slotsMax) {
-    throw refused(`must be a whole number from 1 to ${slotsMax}`);
+    throw invalid(`must be a whole number from 1 to ${slotsMax}`);
   }
-  if (!key?.trim()) throw refused("needs a key");
+  if (!key?.trim()) throw invalid("needs a key");
   // Both are about one key, and which one it will be is not known.
   if (ifNotExists === true || idempotencyKey !== undefined) {
-    throw refused("cannot be combined with ifNotExists or idempotencyKey");
+    throw invalid("cannot be combined with ifNotExists or idempotencyKey");
   }
   const failureRetries = backoff?.failureRetries ?? options.failureRetries;
   return { slots, clock: options.clock, failureRetries };
@@ -117,9 +141,9 @@ export async function checkJoined(
 /** Reports a bounded wait that ran out as `acquire_timeout`. */
 function acquireFailure(error: unknown, waitSeconds: number, waitedMs: number): unknown {
   if (!(error instanceof LockdApiError) || waitSeconds <= 0) return error;
-  const passing = error.status === 429 || error.status >= 500;
-  const over = waitedMs >= waitSeconds * 1_000;
-  if (error.code !== "waiting" && !(passing && over)) return error;
+  const isTransient = error.status === 429 || error.status >= 500;
+  const isOver = waitedMs >= waitSeconds * 1_000;
+  if (error.code !== "waiting" && !(isTransient && isOver)) return error;
   const { outcomeUnknown, endpoint, correlationId } = error;
   const message = `not acquired within ${waitSeconds} s (${error.message})`;
   const details = { operation: "acquire", cause: error, outcomeUnknown, endpoint, correlationId };

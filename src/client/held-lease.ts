@@ -1,6 +1,7 @@
 import type { AttachmentInfo } from "../api/attachments.ts";
 import { LeaseLostError, LockdError, SessionClosedError } from "../api/errors.ts";
-import type { BodyOut, LeaseAddress, Lockd } from "../api/lockd.ts";
+import type { BodyOut, KeyStatus, Lockd } from "../api/lockd.ts";
+import type { LeaseAddress, ReleaseRequest, ReleaseResult } from "../api/keys.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { withDetails } from "../api/with-details.ts";
 import { callOptions } from "./call-options.ts";
@@ -8,9 +9,16 @@ import type { ResolvedSessionOptions } from "./client-options.ts";
 import { clockRateShare, type Hold, heldSince, type LeaseKeeper } from "./lease-keeper.ts";
 import { SerialQueue } from "./serial-queue.ts";
 import type { Call } from "./types.ts";
+import assert from "node:assert";
 
-/** What is known of a lease when its session begins. */
-export interface LeaseFacts {
+/** The parts of a client that a lease uses. */
+export interface LeaseHost {
+  readonly lockd: Lockd;
+  readonly options: ResolvedSessionOptions;
+}
+
+/** What is known of a lease when this process starts to use it. */
+export interface LeaseInfo {
   readonly namespace: string;
   readonly key: string;
   readonly leaseId: string;
@@ -25,6 +33,8 @@ export interface LeaseFacts {
   readonly endpoint?: string;
   /** Lease time for renewals; if absent, the server chooses. */
   readonly ttlSeconds?: number;
+  /** Renewals ask for whole seconds, and the server rounds the expiry up. Default: exact times. */
+  readonly wholeSeconds?: boolean;
   /** True when the caller named the transaction, so that its coordinator decides it. */
   readonly joined?: boolean;
 }
@@ -39,7 +49,7 @@ interface ExpectedState {
 export class HeldLease {
   readonly lockd: Lockd;
   readonly options: ResolvedSessionOptions;
-  readonly facts: LeaseFacts;
+  readonly facts: LeaseInfo;
   expiresAtUnix: number;
   /** Absent where the server counts whole seconds. */
   expiresAtMs: number | undefined;
@@ -74,10 +84,7 @@ export class HeldLease {
   #raised: WeakSet<object> | undefined;
   #over = false;
 
-  constructor(
-    { lockd, options }: { readonly lockd: Lockd; readonly options: ResolvedSessionOptions },
-    facts: LeaseFacts,
-  ) {
+  constructor({ lockd, options }: LeaseHost, facts: LeaseInfo) {
     this.lockd = lockd;
     this.options = options;
     this.facts = facts;
@@ -98,6 +105,42 @@ export class HeldLease {
   carrierCall(given?: Call<object>): TransportCall {
     const { signal, timeoutMs, correlationId = this.facts.correlationId } = callOptions(given);
     return { signal, timeoutMs, correlationId, preferEndpoint: this.facts.endpoint };
+  }
+
+  /** Sends one renewal and records the new expiry. Without a TTL, `hold` stays as it is. */
+  async renew(call: TransportCall, ttlSeconds = this.facts.ttlSeconds): Promise<void> {
+    const sentAt = this.options.clock.monotonicMs();
+    const exact = this.facts.wholeSeconds === true ? undefined : true;
+    const result = await this.lockd.keepAlive({ ...this.address(), ttlSeconds, exact }, call);
+    this.sawToken(result.fencingToken);
+    this.expiresAtUnix = result.expiresAtUnix;
+    this.expiresAtMs = result.expiresAtMs;
+    if (ttlSeconds !== undefined) this.heldFor(sentAt, ttlSeconds * 1_000);
+  }
+
+  /** Sends one release. `releaseLease` also finds out what became of the staged changes. */
+  sendRelease(
+    how: Pick<ReleaseRequest, "rollback" | "decide">,
+    call: TransportCall,
+  ): Promise<ReleaseResult> {
+    return this.lockd.release({ ...this.address(), ...how }, call);
+  }
+
+  /** The status of the key, which may have another lease by now. */
+  keyStatus(call: TransportCall): Promise<KeyStatus> {
+    const { namespace, key } = this.facts;
+    return this.lockd.status({ namespace, key }, call);
+  }
+
+  /** The expiry in Unix milliseconds, by the server's clock. */
+  get expiryMs(): number {
+    return this.expiresAtMs ?? this.expiresAtUnix * 1_000;
+  }
+
+  /** The `hold` of a lease that was granted or renewed in this process. */
+  get knownHold(): Hold {
+    assert(this.hold !== undefined, "the lease was granted or renewed in this process");
+    return this.hold;
   }
 
   /** Records a grant or renewal whose request was sent at `sentAt`. */

@@ -1,4 +1,3 @@
-import assert from "node:assert";
 import { ServerDrainingError } from "../api/errors.ts";
 import { attachmentStore } from "./attachments.ts";
 import { callOptions, wireSeconds } from "./call-options.ts";
@@ -12,7 +11,7 @@ import { StateCalls } from "./state-calls.ts";
 import type { AttachmentStore, Call, LeaseSession, StateSnapshot, UpdateSession } from "./types.ts";
 
 /** Milliseconds by which a lease may look shorter than it is, as servers may round its end. */
-const shortMs = 2_000;
+const roundingMs = 2_000;
 
 /**
  * Who releases the lease: the session, when it is closed or its server drains; the code that runs a
@@ -59,7 +58,7 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   get expiresAt(): Date {
-    return new Date(this.lease.expiresAtMs ?? this.lease.expiresAtUnix * 1_000);
+    return new Date(this.lease.expiryMs);
   }
 
   get raw(): { readonly expiresAtUnix: number } {
@@ -97,23 +96,18 @@ export class Session extends StateCalls implements LeaseSession {
   }
 
   /** Returns undefined when the lease time is not known to this process. */
-  #renew(o?: Call<{ ttlMs?: number | undefined }>, isTimed = false): Promise<Hold | undefined> {
+  #renew(o?: Call<{ ttlMs?: number | undefined }>, isAutomatic = false): Promise<Hold | undefined> {
     const { lease } = this;
     return lease.guarded("keep it alive", async () => {
       const { ttlMs } = callOptions(o);
       const ttlSeconds = ttlMs === undefined ? lease.facts.ttlSeconds : wireSeconds("ttlMs", ttlMs);
-      const sentAt = lease.options.clock.monotonicMs();
-      const request = { ...lease.address(), ttlSeconds, exact: true };
-      const renewing = lease.lockd.keepAlive(request, lease.carrierCall(o));
-      const result = await renewing.catch(async (error: unknown) => {
-        // Our own commit may be what ended the lease: wait for its answer.
-        if (isTimed && saysLost(error)) await lease.committing;
+      try {
+        await lease.renew(lease.carrierCall(o), ttlSeconds);
+      } catch (error) {
+        // Our own commit may be what ended the lease: wait for its response.
+        if (isAutomatic && saysLost(error)) await lease.committing;
         throw error;
-      });
-      lease.sawToken(result.fencingToken);
-      lease.expiresAtUnix = result.expiresAtUnix;
-      lease.expiresAtMs = result.expiresAtMs;
-      if (ttlSeconds !== undefined) lease.heldFor(sentAt, ttlSeconds * 1_000);
+      }
       return lease.hold;
     });
   }
@@ -122,17 +116,13 @@ export class Session extends StateCalls implements LeaseSession {
   startKeepAlive(onLost?: (error: unknown) => void): void {
     const { lease } = this;
     const { clock, keepAliveTimeoutMs } = lease.options;
-    const heldNow = (): Hold => {
-      assert(lease.hold !== undefined, "only a lease that was granted here is kept alive");
-      return lease.hold;
-    };
     const keeper = new LeaseKeeper({
       clock,
-      hold: heldNow(),
+      hold: lease.knownHold,
       what: `the lease of "${this.key}"`,
       renew: async (limitMs) => {
         await this.#renew({ timeoutMs: Math.min(limitMs, keepAliveTimeoutMs) }, true);
-        return heldNow();
+        return lease.knownHold;
       },
       lost: (error) => {
         const reason = lease.remember(error);
@@ -144,21 +134,21 @@ export class Session extends StateCalls implements LeaseSession {
     lease.atEnd(() => void keeper.stop());
     keeper.start();
     // If the check fails, assume that the full lease time was granted.
-    if (!this.#looksLong()) this.#learnGranted().catch(() => {});
+    if (!this.#looksFullyGranted()) this.#measureGrantedTtl().catch(() => {});
   }
 
-  #looksLong(): boolean {
-    const { hold, expiresAtMs, expiresAtUnix, options } = this.lease;
-    const leftMs = (expiresAtMs ?? expiresAtUnix * 1_000) - options.clock.wallMs();
-    return hold === undefined || leftMs > hold.ttlMs - shortMs;
+  #looksFullyGranted(): boolean {
+    const { hold, expiryMs, options } = this.lease;
+    const leftMs = expiryMs - options.clock.wallMs();
+    return hold === undefined || leftMs > hold.ttlMs - roundingMs;
   }
 
   /**
    * A server silently caps lease times, and its clock may differ from ours. So if the lease looks
    * shorter than requested, ask the server how much time is left.
    */
-  async #learnGranted(): Promise<void> {
-    const { lease, namespace, key } = this;
+  async #measureGrantedTtl(): Promise<void> {
+    const { lease } = this;
     const { clock, keepAliveTimeoutMs: timeoutMs } = lease.options;
     // The grant may just have been read late. A renewal rules that out, or finds the lease gone.
     await this.keepAlive({ timeoutMs }).catch((error: unknown) => {
@@ -166,14 +156,14 @@ export class Session extends StateCalls implements LeaseSession {
       throw error;
     });
     const { hold } = lease;
-    if (hold === undefined || this.#looksLong()) return;
+    if (hold === undefined || this.#looksFullyGranted()) return;
     const askedAt = clock.monotonicMs();
-    const status = await lease.lockd.status({ namespace, key }, lease.carrierCall({ timeoutMs }));
+    const status = await lease.keyStatus(lease.carrierCall({ timeoutMs }));
     if (status.leaseId !== this.leaseId || lease.hold !== hold) return;
     // For old servers the status is derived from `describe` and our clock, which proves nothing.
     if (status.fencingToken === 0) return;
     const grantedMs = askedAt + (status.remainingMs ?? 0) - hold.sentAt;
-    if (grantedMs > hold.ttlMs - shortMs) return;
+    if (grantedMs > hold.ttlMs - roundingMs) return;
     lease.longestMs = grantedMs;
     lease.keeper?.renewed(lease.heldFor(hold.sentAt, hold.ttlMs));
   }

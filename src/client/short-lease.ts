@@ -1,7 +1,8 @@
 /** A store cuts every lease to its `max-ttl`, and its answer does not say that it did. */
 
 import { LockdError } from "../api/errors.ts";
-import type { LeaseAddress, Lockd } from "../api/lockd.ts";
+import type { LeaseAddress } from "../api/keys.ts";
+import type { Lockd } from "../api/lockd.ts";
 import type { Delivery } from "../api/queues.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import type { ClientClock } from "../platform/client-ports.ts";

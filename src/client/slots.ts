@@ -9,7 +9,8 @@
  */
 
 import { failure, LockdApiError, LockdError } from "../api/errors.ts";
-import type { AcquireRequest, AcquireResult, Lockd } from "../api/lockd.ts";
+import type { AcquireRequest, AcquireResult } from "../api/keys.ts";
+import type { Lockd } from "../api/lockd.ts";
 import { acquiredKeyText, type Namespace, normalizeKey } from "../api/names.ts";
 import type { TransportCall } from "../api/transport-call.ts";
 import { type ClientClock, systemClientRandom } from "../platform/client-ports.ts";
@@ -31,7 +32,7 @@ export const namedHoldersMax = 5;
 
 const failurePauseMs = doublingPauses(250, 5_000);
 
-export interface SlotTerms {
+export interface SlotOptions {
   readonly slots: number;
   readonly clock: ClientClock;
   /** Retries when no server is reached; negative: unlimited. */
@@ -71,7 +72,7 @@ const searches = new WeakMap<Lockd, Map<string, SlotSearch>>();
 export async function acquireSlot(
   lockd: Lockd,
   asked: AcquireRequest,
-  terms: SlotTerms,
+  terms: SlotOptions,
   { timeoutMs, ...given }: TransportCall,
 ): Promise<SlotGrant> {
   const { clock, slots } = terms;
@@ -101,7 +102,7 @@ export async function acquireSlot(
 }
 
 /** Undefined when the wait is over. */
-async function waitInLine(lockd: Lockd, caller: Caller, terms: SlotTerms) {
+async function waitInLine(lockd: Lockd, caller: Caller, terms: SlotOptions) {
   const { request, call } = caller;
   const lines = searches.get(lockd) ?? new Map<string, SlotSearch>();
   const name = [request.namespace, request.key, terms.slots].join("\n");
@@ -136,7 +137,7 @@ class SlotSearch {
   /** Resolves when the last caller in line is done. */
   lineEnd: Promise<void> = Promise.resolve();
   readonly #lockd: Lockd;
-  readonly #terms: SlotTerms;
+  readonly #terms: SlotOptions;
   /** The slots' names without their numbers, as acquire understands them. */
   readonly #prefix: string;
   #namespace: string | undefined;
@@ -152,7 +153,7 @@ class SlotSearch {
   #wake = new AbortController();
   readonly #stopped = new AbortController();
 
-  constructor(lockd: Lockd, { namespace, key }: SlotRequest, terms: SlotTerms) {
+  constructor(lockd: Lockd, { namespace, key }: SlotRequest, terms: SlotOptions) {
     const first = acquiredKeyText(slotKey(key, 1), (namespace || "default") as Namespace);
     this.#lockd = lockd;
     this.#terms = terms;

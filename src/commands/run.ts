@@ -6,7 +6,7 @@ import { exitCodeOf } from "../cli/output/failure-report.ts";
 import { noteUnless } from "../cli/output/output.ts";
 import { clientEnvironment } from "../cli/run/run-environment.ts";
 import { runFlags, runKeys, runPlan, splitCommand } from "../cli/run/run-plan.ts";
-import { UsageError } from "../cli/usage-error.ts";
+import { UsageError } from "../api/usage-error.ts";
 import { defaultOwner } from "../client/call-options.ts";
 
 export default class Run extends BaseCommand {

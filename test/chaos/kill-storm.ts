@@ -2,13 +2,13 @@
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LockdError } from "../../src/api/errors.ts";
-import type { AcquireResult } from "../../src/api/lockd.ts";
+import type { AcquireResult } from "../../src/api/keys.ts";
 import type { HttpLockd } from "../../src/client/transports/http/http-lockd.ts";
 import { Ledger } from "./ledger.ts";
 import { clientOf, freePort, startServer, untilServing } from "./storm-server.ts";
+import path from "node:path";
 
 /** Clients with a key of their own, and clients that share one. */
 const ownLanes = 6;

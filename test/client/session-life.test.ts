@@ -1,13 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { LeaseLostError, LockdConfigError, ServerDrainingError } from "../../src/api/errors.ts";
-import type { StatusResult } from "../../src/api/lockd.ts";
+import type { StatusResult } from "../../src/api/keys.ts";
 import { withCorrelation } from "../../src/client/client.ts";
-import {
-  keepAliveLease,
-  releaseLease,
-  updateState,
-  withLease,
-} from "../../src/client/free-functions.ts";
+import { keepAliveLease, releaseLease, updateState, withLease } from "../../src/client/free-functions.ts";
 import type { LeaseSession } from "../../src/client/types.ts";
 import type { ClientClock } from "../../src/platform/client-ports.ts";
 import { ManualClock } from "../support/manual-clock.ts";

@@ -1,17 +1,9 @@
 /** Attachments. */
 import { randomBytes } from "node:crypto";
 import type { AttachmentSelector, AttachRequest } from "../../src/api/attachments.ts";
-import type { BodyIn, LeaseAddress } from "../../src/api/lockd.ts";
-import {
-  addressOf,
-  bytesOf,
-  expect,
-  freshKey,
-  json,
-  type Story,
-  sha256,
-  test,
-} from "./lockd-suite.ts";
+import type { BodyIn } from "../../src/api/lockd.ts";
+import type { LeaseAddress } from "../../src/api/keys.ts";
+import { addressOf, bytesOf, expect, freshKey, json, type Story, sha256, test } from "./lockd-suite.ts";
 
 type Held = LeaseAddress & { key: string };
 

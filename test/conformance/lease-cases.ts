@@ -1,16 +1,7 @@
 /** Acquire, keepalive, release and expiry. */
-import type { AcquireResult } from "../../src/api/lockd.ts";
+import type { AcquireResult } from "../../src/api/keys.ts";
 import { until } from "../support/until.ts";
-import {
-  addressOf,
-  expect,
-  freshKey,
-  json,
-  lasts,
-  longAgo,
-  type Story,
-  test,
-} from "./lockd-suite.ts";
+import { addressOf, expect, freshKey, json, lasts, longAgo, type Story, test } from "./lockd-suite.ts";
 
 export function acquireCases(story: Story): void {
   test("a new key gives version 0, token 1, xids and no etag", async () => {

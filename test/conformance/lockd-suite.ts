@@ -5,7 +5,8 @@
 import { createHash, randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { LockdError } from "../../src/api/errors.ts";
-import type { AcquireRequest, AcquireResult, LeaseAddress, Lockd } from "../../src/api/lockd.ts";
+import type { AcquireRequest, AcquireResult, LeaseAddress } from "../../src/api/keys.ts";
+import type { Lockd } from "../../src/api/lockd.ts";
 import { until } from "../support/until.ts";
 
 export interface OpenedLockd {

@@ -1,17 +1,7 @@
 /** Mutate. */
 import { randomBytes } from "node:crypto";
-import type { LeaseAddress, MutateRequest } from "../../src/api/lockd.ts";
-import {
-  addressOf,
-  expect,
-  freshKey,
-  json,
-  longAgo,
-  refusal,
-  type Story,
-  sha256,
-  test,
-} from "./lockd-suite.ts";
+import type { LeaseAddress, MutateRequest } from "../../src/api/keys.ts";
+import { addressOf, expect, freshKey, json, longAgo, refusal, type Story, sha256, test } from "./lockd-suite.ts";
 
 /** A lease whose holder sees `document`; none for undefined. */
 async function holding(story: Story, document?: string): Promise<LeaseAddress & { key: string }> {

@@ -1,6 +1,7 @@
 /** Queries and namespace configuration. */
 import { randomBytes } from "node:crypto";
-import type { LeaseAddress, Lockd } from "../../src/api/lockd.ts";
+import type { LeaseAddress } from "../../src/api/keys.ts";
+import type { Lockd } from "../../src/api/lockd.ts";
 import type { DocumentRow, QueryKeys, QueryRequest } from "../../src/api/queries.ts";
 import { parseSelector } from "../../src/lql/selector/parse-selector.ts";
 import { addressOf, bytesOf, expect, json, type Story, test } from "./lockd-suite.ts";

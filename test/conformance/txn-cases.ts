@@ -1,19 +1,9 @@
 /** Transactions of several keys in one store, on every carrier and store. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AcquireResult } from "../../src/api/lockd.ts";
+import type { AcquireResult } from "../../src/api/keys.ts";
 import { systemRandom } from "../../src/platform/random.ts";
 import { until } from "../support/until.ts";
-import {
-  addressOf,
-  bytesOf,
-  expect,
-  freshKey,
-  inTime,
-  json,
-  refusal,
-  type Story,
-  test,
-} from "./lockd-suite.ts";
+import { addressOf, bytesOf, expect, freshKey, inTime, json, refusal, type Story, test } from "./lockd-suite.ts";
 
 const random = systemRandom();
 

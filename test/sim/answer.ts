@@ -1,6 +1,6 @@
 /** Types shared by the calls of simulated clients, and their answers reduced for the checkers. */
 import { createHash } from "node:crypto";
-import type { LeaseAddress } from "../../src/api/lockd.ts";
+import type { LeaseAddress } from "../../src/api/keys.ts";
 import type { Files } from "./files.ts";
 
 /** A lease as its holder knows it. */

@@ -1,7 +1,8 @@
 /** Calls of the simulated clients, and their outcomes reduced to what the checkers need. */
 
 import { LockdError } from "../../src/api/errors.ts";
-import type { CasConditions, Lockd, StateResult } from "../../src/api/lockd.ts";
+import type { CasConditions, StateResult } from "../../src/api/keys.ts";
+import type { Lockd } from "../../src/api/lockd.ts";
 import type { LeaseEnd } from "../../src/engine/keys/leases/lease-rules.ts";
 import { type Answer, type LeaseRef, sha256, wholeBody } from "./answer.ts";
 import { type FileCall, fileAnswer } from "./file-calls.ts";

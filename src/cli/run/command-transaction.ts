@@ -3,25 +3,22 @@
  * (docs/decisions/0011-a-message-and-its-transaction.md): what the command did in it is committed
  * with the keys or the message that it works under, or rolled back with them.
  */
-import path from "node:path";
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
-import type { KeyAddress, LeaseAddress, Lockd } from "../../api/lockd.ts";
+import type { KeyAddress, LeaseAddress } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { LeaseKeeper } from "../../client/lease-keeper.ts";
 import { asUnknown, mayHaveTakenEffect } from "../../client/outcome.ts";
-import { HolderDecision, type HolderStep } from "../../client/txn/holder-decision.ts";
-import {
-  decideOverIslands,
-  decideSurely,
-  islandsCommitMsMax,
-  mintTxnId,
-} from "../../client/txn/own-txn.ts";
+import { HolderDecision } from "../../client/txn/holder-decision.ts";
+import type { HolderStep } from "../../client/txn/decision.ts";
+import { decideOverIslands, decideSurely, islandsCommitMsMax, mintTxnId } from "../../client/txn/own-txn.ts";
 import { KeptKeys } from "./kept-keys.ts";
 import { type HeldLease, type RunClock, renewShare } from "./leases.ts";
 import { notesName, type OnIsland, txnState } from "./own-transaction.ts";
 import type { TxnIslands } from "./txn-islands.ts";
+import path from "node:path";
 
 /** Milliseconds for a commit, with all its tries. */
 const commitMsMax = 15_000;

@@ -6,8 +6,8 @@
 import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { plainText } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
+import { plainText } from "../../platform/text.ts";
+import { UsageError } from "../../api/usage-error.ts";
 
 const replacement = "\ufffd";
 

@@ -7,13 +7,14 @@
  * that is killed has still happened.
  */
 import { failure, LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
+import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import { heldSince, LeaseKeeper } from "../../client/lease-keeper.ts";
 import { Snapshot } from "../../client/once-body.ts";
 import { explainingWait } from "../lease/waiting.ts";
-import { plainText } from "../output/plain-text.ts";
-import { UsageError } from "../usage-error.ts";
+import { plainText } from "../../platform/text.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import type { RunClock } from "./leases.ts";
 
 const hourMs = 3_600_000;

@@ -5,15 +5,10 @@
  */
 
 import { LockdError } from "../../api/errors.ts";
-import type { AcquireResult, LeaseAddress, Lockd } from "../../api/lockd.ts";
+import type { AcquireResult, LeaseAddress } from "../../api/keys.ts";
+import type { Lockd } from "../../api/lockd.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
-import {
-  clockRateShare,
-  type Hold,
-  heldSince,
-  roundedMs,
-  saysLost,
-} from "../../client/lease-keeper.ts";
+import { clockRateShare, type Hold, heldSince, roundedMs, saysLost } from "../../client/lease-keeper.ts";
 import type { ClientClock } from "../../platform/client-ports.ts";
 import { LeaseClock } from "../../platform/lease-clock.ts";
 import type { OnIsland } from "./own-transaction.ts";

@@ -5,23 +5,18 @@
  */
 
 import { appendFile, mkdir, readFile } from "node:fs/promises";
-import path from "node:path";
 import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
-import type {
-  AcquireRequest,
-  AcquireResult,
-  LeaseAddress,
-  Lockd,
-  LockdCall,
-} from "../../api/lockd.ts";
+import type { AcquireRequest, AcquireResult, LeaseAddress } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
 import type { Transactions, TxnState } from "../../api/transactions.ts";
 import { saysLost } from "../../client/lease-keeper.ts";
 import { firstGiven, sameKey } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
 import type { IslandPlace } from "../txn/join-txn.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { runLeasesVariable } from "./process-tree.ts";
+import path from "node:path";
 
 type Env = NodeJS.ProcessEnv;
 

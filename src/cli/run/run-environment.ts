@@ -1,7 +1,6 @@
 /** The environments of the commands that `lockd run` and `lockd work` start. */
-import path from "node:path";
 import { printJson } from "../../api/json-text.ts";
-import type { AcquireResult } from "../../api/lockd.ts";
+import type { AcquireResult } from "../../api/keys.ts";
 import { stateKeyOf } from "../../api/message-keys.ts";
 import type { Delivery } from "../../api/queues.ts";
 import type { ConnectFlags, Mode } from "../connection/connect.ts";
@@ -14,6 +13,7 @@ import { inheritedVariable } from "./inherited.ts";
 import { ownClusterVariable, ownKeysVariable, ownTxnVariable } from "./own-transaction.ts";
 import { runLeasesVariable } from "./process-tree.ts";
 import type { RunKey } from "./run-plan.ts";
+import path from "node:path";
 
 type Env = NodeJS.ProcessEnv;
 

@@ -1,11 +1,11 @@
-import type { AcquireRequest, KeyAddress } from "../../api/lockd.ts";
+import type { AcquireRequest, KeyAddress } from "../../api/keys.ts";
 import { slotsMax } from "../../client/call-options.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { Flags, type Given, keyFlags } from "../flags.ts";
 import { keyName } from "../lease/lease-input.ts";
 import { splitKey } from "../txn/txn-input.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../values.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { parseDuration, parseTimeLimit, parseTtlSeconds } from "../../platform/values.ts";
 import { waitFlags, waitSecondsOf } from "../wait-flags.ts";
 import { leaseTiming, runTtlSecondsMin, termGraceMsMax } from "./leases.ts";
 import type { TxnIsland } from "./txn-islands.ts";

@@ -1,12 +1,11 @@
 /** `lockd run`: acquire, run the command while renewing, commit or roll back, return its code. */
-import assert from "node:assert";
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import path from "node:path";
 import { exitCodes } from "../../api/error-registry.ts";
 import { ForbiddenError, failure, LockdError } from "../../api/errors.ts";
-import type { AcquireRequest, AcquireResult, Lockd, LockdCall } from "../../api/lockd.ts";
+import type { AcquireRequest, AcquireResult } from "../../api/keys.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
 import type { TxnState } from "../../api/transactions.ts";
 import { closeTimeoutMsDefault } from "../../client/common-options.ts";
 import { islandsCommitMsMax } from "../../client/txn/own-txn.ts";
@@ -14,7 +13,7 @@ import { abortLater } from "../../platform/pause.ts";
 import type { ConnectInput, Connection, Mode } from "../connection/connect.ts";
 import { shortLeaseText } from "../lease/short-lease.ts";
 import { exitCodeOf } from "../output/failure-report.ts";
-import { reasonOf, UsageError } from "../usage-error.ts";
+import { reasonOf, UsageError } from "../../api/usage-error.ts";
 import { childScope, RunningChild } from "./child-process.ts";
 import { CommandTransaction } from "./command-transaction.ts";
 import type { LastRun, Period } from "./last-run.ts";
@@ -29,6 +28,8 @@ import { takeLeases } from "./take-leases.ts";
 import type { TimeLimit } from "./time-limit.ts";
 import type { TxnIslands } from "./txn-islands.ts";
 import { type Guard, keepingPlan, Watchdog } from "./watchdog.ts";
+import assert from "node:assert";
+import path from "node:path";
 
 export interface RunParts {
   readonly connection: Connection;

@@ -1,6 +1,6 @@
 /** Signal handling: drops duplicates, honours nohup, and relays signals to the command. */
 import { exitCodes } from "../../api/error-registry.ts";
-import { Interrupted } from "../usage-error.ts";
+import { Interrupted } from "../../api/usage-error.ts";
 import { isIgnored } from "./inherited.ts";
 
 /**

@@ -3,26 +3,12 @@
  * ignored signals or a lower limit, nor pass bytes that are not UTF-8. Where any of that is needed,
  * a shell sets it up and then replaces itself with the command.
  */
-import {
-  accessSync,
-  closeSync,
-  constants,
-  existsSync,
-  openSync,
-  readSync,
-  statSync,
-} from "node:fs";
+import { accessSync, closeSync, constants, existsSync, openSync, readSync, statSync } from "node:fs";
 import { failure } from "../../api/errors.ts";
 import { orUndefined } from "../../api/or-undefined.ts";
-import { shellWord } from "../output/eval-output.ts";
-import { reasonOf } from "../usage-error.ts";
-import {
-  hiddenVariable,
-  lostBytes,
-  shownBytes,
-  spellBytes,
-  variablesWithBytes,
-} from "./given-bytes.ts";
+import { shellWord } from "../../platform/text.ts";
+import { reasonOf } from "../../api/usage-error.ts";
+import { hiddenVariable, lostBytes, shownBytes, spellBytes, variablesWithBytes } from "./given-bytes.ts";
 import type { Inherited } from "./inherited.ts";
 
 export interface StartPlan {

@@ -11,23 +11,10 @@
 import { AssertionError } from "node:assert";
 import { LockdError } from "../../api/errors.ts";
 import { type Hold, LeaseKeeper } from "../../client/lease-keeper.ts";
-import { reasonOf } from "../usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import type { Clearing } from "./child-process.ts";
-import {
-  type HeldLease,
-  killAt,
-  type LeaseTiming,
-  type RunClock,
-  renewShare,
-  termAt,
-} from "./leases.ts";
-import {
-  daemonsText,
-  isForeign,
-  leftoverText,
-  type ProcessEntry,
-  survivorText,
-} from "./process-tree.ts";
+import { type HeldLease, killAt, type LeaseTiming, type RunClock, renewShare, termAt } from "./leases.ts";
+import { daemonsText, isForeign, leftoverText, type ProcessEntry, survivorText } from "./process-tree.ts";
 import type { Guard } from "./watchdog.ts";
 
 /** Milliseconds between SIGTERM and SIGKILL when the lease is gone already: others may hold it. */

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { LockdError } from "../../api/errors.ts";
-import type { LeaseAddress } from "../../api/lockd.ts";
+import type { LeaseAddress } from "../../api/keys.ts";
 import type { LeaseClock } from "../../platform/lease-clock.ts";
 import type { OnIsland } from "./own-transaction.ts";
 import { type ChildScope, runLeasesVariable } from "./process-tree.ts";

@@ -2,12 +2,7 @@
 
 import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
 import type { Lockd, LockdCall } from "../../api/lockd.ts";
-import type {
-  DecideRequest,
-  TxnParticipantStory,
-  TxnResult,
-  TxnState,
-} from "../../api/transactions.ts";
+import type { DecideRequest, TxnParticipantStory, TxnResult, TxnState } from "../../api/transactions.ts";
 import { asUnknown, mayHaveTakenEffect, statedOutcome } from "../../client/outcome.ts";
 import { doublingPauses } from "../../client/retry/backoff.ts";
 import { BaseCommand } from "../base-command.ts";
@@ -15,7 +10,8 @@ import { type ConnectInput, clientConfig } from "../connection/connect.ts";
 import { retriesOf } from "../connection/retries.ts";
 import { destructiveFlags } from "../flags.ts";
 import { type FormFlags, formOf, note, writeResult } from "../output/output.ts";
-import { asLines, plainText } from "../output/plain-text.ts";
+import { asLines } from "../output/plain-text.ts";
+import { plainText } from "../../platform/text.ts";
 import { pauseOrAbort } from "../pause.ts";
 import { mayRetry } from "../queue/reconnect.ts";
 import { noteRollback, refuseToDecide } from "../run/own-transaction.ts";

@@ -4,9 +4,9 @@ import type { LockdCall } from "../../api/lockd.ts";
 import type { Connection, Mode } from "../connection/connect.ts";
 import { firstGiven } from "../lease/lease-input.ts";
 import { note } from "../output/output.ts";
-import { withoutSecrets, withoutToken } from "../output/plain-text.ts";
+import { withoutSecrets, withoutToken } from "../../platform/text.ts";
 import { holderOf, ownClusterVariable, ownTxnId } from "../run/own-transaction.ts";
-import { UsageError } from "../usage-error.ts";
+import { UsageError } from "../../api/usage-error.ts";
 import { txnClusterVariable, txnLocalOf } from "./txn-locality.ts";
 
 type Env = NodeJS.ProcessEnv;

@@ -5,8 +5,8 @@ import type { ConnectInput } from "../connection/connect.ts";
 import { atTxnPlace } from "../connection/kept-place.ts";
 import { Flags, type Given, optionalArg, outputIn } from "../flags.ts";
 import { firstGiven } from "../lease/lease-input.ts";
-import { UsageError } from "../usage-error.ts";
-import { listItems } from "../values.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { listItems } from "../../platform/values.ts";
 import { txnLocalOf } from "./txn-locality.ts";
 
 export const txnArgs = { txn: optionalArg("the transaction id") } as const;

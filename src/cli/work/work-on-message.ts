@@ -9,7 +9,7 @@ import { rolledBackBy } from "../run/command-transaction.ts";
 import { killAt } from "../run/leases.ts";
 import { type HaltReason, type StopReason, supervise } from "../run/supervise.ts";
 import type { Watchdog } from "../run/watchdog.ts";
-import { reasonOf } from "../usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import type { HeldMessage } from "./held-message.ts";
 import { MessageCommand, type MessageCommandParts } from "./message-command.ts";
 

@@ -1,8 +1,8 @@
 import { Flags, type Given } from "../flags.ts";
 import { wholeInput } from "../queue/queue-input.ts";
 import { closeTimeoutOf } from "../run/run-plan.ts";
-import { UsageError } from "../usage-error.ts";
-import { parseDuration, parseTimeLimit } from "../values.ts";
+import { UsageError } from "../../api/usage-error.ts";
+import { parseDuration, parseTimeLimit } from "../../platform/values.ts";
 
 /** Commands at once, at most: each is a process, and a few open files of ours. */
 const concurrencyMax = 256;

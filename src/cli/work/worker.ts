@@ -12,7 +12,7 @@ import { checkedQueues, lostPayloadLines } from "../queue/queue-summary.ts";
 import { mayRetry, reconnectPauseMs } from "../queue/reconnect.ts";
 import { giveBack, isEmptyQueue } from "../queue/take-message.ts";
 import { CommandTransaction, type TransactionParts } from "../run/command-transaction.ts";
-import { reasonOf } from "../usage-error.ts";
+import { reasonOf } from "../../api/usage-error.ts";
 import { HeldMessage, type MessageParts } from "./held-message.ts";
 import { MessageWork, type MessageWorkParts } from "./work-on-message.ts";
 

@@ -7,8 +7,9 @@ import type { HeldLease } from "../held-lease.ts";
 import { asUnknown } from "../outcome.ts";
 import type { QueueCalls } from "../queue/queue-calls.ts";
 import type { AcquireRequest } from "../types.ts";
+import { decideTransaction } from "./decision.ts";
 import { OneCluster } from "./one-cluster.ts";
-import { decideOverIslands, decideSurely, islandsCommitMsMax, isRefusal } from "./own-txn.ts";
+import { islandsCommitMsMax, isRefusal } from "./own-txn.ts";
 import { type PartTerms, TransactionPart } from "./transaction-part.ts";
 import type { Transaction } from "./txn-types.ts";
 import { WaitBudget } from "./wait-budget.ts";
@@ -163,36 +164,26 @@ export class RunningTransaction implements Transaction {
 
   async #decide(state: Outcome, msMax: number): Promise<TxnState> {
     await this.#each(({ messages }) => messages.beforeDecision());
+    const { client } = this.#home;
+    const { txnId, correlationId, cluster } = this.#terms;
     try {
-      return await this.#ask(state, msMax);
+      const result = await decideTransaction({
+        txnId,
+        state,
+        txnLocal: cluster === undefined,
+        holdings: this.#parts.map((part) => part.holdings(state)),
+        clock: client.options.clock,
+        call: client.carrierCall({ correlationId }),
+        msMax,
+      });
+      const rollback = result.state === "rollback" || undefined;
+      if (result.wasRefused) await this.#each((part) => part.releaseAll(rollback));
+      return result.state;
     } catch (error) {
       // Without the right to decide, at least free the keys rather than let them expire.
       if (error instanceof ForbiddenError) await this.#each((part) => part.releaseAll(true));
       throw error;
     }
-  }
-
-  async #ask(state: Outcome, msMax: number): Promise<TxnState> {
-    const { client } = this.#home;
-    const { txnId, correlationId, cluster } = this.#terms;
-    const call = client.carrierCall({ correlationId });
-    const asking = { clock: client.options.clock, call, msMax };
-    if (cluster === undefined) {
-      const request = { txnId, state, txnLocal: true, participants: this.#home.participants() };
-      return await decideSurely({ ...asking, transactions: client.lockd.transactions, request });
-    }
-    const parts = this.#parts.flatMap((part) => {
-      const { member } = part;
-      if (member === undefined) return [];
-      return [{ transactions: part.decision(state), member, participants: part.participants() }];
-    });
-    // No island was admitted, so none has heard of the transaction.
-    if (parts.length === 0) return state;
-    const outcome = await decideOverIslands({ ...asking, txnId, state, parts });
-    if (parts.some(({ transactions }) => transactions.wasRefused)) {
-      await this.#each((part) => part.releaseAll(outcome === "rollback" || undefined));
-    }
-    return outcome;
   }
 }
 

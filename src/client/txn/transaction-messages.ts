@@ -1,11 +1,4 @@
-import {
-  ForbiddenError,
-  failure,
-  LockdApiError,
-  LockdConfigError,
-  type LockdError,
-  SessionClosedError,
-} from "../../api/errors.ts";
+import { ForbiddenError, failure, LockdApiError, LockdConfigError, type LockdError, SessionClosedError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
 import { messageKeyOf, stateKeyOf } from "../../api/message-keys.ts";
 import type { MessageAddress } from "../../api/queues.ts";
@@ -18,7 +11,7 @@ import type { QueueCalls } from "../queue/queue-calls.ts";
 import { withNewestTag } from "../queue/queue-terms.ts";
 import type { DequeueOptions, QueueMessage, StatefulMessage } from "../queue/queue-types.ts";
 import type { BodyInput, Call, CallOptions } from "../types.ts";
-import type { HolderStep } from "./holder-decision.ts";
+import type { HolderStep } from "./decision.ts";
 import type { EnqueuedInTransaction, TransactionDequeue, TransactionEnqueue } from "./txn-types.ts";
 
 /** A delivery older than this fraction of its lease time is extended before a commit. */
@@ -151,7 +144,7 @@ export class TransactionMessages {
   }
 
   /** The acks or nacks of the deliveries, any of which decides the transaction. */
-  settlings(state: Outcome): readonly HolderStep[] {
+  settlements(state: Outcome): readonly HolderStep[] {
     const { queues } = this.#client.lockd;
     const settle = state === "commit" ? "ack" : "nack";
     return this.#held.map(

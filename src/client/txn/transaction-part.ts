@@ -1,6 +1,5 @@
 import { LeaseLostError, LockdConfigError } from "../../api/errors.ts";
 import type { Outcome } from "../../api/islands.ts";
-import type { KeyAddress } from "../../api/lockd.ts";
 import { normalizeKey, normalizeNamespace } from "../../api/names.ts";
 import type { TransportCall } from "../../api/transport-call.ts";
 import { acquireLease } from "../acquire.ts";
@@ -13,7 +12,7 @@ import type { QueueCalls } from "../queue/queue-calls.ts";
 import { Session } from "../session.ts";
 import type { Call, CallOptions, LeaseOptions, UpdateResult } from "../types.ts";
 import { checkNamespace } from "../with-lease.ts";
-import { HolderDecision } from "./holder-decision.ts";
+import type { Holdings } from "./decision.ts";
 import type { ClusterMember, OneCluster } from "./one-cluster.ts";
 import { TransactionMessages, transactionOver } from "./transaction-messages.ts";
 import type { TransactionAcquire, TransactionCalls, TransactionKey } from "./txn-types.ts";
@@ -105,22 +104,15 @@ export class TransactionPart implements TransactionCalls {
     return this.#unheard.size > 0;
   }
 
-  participants(): readonly KeyAddress[] {
-    const keys = [...this.#granted.values(), ...this.#unheard.values()].map(participantOf);
-    return [...keys, ...this.messages.participants()];
-  }
-
-  /** How this island is asked for `state`, whatever our certificate may do there. */
-  decision(state: Outcome): HolderDecision {
-    const { lockd } = this.client;
-    const rollback = state === "rollback" || undefined;
-    const releases = [...this.#granted.values()]
-      .filter(({ lease }) => rollback || lease.dirty)
-      .map(({ lease }) => ({ ...lease.address(), rollback }))
-      .map((request) => (call: TransportCall) => lockd.release(request, call));
-    const steps = [...this.messages.settlings(state), ...releases];
-    const participants = this.participants();
-    return new HolderDecision({ transactions: lockd.transactions, participants, steps });
+  /** What takes part in a decision for `state`. */
+  holdings(state: Outcome): Holdings {
+    return {
+      transactions: this.client.lockd.transactions,
+      member: this.member,
+      leases: [...this.#granted.values()].map(({ lease }) => lease),
+      others: [...[...this.#unheard.values()].map(participantOf), ...this.messages.participants()],
+      settlements: this.messages.settlements(state),
+    };
   }
 
   /** As `#release`, for all keys. */
@@ -235,7 +227,7 @@ export class TransactionPart implements TransactionCalls {
     const { releaseTimeoutMs: timeoutMs, logger } = this.client.options;
     lease.end();
     try {
-      await lease.lockd.release({ ...lease.address(), rollback }, lease.carrierCall({ timeoutMs }));
+      await lease.sendRelease({ rollback }, lease.carrierCall({ timeoutMs }));
     } catch (error) {
       const fields = { txn_id: this.#terms.txnId, error: String(error) };
       logger.warn("client.transaction.release_failed", fields);

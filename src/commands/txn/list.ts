@@ -6,7 +6,7 @@ import { firstGiven } from "../../cli/lease/lease-input.ts";
 import { noteDamaged, writeList } from "../../cli/output/output.ts";
 import { txnFlags } from "../../cli/txn/txn-input.ts";
 import { listText, namesForList } from "../../cli/txn/txn-output.ts";
-import { parseWhole } from "../../cli/values.ts";
+import { parseWhole } from "../../platform/values.ts";
 
 export default class TxnList extends BaseCommand {
   static override summary = "List the transactions that are recorded";

@@ -2,14 +2,8 @@ import { BaseCommand } from "../../cli/base-command.ts";
 import { Flags } from "../../cli/flags.ts";
 import { msUntil } from "../../cli/moments.ts";
 import { decide, withIslands } from "../../cli/txn/decide.ts";
-import {
-  participantFlags,
-  participantsInput,
-  txnArgs,
-  txnFlags,
-  txnInput,
-} from "../../cli/txn/txn-input.ts";
-import { parseWhole } from "../../cli/values.ts";
+import { participantFlags, participantsInput, txnArgs, txnFlags, txnInput } from "../../cli/txn/txn-input.ts";
+import { parseWhole } from "../../platform/values.ts";
 
 export default class TxnPrepare extends BaseCommand {
   static override summary = "Record what takes part in a transaction";

@@ -3,10 +3,11 @@ import { Flags, requiredArg } from "../../cli/flags.ts";
 import { ask, canAsk, notConfirmed } from "../../cli/input/prompt.ts";
 import { describeFailure } from "../../cli/output/failure-report.ts";
 import { note, writeResult } from "../../cli/output/output.ts";
-import { asLines, plainText } from "../../cli/output/plain-text.ts";
+import { asLines } from "../../cli/output/plain-text.ts";
+import { plainText } from "../../platform/text.ts";
 import { decidedOtherwise } from "../../cli/txn/decide.ts";
 import { txnFlags, txnIdInput } from "../../cli/txn/txn-input.ts";
-import { UsageError } from "../../cli/usage-error.ts";
+import { UsageError } from "../../api/usage-error.ts";
 
 export default class TxnResolve extends BaseCommand {
   static override summary = "End a transaction that is stuck on this island";

@@ -1,6 +1,6 @@
 /** What the environment says about a transaction over islands, and the order of a run's keys. */
 import { afterEach, expect, test, vi } from "vitest";
-import type { AcquireResult } from "../../../src/api/lockd.ts";
+import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { Mode } from "../../../src/cli/connection/connect.ts";
 import { leaseInput } from "../../../src/cli/lease/lease-input.ts";
 import { kindLines } from "../../../src/cli/lease/lease-output.ts";

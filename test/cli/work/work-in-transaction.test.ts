@@ -2,10 +2,9 @@
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import path from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { failure, LockdTransportError } from "../../../src/api/errors.ts";
-import type { KeepAliveRequest } from "../../../src/api/lockd.ts";
+import type { KeepAliveRequest } from "../../../src/api/keys.ts";
 import type { DecideRequest } from "../../../src/api/transactions.ts";
 import { CommandTransaction } from "../../../src/cli/run/command-transaction.ts";
 import { RunClock } from "../../../src/cli/run/leases.ts";
@@ -17,6 +16,7 @@ import { systemRandom } from "../../../src/platform/random.ts";
 import { addressOf, json } from "../../conformance/lockd-suite.ts";
 import { testEngine } from "../../support/test-engine.ts";
 import { until } from "../../support/until.ts";
+import path from "node:path";
 
 const watchClock = new RunClock();
 let directory: string;

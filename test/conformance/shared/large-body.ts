@@ -1,6 +1,6 @@
 /** Bodies that are too large for a record, so that each is an object of its own in the store. */
 import { randomUUID } from "node:crypto";
-import type { AcquireRequest } from "../../../src/api/lockd.ts";
+import type { AcquireRequest } from "../../../src/api/keys.ts";
 import { addressOf, json, type Story } from "../lockd-suite.ts";
 
 /** A JSON text that begins with its label. */

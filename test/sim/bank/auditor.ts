@@ -5,11 +5,11 @@
  */
 
 import { LockdError } from "../../../src/api/errors.ts";
-import type { AcquireResult, Lockd, StateResult } from "../../../src/api/lockd.ts";
+import type { AcquireResult, StateResult } from "../../../src/api/keys.ts";
+import type { Lockd } from "../../../src/api/lockd.ts";
 import { wholeBody } from "../answer.ts";
 import { Caller } from "../caller.ts";
-import type { BankParts } from "./book.ts";
-import { type Account, accountOf, bytesOf, statementName } from "./book.ts";
+import { type BankParts, type Account, accountOf, bytesOf, statementName } from "./book.ts";
 
 /** How an account is read: under a lease, or publicly. */
 type Address =

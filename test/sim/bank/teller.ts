@@ -3,21 +3,12 @@
  * replaces their statements, and commits all of it together. Sometimes it pauses too long,
  * vanishes, or repeats old calls long after their transaction has ended.
  */
-import type { AcquireResult, LeaseAddress } from "../../../src/api/lockd.ts";
+import type { AcquireResult, LeaseAddress } from "../../../src/api/keys.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { TxnState } from "../../../src/api/transactions.ts";
 import { wholeBody } from "../answer.ts";
 import { Caller, GaveUp, type NodeCall } from "../caller.ts";
-import type { BankParts } from "./book.ts";
-import {
-  accountOf,
-  type BankAttempt,
-  bytesOf,
-  moved,
-  type Order,
-  ordersQueue,
-  statementName,
-} from "./book.ts";
+import { type BankParts, accountOf, type BankAttempt, bytesOf, moved, type Order, ordersQueue, statementName } from "./book.ts";
 
 /** Old calls a teller remembers. */
 const oldCallsMax = 8;

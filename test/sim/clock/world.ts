@@ -2,7 +2,7 @@
  * One machine that sleeps, reboots with a right or wrong clock, has its clock set and its server
  * killed. Lease holders run elsewhere, by their own clocks, and notice none of that.
  */
-import type { AcquireResult } from "../../../src/api/lockd.ts";
+import type { AcquireResult } from "../../../src/api/keys.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 import { ScriptedStore } from "../../support/scripted-store.ts";
 import { VirtualMachine } from "../../support/virtual-machine.ts";

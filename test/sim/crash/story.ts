@@ -2,7 +2,7 @@
  * The "story": the transaction that is crashed at every step. It changes two keys and metadata,
  * adds one attachment, deletes another and acks a message.
  */
-import type { LeaseAddress } from "../../../src/api/lockd.ts";
+import type { LeaseAddress } from "../../../src/api/keys.ts";
 import type { Delivery } from "../../../src/api/queues.ts";
 import type { Engine } from "../../../src/engine/engine.ts";
 

@@ -1,0 +1,76 @@
+/**
+ * Calls on a transaction that is known only by its id. A certificate with narrow rights is refused
+ * the plain form of each call, so each falls back to a form that needs fewer rights.
+ */
+import { ForbiddenError, LockdApiError } from "../../api/errors.ts";
+import type { Lockd, LockdCall } from "../../api/lockd.ts";
+import type { DecideRequest, Transactions, TxnParticipantStory, TxnResult, TxnState } from "../../api/transactions.ts";
+
+/** Prepares, commits or rolls back. */
+export async function decideById(
+  lockd: Pick<Lockd, "transactions" | "islands">,
+  request: DecideRequest,
+  call: LockdCall,
+): Promise<TxnResult> {
+  try {
+    return await lockd.transactions.decide(request, call);
+  } catch (error) {
+    // An id that the store does not know takes rights in all namespaces, unless it is local.
+    const isNarrow = error instanceof LockdApiError && error.code === "namespace_forbidden";
+    if (!isNarrow || request.txnLocal !== undefined || request.tcTerm !== undefined) throw error;
+    if (!(await isStandalone(lockd, call))) throw error;
+    return await lockd.transactions.decide({ ...request, txnLocal: true }, call);
+  }
+}
+
+/** True if no transaction of this store can reach another store. */
+async function isStandalone(lockd: Pick<Lockd, "islands">, call: LockdCall): Promise<boolean> {
+  try {
+    const { config, selfEndpoint } = await lockd.islands.status({}, call);
+    return config === undefined ? selfEndpoint === undefined : config.islands.length === 1;
+  } catch (error) {
+    // A server without this call has no islands.
+    return error instanceof LockdApiError && error.status === 404;
+  }
+}
+
+/** The state of a transaction, without deciding it. @throws txn_not_found */
+export async function txnState(
+  transactions: Transactions,
+  txnId: string,
+  call?: LockdCall,
+  txnLocal?: boolean,
+): Promise<TxnState> {
+  try {
+    return (await transactions.explain({ txnId, txnLocal }, call)).state;
+  } catch (error) {
+    if (!(error instanceof ForbiddenError)) throw error;
+    // A replay needs rights on the transaction's own namespaces only, and does only what is due.
+    return (await transactions.replay({ txnId }, call)).state;
+  }
+}
+
+export interface TxnWithParticipants extends TxnResult {
+  readonly participants: readonly Pick<TxnParticipantStory, "namespace" | "key" | "now">[];
+}
+
+/** The state and participants of a transaction, without deciding it. @throws txn_not_found */
+export async function txnWithParticipants(
+  lockd: Lockd,
+  txnId: string,
+  call: LockdCall,
+): Promise<TxnWithParticipants> {
+  try {
+    return await lockd.transactions.explain({ txnId }, call);
+  } catch (error) {
+    if (!(error instanceof ForbiddenError)) throw error;
+    // `explain` takes the right to read everything. The slower overview lists our own transactions.
+    const { transactions, moreTransactions } = await lockd.observation.overview({ limit: 0 }, call);
+    const open = transactions.find((one) => one.txnId === txnId);
+    if (open === undefined && moreTransactions) throw error;
+    // A transaction that is not listed is finished or unknown, so a replay changes nothing.
+    const { state } = open ?? (await lockd.transactions.replay({ txnId }, call));
+    const participants = (open?.participants ?? []).map((one) => ({ ...one, now: "enlisted" }));
+    return { txnId, state, participants };
+  }
+}

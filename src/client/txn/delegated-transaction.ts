@@ -1,0 +1,248 @@
+/**
+ * A transaction that this process begins and decides, while other processes make the changes under
+ * its id. `lockd run` and `lockd work --transaction` use it for their commands.
+ *
+ * Unlike `RunningTransaction`, it cannot know what was staged, or whether another process has
+ * decided already. So it always asks for a decision, and goes by the recorded state.
+ */
+import { ForbiddenError, failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import type { Outcome } from "../../api/islands.ts";
+import type { Lockd } from "../../api/lockd.ts";
+import type { ReleaseRequest } from "../../api/keys.ts";
+import { messageKeyOf } from "../../api/message-keys.ts";
+import type { TxnState } from "../../api/transactions.ts";
+import type { ClientClock } from "../../platform/client-ports.ts";
+import type { HeldLease } from "../held-lease.ts";
+import { asUnknown, mayHaveTakenEffect } from "../outcome.ts";
+import type { QueueMessage } from "../queue/queue-types.ts";
+import { txnState } from "./by-id.ts";
+import { decideTransaction, type Holdings } from "./decision.ts";
+import { islandsCommitMsMax, mintTxnId } from "./own-txn.ts";
+
+/** Milliseconds for a local commit, with all its attempts. */
+const commitMsMax = 15_000;
+
+/** Milliseconds for a rollback. It is short, as an undecided transaction expires anyway. */
+const rollbackMsMax = 5_000;
+
+/** Milliseconds for reading the transaction's state. */
+const explainMsMax = 5_000;
+
+/** Milliseconds for asking whether a key has changes. It is short, as its island may be down. */
+const statusMsMax = 2_000;
+
+/** The possible causes of a rollback that we did not ask for. */
+export const rolledBackBy = "by its command, or because a lease ran out";
+
+/** The keys that the transaction holds on one store. */
+export type HeldKeys = Pick<Holdings, "transactions" | "member" | "leases">;
+
+export interface CommitOptions {
+  /** The delivery that was dequeued in the transaction; the commit acks it. */
+  readonly message?: QueueMessage | undefined;
+  /** Milliseconds for all attempts together. */
+  readonly msMax?: number | undefined;
+}
+
+export abstract class DelegatedTransaction {
+  readonly txnId: string;
+  readonly txnLocal: boolean;
+  readonly #clock: ClientClock;
+  /** True after a commit whose outcome is unknown. */
+  #mayHaveCommitted = false;
+
+  /** Only makes an id: the store learns of the transaction with its first acquire or dequeue. */
+  constructor(clock: ClientClock, { txnLocal }: { readonly txnLocal: boolean }) {
+    this.#clock = clock;
+    this.txnId = mintTxnId(clock.wallMs());
+    this.txnLocal = txnLocal;
+  }
+
+  /** An entry for each store that takes part, our own first. It rejects if we cannot connect. */
+  protected abstract heldKeys(): readonly Promise<HeldKeys>[];
+
+  /** Runs right before the commit. @throws when a key is lost or cannot be renewed */
+  protected abstract prepareCommit(): Promise<void>;
+
+  /** True if this process has acquired keys itself, whose release may stand for a decision. */
+  protected abstract get hasOwnLeases(): boolean;
+
+  /** True if another process has sent or taken a message in a distributed transaction. */
+  protected abstract get hasMessages(): boolean;
+
+  /** A client of our own island whose certificate may decide distributed transactions, if any. */
+  protected abstract coordinator(): Promise<Lockd | undefined>;
+
+  /**
+   * Publishes all changes, acks the message and releases the leases; rolls back instead if a key
+   * may have been lost. An earlier decision stands, whoever made it.
+   * @throws txn_conflict when it was rolled back, lease_expired when a key is lost, errors with
+   * `outcomeUnknown`
+   */
+  async commit(options: CommitOptions = {}): Promise<void> {
+    try {
+      await this.prepareCommit();
+    } catch (error) {
+      return await this.#abortCommit(error);
+    }
+    const { msMax = this.txnLocal ? commitMsMax : islandsCommitMsMax } = options;
+    try {
+      const state = await this.#decide("commit", { ...options, msMax });
+      if (state !== "commit") throw this.#rolledBackBefore();
+    } catch (error) {
+      this.#mayHaveCommitted = mayHaveTakenEffect(error);
+      throw this.#mayHaveCommitted ? asUnknown(error) : error;
+    }
+  }
+
+  /**
+   * Discards all changes and releases all keys, best effort. Returns the recorded state, which is
+   * `commit` if another process has committed before, or undefined if the state is unknown.
+   */
+  async rollBack(msMax = rollbackMsMax): Promise<TxnState | undefined> {
+    try {
+      const state = await this.#decide("rollback", { msMax });
+      // The other process's commit released only the keys that were changed by then.
+      if (state === "commit") await this.#release({}).catch(() => {});
+      return state;
+    } catch (error) {
+      if (!(error instanceof LockdError)) throw error;
+      return undefined;
+    }
+  }
+
+  /** Reads the state without deciding anything; undefined if no store can tell. */
+  async recordedState(): Promise<TxnState | undefined> {
+    const signal = AbortSignal.timeout(explainMsMax);
+    const read = async (held: Promise<HeldKeys>): Promise<TxnState | undefined> => {
+      try {
+        return await txnState((await held).transactions, this.txnId, { signal });
+      } catch (error) {
+        if (error instanceof LockdError || error === signal.reason) return undefined;
+        throw error;
+      }
+    };
+    const states = await Promise.all(this.heldKeys().map(read));
+    const known = states.filter((state) => state !== undefined);
+    return known.find((state) => state !== "pending") ?? known[0];
+  }
+
+  /** Rolls back because a key may be lost. Resolves only if the transaction was committed before. */
+  async #abortCommit(cause: unknown): Promise<void> {
+    // An earlier decision releases the keys too; then report that, not the lost key.
+    const wasRolledBack = (await this.recordedState()) === "rollback";
+    if ((await this.rollBack()) === "commit") return;
+    if (wasRolledBack) throw this.#rolledBackBefore(cause);
+    if (!(cause instanceof LockdError) || !cause.outcomeUnknown) throw cause;
+    // The renewal's outcome is unknown, but the transaction's is not: nothing is committed.
+    const detail = `a key could not be renewed (${cause.message})`;
+    throw failure("txn_conflict", `transaction ${this.txnId} was rolled back: ${detail}`, { cause });
+  }
+
+  async #decide(state: Outcome, options: DecideOptions): Promise<TxnState> {
+    const { txnId, txnLocal } = this;
+    const { message, msMax } = options;
+    const holdings = await this.#holdings(state, options);
+    const call = { correlationId: message?.correlationId };
+    try {
+      const request = { txnId, state, txnLocal, holdings, clock: this.#clock, call, msMax };
+      const result = await decideTransaction(request);
+      const rollback = result.state === "rollback";
+      if (result.wasRefused) await this.#release({ rollback }).catch(() => {});
+      return result.state;
+    } catch (error) {
+      if (txnLocal) {
+        const isForbidden = error instanceof LockdApiError && error.code === "namespace_forbidden";
+        if (isForbidden && this.hasOwnLeases) return await this.#decideByRelease(state, error);
+      } else if (state === "commit" && error instanceof ForbiddenError) {
+        return await this.#commitUnchanged(options, error);
+      }
+      throw error;
+    }
+  }
+
+  async #holdings(state: Outcome, { message, coordinator }: DecideOptions): Promise<Holdings[]> {
+    const stores = await Promise.all(this.heldKeys());
+    if (state === "commit" && !this.txnLocal) {
+      // On our own island the message's ack can commit, so no changed key is needed there.
+      const needed = stores.slice(message === undefined ? 0 : 1);
+      await Promise.all(needed.flatMap(({ leases }) => leases).map(refreshDirty));
+    }
+    return stores.map((held, index) => {
+      if (index > 0) return { ...held, others: [], settlements: [] };
+      return {
+        ...held,
+        transactions: coordinator?.transactions ?? held.transactions,
+        others: message ? [{ namespace: message.namespace, key: messageKeyOf(message) }] : [],
+        settlements: message ? [() => message.ack()] : [],
+      };
+    });
+  }
+
+  /** A read-only or write-only certificate may not decide, but may still release its keys. */
+  async #decideByRelease(state: Outcome, refusal: unknown): Promise<TxnState> {
+    if (state === "rollback") {
+      await this.#release({ rollback: true });
+      // A release also succeeds after a commit has ended the lease, so it proves no rollback.
+      if (this.#mayHaveCommitted) throw asUnknown(refusal);
+      return state;
+    }
+    // Without `decide`, the release of an unchanged key would leave the messages undecided.
+    await this.#release({ decide: true }).catch((error: unknown) => {
+      const isOlderServer = error instanceof LockdApiError && error.code === "invalid_body";
+      if (!isOlderServer) throw error;
+      return this.#release({});
+    });
+    return state;
+  }
+
+  /**
+   * Commits over islands when our certificate may not decide, and no key has changes whose release
+   * would commit. @throws tc_forbidden if there is something to commit, and no coordinator
+   */
+  async #commitUnchanged(options: DecideOptions, refusal: Error): Promise<TxnState> {
+    const recorded = await this.recordedState();
+    if (recorded === undefined && !this.hasMessages) {
+      await this.#release({});
+      return "commit";
+    }
+    const coordinator = options.coordinator === undefined ? await this.coordinator() : undefined;
+    if (coordinator) return await this.#decide("commit", { ...options, coordinator });
+    await this.#release({ rollback: true }).catch(() => {});
+    if (recorded === "commit" || recorded === "rollback") return recorded;
+    const detail =
+      "over islands this certificate commits only by releasing a key that it has " +
+      "changed; change one, or provide a TC client bundle (client.islands.NAME.tc-bundle)";
+    throw failure("tc_forbidden", detail, { cause: refusal });
+  }
+
+  /** Releases each key by a call of its own. @throws what release throws, txn_conflict */
+  async #release(how: Pick<ReleaseRequest, "rollback" | "decide">): Promise<void> {
+    const leases = (await Promise.all(this.heldKeys())).flatMap((held) => held.leases);
+    const results = await Promise.allSettled(
+      leases.map((lease) => lease.sendRelease(how, { timeoutMs: rollbackMsMax })),
+    );
+    const failed = results.find((one) => one.status === "rejected");
+    if (failed !== undefined) throw failed.reason;
+    const isLost = results.some((one) => one.status === "fulfilled" && one.value.lost === true);
+    if (isLost && how.rollback !== true) throw this.#rolledBackBefore();
+  }
+
+  #rolledBackBefore(cause?: unknown): Error {
+    const text = `transaction ${this.txnId} was rolled back before: ${rolledBackBy}`;
+    return failure("txn_conflict", text, { cause });
+  }
+}
+
+interface DecideOptions extends CommitOptions {
+  readonly msMax: number;
+  /** Decides in place of the client of our own island. */
+  readonly coordinator?: Lockd;
+}
+
+/** Asks the server whether the key has staged changes. If that fails, assumes that it has. */
+async function refreshDirty(lease: HeldLease): Promise<void> {
+  const signal = AbortSignal.timeout(statusMsMax);
+  const status = await lease.keyStatus({ signal }).catch(() => undefined);
+  lease.dirty = status?.staged ?? true;
+}
