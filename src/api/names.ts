@@ -2,6 +2,7 @@
  * Names and identifiers. A normalised name has its own type, so unchecked ones cannot be stored.
  */
 import { failure } from "./errors.ts";
+import type { KeyAddress } from "./keys.ts";
 
 /** A namespace after trimming, defaulting, lower-casing and checking. */
 export type Namespace = string & { readonly __brand: "namespace" };
@@ -99,4 +100,13 @@ const queueStateKey = /^q\/[^/]+\/state\/[^/]+$/;
 /** True for the state key of a queue message; its lease is renewed only with the message's. */
 export function isQueueStateKey(key: Key): boolean {
   return key.startsWith("q/") && queueStateKey.test(key);
+}
+
+/** Canonical form of a key, for comparing and sorting; the separator sorts before any name. */
+export function keyName({ namespace, key }: KeyAddress): string {
+  return `${normalizeNamespace(namespace, "default")}\n${normalizeKey(key ?? "")}`;
+}
+
+export function sameKey(one: KeyAddress, other: KeyAddress): boolean {
+  return keyName(one) === keyName(other);
 }
