@@ -3,8 +3,7 @@ import { AssertionError } from "node:assert";
 import { LockdError } from "../api/errors.ts";
 import type { LockdCall } from "../api/lockd.ts";
 import type { Telemetry } from "../engine/ports/telemetry.ts";
-import { errorAnswer } from "./error-answer.ts";
-import { ClientGone, StreamBroken } from "./exchange.ts";
+import { ClientGone, errorAnswer, StreamBroken } from "./http/exchange.ts";
 
 interface Logged {
   readonly name: string;

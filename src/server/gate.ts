@@ -1,5 +1,6 @@
 import type { LockdError } from "../api/errors.ts";
 import type { HaStatus } from "../api/observation.ts";
+import type { HttpRequest } from "./http/messages.ts";
 
 /** Another server has to answer. */
 export interface Elsewhere {
@@ -34,4 +35,17 @@ export interface Gate {
   /** True if a call failed because this server has lost the store or given it up. */
   isLoss(error: unknown): boolean;
   status(): HaStatus;
+}
+
+/** Marks a request that a passive server has handed on. */
+export const forwardedHeader = "x-lockd-forwarded";
+
+/** The certificate of the caller behind such a request: DER in base64. */
+export const callerHeader = "x-lockd-caller";
+
+/** The intermediate certificates that the caller presented, in the same form, with commas. */
+export const callerChainHeader = "x-lockd-caller-chain";
+
+export function isForwarded({ headers }: HttpRequest): boolean {
+  return headers[forwardedHeader] !== undefined || headers[callerHeader] !== undefined;
 }

@@ -1,10 +1,12 @@
 /** Decodes the JSON bodies of requests as the operation table describes them. */
 import { isInt64 } from "../api/decimals.ts";
+import type { ErrorCode } from "../api/error-registry.ts";
 import { failure, type LockdApiError } from "../api/errors.ts";
 import { isJsonObject, JsonText, keptJson, memberTexts } from "../api/json-text.ts";
 import { type AnyFields, type Field, type Json, rowsOf } from "../api/operations/fields.ts";
 import { isFrameBytes } from "../api/websocket/frame-bytes.ts";
 import { openBraceByte, ValueSkip } from "../lql/json/scan-json.ts";
+import { listItemsMax, textLengthMax } from "./limits.ts";
 
 export interface Manner {
   /** The error code for a bad body; default `invalid_body`. */
@@ -193,4 +195,35 @@ function firstObject(text: string): string | undefined {
   skip.start(openBraceByte);
   const end = skip.run(bytes, bytes.indexOf(openBraceByte) + 1, bytes.length);
   return end < bytes.length ? bytes.toString("utf8", 0, end) : text;
+}
+
+/** The engine's codes for names that are too long, so that the length does not change the code. */
+const codes: ReadonlyMap<string, ErrorCode> = new Map([
+  ["namespace", "invalid_namespace"],
+  ["key", "invalid_key"],
+  ["queue", "invalid_queue"],
+] as const);
+
+/**
+ * Returns a request that was read from a body, a URL, headers or a frame.
+ * @throws invalid_body, or the code of a name, for a text or a list that is too long
+ */
+export function withinLimits<Request>(fields: object, request: Request): Request {
+  for (const { name, wire, field } of rowsOf(fields)) {
+    const value = (request as Json)[name];
+    if (value === undefined || field.ownLimit || field.kind === "any") continue;
+    if (!Array.isArray(value)) checkItem(wire, value, field.of);
+    else if (value.length <= listItemsMax)
+      for (const item of value) checkItem(wire, item, field.of);
+    else throw failure("invalid_body", `field "${wire}" has more than ${listItemsMax} items`);
+  }
+  return request;
+}
+
+function checkItem(wire: string, value: unknown, of: AnyFields | undefined): void {
+  if (of !== undefined) withinLimits(of, value);
+  else if (typeof value === "string" && value.length > textLengthMax) {
+    const detail = `field "${wire}" is far too long: over ${textLengthMax} characters`;
+    throw failure(codes.get(wire) ?? "invalid_body", detail);
+  }
 }

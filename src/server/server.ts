@@ -2,13 +2,12 @@ import assert from "node:assert";
 import type { Socket } from "node:net";
 import type { Caller } from "../api/access.ts";
 import { pause, within } from "../engine/ports/clock.ts";
-import { probed } from "./guarded-connections.ts";
-import type { HttpRequest, HttpResponse } from "./http-messages.ts";
-import { http1Server } from "./http1-server.ts";
-import { type Connections, Listener, type ListenerAddress, listen } from "./listener.ts";
+import { http1Server } from "./http/http1-server.ts";
+import type { HttpRequest, HttpResponse } from "./http/messages.ts";
+import { limitStalls, type StallOptions } from "./http/stalled-bodies.ts";
+import { type Connections, Listener, type ListenerAddress, listen, probed } from "./listener.ts";
 import type { ConnectionGuard } from "./protection/connection-guard.ts";
 import { Router, type RouterParts } from "./router.ts";
-import { limitStalls, type StallOptions } from "./stalled-bodies.ts";
 import type { TlsMaterial } from "./tls/client-trust.ts";
 import type { TlsConnections, TlsOptions } from "./tls/tls-connections.ts";
 
@@ -129,7 +128,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 }
 
 async function openForwarder({ clock, tls }: ServerOptions, secure: readonly TlsConnections[]) {
-  const { Forwarder } = await import("./forwarding/forwarder.ts");
+  const { Forwarder } = await import("./forwarder.ts");
   const peerOn = (socket: Socket) => secure.map((one) => one.peerOn(socket)).find(Boolean);
   return new Forwarder({ clock, bundle: tls?.material.bundle, peerOn });
 }

@@ -19,7 +19,7 @@ an idempotency key | engine/keys/leases/idempotency idempotencyKeyLengthMax
 a lease or | engine/limits leaseTtlSecondsMaxDefault
 a state | engine/limits jsonBytesMaxDefault jsonDepthMax
 the body and the result | engine/limits jsonBytesMaxDefault
-the body of a mutate | server/endpoints/state-endpoints mutateBodyBytesMax
+the body of a mutate | server/endpoints/keys mutateBodyBytesMax
 one stored record | engine/ports/store recordBytesMax
 attachments of | engine/keys/attachments/stage-attachment attachmentsPerKeyMax
 an attachment | engine/keys/attachments/checked-attachment attachmentBytesMaxDefault
@@ -52,24 +52,24 @@ any text | server/limits textLengthMax
 any list | server/limits listItemsMax
 the JSON body | server/limits bodyBytesMaxDefault
 the body of a call | api/operations/transactions bodyBytesMax
-the body of a query | server/endpoints/query-request queryBodyBytesMax
+the body of a query | server/endpoints/queries queryBodyBytesMax
 the body of an index | api/operations/queries flushBodyBytesMax configBodyBytesMax
-the body of a change | server/endpoints/state-endpoints metadataBodyBytesMax
-values and member | server/limits bodyValuesMax server/endpoints/query-request queryValuesMax
+the body of a change | server/endpoints/keys metadataBodyBytesMax
+values and member | server/limits bodyValuesMax server/endpoints/queries queryValuesMax
 nesting of a JSON | server/limits bodyDepthMax
-growth | server/content-coding factorMax freeBytes
-parts before | server/multipart/enqueue-form enqueuePartsMax skippedBytesMax
+growth | server/http/content-coding factorMax freeBytes
+parts before | server/endpoints/queues enqueuePartsMax skippedBytesMax
 the headers of a part | platform/multipart/multipart-decoder partHeaderBytesMax \
-  server/multipart/enqueue-form boundaryLengthMax
-parameters | server/query-string parametersMax malformedParametersMax
-URL and headers | server/limits headerBytesMax server/http2/http2-server headerListBytesMax
+  server/endpoints/queues boundaryLengthMax
+parameters | server/http/query-string parametersMax malformedParametersMax
+URL and headers | server/limits headerBytesMax server/http/http2-server headerListBytesMax
 time for the headers | server/limits headersTimeoutMs
-a .pause in a body | server/stalled-bodies announced unannounced
-the least that a body | server/stalled-bodies bytesMin
-requests pipelined | server/pipelines pipelinedRequestsMax
+a .pause in a body | server/http/stalled-bodies announced unannounced
+the least that a body | server/http/stalled-bodies bytesMin
+requests pipelined | server/http/pipelines pipelinedRequestsMax
 open calls | server/websocket/upgrade callsMaxDefault
 a WebSocket message | api/websocket/protocol messageBytesMax \
-  server/websocket/websocket-session messageValuesMax messageCallsMax
+  server/websocket/session messageValuesMax messageCallsMax
 a body that is read | api/websocket/protocol frameBodyBytesMax
 acquires that wait | engine/keys/leases/waiting-room waitersPerKeyMax waitersMax
 consumers that wait | cli/serve/serve-plan consumersMaxDefault
@@ -77,8 +77,8 @@ subscriptions | engine/queues/queue-directory queueStreamsMax
 streams of changes | engine/observe/engine-observation changeStreamsMax
 running queries | engine/query/engine-queries queriesRunningMax
 namespaces whose index | engine/query/index-flushes backgroundFlushesMax
-the bodies of one | server/held-bytes heldBytesMax
-Brotli bodies | server/held-bytes decodersMax
+the bodies of one | server/http/body-budgets heldBytesMax
+Brotli bodies | server/http/body-budgets decodersMax
 one certificate's | engine/pool certificateShare
 time that a query | engine/pool stalledMsMax
 `;

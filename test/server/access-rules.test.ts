@@ -9,7 +9,7 @@ import type { ServedLockd } from "../../src/api/lockd.ts";
 import { noCluster } from "../../src/engine/consensus/no-island.ts";
 import { silentTelemetry } from "../../src/engine/ports/telemetry.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { Exchange } from "../../src/server/exchange.ts";
+import { Exchange } from "../../src/server/http/exchange.ts";
 import { everyRoute, Router } from "../../src/server/router.ts";
 import { rules } from "./access-table.ts";
 import { type Call, call } from "./raw-http.ts";

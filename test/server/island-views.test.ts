@@ -4,8 +4,8 @@ import { islandFacts } from "../../src/cli/check/facts.ts";
 import { serverFindings } from "../../src/cli/doctor/server-findings.ts";
 import { overviewText } from "../../src/cli/observe/top.ts";
 import { systemRandom } from "../../src/platform/random.ts";
-import { setIslandGauges } from "../../src/server/metrics/island-gauges.ts";
 import { LockdMetrics } from "../../src/server/metrics/lockd-metrics.ts";
+import { setIslandGauges } from "../../src/server/metrics/sampled-gauges.ts";
 import { IslandSites } from "../support/served-islands.ts";
 import { until } from "../support/until.ts";
 

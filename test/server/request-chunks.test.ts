@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import { discardBody, RequestChunks } from "../../src/server/request-chunks.ts";
+import { discardBody, RequestChunks } from "../../src/server/http/request-chunks.ts";
 import { standsStill } from "../support/until.ts";
 import { RawConnection } from "./raw-http.ts";
 

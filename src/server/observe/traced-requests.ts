@@ -1,7 +1,7 @@
 /** The spans of a request. */
 import { LockdApiError, LockdError } from "../../api/errors.ts";
 import type { RunningSpan, Tracing } from "../../engine/ports/tracing.ts";
-import { ClientGone } from "../exchange.ts";
+import { ClientGone } from "../http/exchange.ts";
 import type { RequestObserver } from "./request-observer.ts";
 
 export function tracedRequests(tracing: Tracing): RequestObserver {

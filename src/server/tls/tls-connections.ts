@@ -1,14 +1,16 @@
 /** The connections of a TLS listener: who is behind each, and for how long it is welcome. */
+
+import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import type { Caller } from "../../api/access.ts";
+import { failure } from "../../api/errors.ts";
 import type { ScheduledCall } from "../../engine/ports/clock.ts";
-import { identityOf, serialOf } from "../../security/certificate.ts";
+import { altNamesOf, identityOf, rolesOf, serialOf, usages } from "../../security/certificate.ts";
 import { type AccessRules, callerOf, type Trust } from "../access.ts";
-import { callerChainHeader, callerHeader } from "../forwarding/headers.ts";
-import { mayNameCallers, namedPeer, refusedCaller } from "../forwarding/named-callers.ts";
-import type { HttpRequest } from "../http-messages.ts";
-import { type Http2Parts, http2Server } from "../http2/http2-server.ts";
+import { callerChainHeader, callerHeader } from "../gate.ts";
+import { type Http2Parts, http2Server } from "../http/http2-server.ts";
+import type { HttpRequest } from "../http/messages.ts";
 import type { Connections } from "../listener.ts";
 import { judge, type Peer, type TlsMaterial, type Verdict } from "./client-trust.ts";
 import { type HandshakeParts, Handshakes, sys } from "./handshakes.ts";
@@ -202,4 +204,39 @@ export class TlsConnections implements Connections {
     });
     this.#expiryCheck = { call, atMs };
   }
+}
+
+/** Longer than any real chain; each certificate costs a signature check. */
+const issuersMax = 8;
+
+/**
+ * Only a server of the own CA may speak for somebody else. Its certificate must say that it is
+ * one: a certificate without usages is good for everything, and may well be a client's.
+ */
+function mayNameCallers(leaf: X509Certificate, { isOwnCa }: Trust): boolean {
+  if (!isOwnCa || leaf.keyUsage?.includes(usages.serverAuth) !== true) return false;
+  return rolesOf(altNamesOf(leaf).uris).every(({ role }) => role === "server");
+}
+
+/** Undefined if the headers do not hold certificates. */
+function namedPeer(leaf: string, chain: string): Peer | undefined {
+  const read = (text: string) => new X509Certificate(Buffer.from(text, "base64"));
+  try {
+    const issuers = chain === "" ? [] : chain.split(",", issuersMax).map(read);
+    // The server that names the caller has validated the chain; the signatures are checked again.
+    return { leaf: read(leaf), issuers, chainError: undefined };
+  } catch {
+    return undefined;
+  }
+}
+
+/** A caller who may do nothing, not even what needs no permission. */
+function refusedCaller(leaf: X509Certificate, why: string): Caller {
+  const identity = identityOf(leaf);
+  return {
+    identity,
+    require() {
+      throw failure("namespace_forbidden", `the certificate ${identity} ${why}`);
+    },
+  };
 }

@@ -1,12 +1,11 @@
 /** Which requests open the wire. All others, whatever they ask to upgrade to, are plain HTTP. */
 import type { IncomingMessage, Server } from "node:http";
 import type { Socket } from "node:net";
-import { failure } from "../../api/errors.ts";
 import { webSocketPath, webSocketProtocol } from "../../api/websocket/protocol.ts";
-import type { Pipelines } from "../pipelines.ts";
-import { foreignOrigin } from "../request-guard.ts";
+import { foreignOrigin } from "../http/origin-guard.ts";
+import type { Pipelines } from "../http/pipelines.ts";
 import type { Router } from "../router.ts";
-import type { WebSocketEndpoint } from "./websocket-server.ts";
+import type { WebSocketEndpoint } from "./session.ts";
 
 /** Open calls of one connection, unless the server's limit for HTTP/2 streams is set. */
 const callsMaxDefault = 1024;
@@ -33,9 +32,8 @@ export function offerWire(server: Server, { router, pipelines, callsMax }: Upgra
   server.on("upgrade", (request, socket: Socket, head) => {
     // Node has removed its own listeners; a connection reset must not crash the process.
     socket.on("error", () => socket.destroy());
-    loading ??= import("./websocket-server.ts").then(
-      ({ WebSocketEndpoint: WebSocketEndpoint }) =>
-        new WebSocketEndpoint(router, callsMax || callsMaxDefault),
+    loading ??= import("./session.ts").then(
+      ({ WebSocketEndpoint }) => new WebSocketEndpoint(router, callsMax || callsMaxDefault),
     );
     loading.then((wire) => wire.accept(request, socket, head)).catch(() => socket.destroy());
   });
@@ -50,10 +48,4 @@ function asksForWire({ method, httpVersion, headers }: IncomingMessage): boolean
   if ("content-length" in headers || "transfer-encoding" in headers) return false;
   const protocols = headers["sec-websocket-protocol"]?.split(",").map((one) => one.trim());
   return headers.upgrade?.toLowerCase() === "websocket" && !!protocols?.includes(webSocketProtocol);
-}
-
-/** The answer to a request for the wire's path that was not upgraded. */
-export function notUpgraded(): Error {
-  const how = `GET over HTTP/1.1 with Upgrade: websocket and the subprotocol ${webSocketProtocol}`;
-  return failure("use_http", `the wire was not opened; it takes ${how}`);
 }

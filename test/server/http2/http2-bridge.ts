@@ -8,7 +8,7 @@ import type { ServedLockd } from "../../../src/api/lockd.ts";
 import { silentTelemetry } from "../../../src/engine/ports/telemetry.ts";
 import { SystemClock } from "../../../src/platform/clock.ts";
 import { systemRandom } from "../../../src/platform/random.ts";
-import { http2Server } from "../../../src/server/http2/http2-server.ts";
+import { http2Server } from "../../../src/server/http/http2-server.ts";
 import { Listener, listen } from "../../../src/server/listener.ts";
 import { Router } from "../../../src/server/router.ts";
 

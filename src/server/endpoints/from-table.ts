@@ -1,0 +1,261 @@
+/** Request parsers, response writers and whole routes, derived from the operation table. */
+
+import { hash } from "node:crypto";
+import { failure } from "../../api/errors.ts";
+import { exactHeader, joinExact } from "../../api/exact-seconds.ts";
+import { isJsonObject, printJson } from "../../api/json-text.ts";
+import {
+  type AnyFields,
+  type Field,
+  type Fields,
+  type Json,
+  type Row,
+  rowsOf,
+  writeFields,
+} from "../../api/operations/fields.ts";
+import type {
+  AnyOperation,
+  AnyPlainOperation,
+  Operation,
+  PlainOperation,
+} from "../../api/operations/operation.ts";
+import { bytesOf, type FrameBytes } from "../../api/websocket/frame-bytes.ts";
+import type { FrameForm } from "../../api/websocket/frame-forms.ts";
+import type { Exchange } from "../http/exchange.ts";
+import type { Query } from "../http/query-string.ts";
+import { collectText } from "../http/request-body.ts";
+import { bodyBytesMaxDefault } from "../limits.ts";
+import { checkedMembers, decodeBody, type Manner, withinLimits } from "../request-json.ts";
+import type { Route } from "./route.ts";
+
+/** Optional hooks of a plain route. */
+interface Steps<Answer> {
+  /** Before anything of the request is read. */
+  readonly first?: (exchange: Exchange) => void;
+  /** Between the request's last byte and the call. */
+  readonly before?: () => Promise<unknown>;
+  /** A repetition with the same `X-Idempotency-Key` gets the first answer. */
+  readonly once?: boolean;
+  /** In place of `sendResult`. */
+  readonly send?: (exchange: Exchange, result: Answer) => void;
+}
+
+/** The routes of a table, in order: those in `byHand`, and derived ones for all other entries. */
+export function routesOf(
+  operations: Readonly<Record<string, AnyOperation | AnyPlainOperation>>,
+  byHand: readonly Route[] = [],
+): readonly Route[] {
+  return [...new Set(Object.values(operations))].map((operation) => {
+    const route = byHand.find((one) => one.operation === operation);
+    if (route !== undefined) return route;
+    if (!("run" in operation)) throw new RangeError(`nothing answers ${operation.name}`);
+    return plainRoute(operation as unknown as PlainOperation<unknown, unknown>);
+  });
+}
+
+/** JSON in, JSON out. */
+export function plainRoute<Request, Answer>(
+  operation: PlainOperation<Request, Answer>,
+  { first, before, once, send }: Steps<Answer> = {},
+): Route {
+  const read = requestReader(operation);
+  const answers = new AnsweredOnce<Answer>();
+  return {
+    operation: operation as unknown as AnyOperation,
+    run: async (exchange) => {
+      first?.(exchange);
+      const request = await read(exchange);
+      const lockd = exchange.lockdFor(operation, request);
+      await before?.();
+      const key = once ? exchange.header("x-idempotency-key") : undefined;
+      const run = () => operation.run(lockd, request, exchange);
+      const result = await answers.answer(key, request, run);
+      if (send === undefined) sendResult(exchange, operation, result);
+      else send(exchange, result);
+    },
+  };
+}
+
+/** Answers the JSON form of a result, and the headers that are part of it. */
+export function sendResult<Answer>(
+  exchange: Exchange,
+  { answer, bare }: Pick<Operation<never, Answer>, "answer" | "bare">,
+  result: Answer,
+): void {
+  const json = writeFields(answer, result);
+  if (typeof json.correlation_id === "string") exchange.answeredId = json.correlation_id;
+  exchange.json(200, printJson(json) + (bare ? "" : "\n"), headersOf(answer, result));
+}
+
+/** The JSON form of a result, where its headers are written by hand. */
+export function jsonOf<Answer>(
+  { answer }: Pick<Operation<never, Answer>, "answer">,
+  result: Answer,
+): string {
+  return printJson(writeFields(answer, result));
+}
+
+/** The headers that are part of a result: a flat list of names and values. */
+export function headersOf<Answer>(fields: Fields<Answer>, result: Partial<Answer>): string[] {
+  const headers: string[] = [];
+  for (const { name, field } of rowsOf(fields)) {
+    const header = field.header ?? field.orHeader;
+    if (header === undefined) continue;
+    const value = (result as Json)[name];
+    if (value !== undefined && !(field.omitEmpty && value === 0)) {
+      headers.push(header, String(value));
+    }
+  }
+  return headers;
+}
+
+/** Reads a request from its query string and headers. */
+export function readHead<Request>(
+  operation: Pick<Operation<Request, never>, "request">,
+  exchange: Exchange,
+): Request {
+  const request: Json = {};
+  for (const row of rowsOf(operation.request)) {
+    const { name, header } = row;
+    request[name] = header === undefined ? parameter(exchange.query, row) : headerOf(exchange, row);
+  }
+  return withinLimits(operation.request, request as Request);
+}
+
+/** The header's value; undefined if the field has `words` and the value is not among them. */
+function headerOf(exchange: Exchange, { header = "", field: { words } }: Row): string | undefined {
+  const text = exchange.header(header);
+  return words === undefined || words.includes(text ?? "") ? text : undefined;
+}
+
+/** Reads the requests of a call, from body, URL and headers. @throws invalid_body */
+export function requestReader<Request>(
+  operation: Operation<Request, never> | Operation<Request, unknown>,
+): (exchange: Exchange) => Promise<Request> {
+  const { method, bodyBytesMax = bodyBytesMaxDefault } = operation;
+  const read = bodyReader(operation);
+  return async (exchange) => {
+    if (method === undefined) {
+      return read(await collectText(exchange, bodyBytesMax, "invalid_body"), exchange);
+    }
+    exchange.request.resume();
+    return readHead(operation, exchange);
+  };
+}
+
+function parameter(query: Query, { wire, field: { kind } }: Row): unknown {
+  if (kind === "boolean") return query.flag(wire);
+  const text = query.get(wire);
+  if (kind === "strings") return text === undefined ? undefined : listOfText(text);
+  if (kind !== "integer") return text;
+  return text === undefined || text.trim() === "" ? undefined : Number(text);
+}
+
+function listOfText(text: string): string[] {
+  return text.split(",").filter((one) => one.trim() !== "");
+}
+
+/** Parses a request from JSON text, the query string and headers. @throws invalid_body */
+export function bodyReader<Request>(
+  operation: Operation<Request, never> | Operation<Request, unknown>,
+  manner: Manner = { lenient: operation.lenient === true },
+): (text: string, exchange: Exchange) => Request {
+  const fields = operation.request as AnyFields;
+  const rows = rowsOf(fields);
+  return (text, exchange) => {
+    const isEmpty = operation.mayBeEmpty === true && text.trim() === "";
+    const body = isEmpty ? {} : decodeBody(text, fields, manner);
+    const request: Json = {};
+    for (const row of rows) request[row.name] = memberOf(row, body, exchange);
+    withinLimits(fields, request);
+    return joinExact(fields, request, exchange.header(exactHeader)) as Request;
+  };
+}
+
+function memberOf(row: Row, body: Readonly<Json>, exchange: Exchange): unknown {
+  const { wire, header, field } = row;
+  const { orQuery, inQuery, of } = field;
+  if (header !== undefined) return headerOf(exchange, row);
+  const value = body[wire];
+  if (orQuery && isBlank(value)) return exchange.query.get(wire);
+  if (inQuery) {
+    const inAddress = exchange.query.get(wire);
+    return isBlank(inAddress) ? value : inAddress;
+  }
+  return of === undefined ? value : named(value, of, wire);
+}
+
+/** Reads a request from the arguments of a frame. @throws invalid_body */
+export function requestOfFrame({ request: fields, operation }: FrameForm, args: unknown): Json {
+  if (!isJsonObject(args)) throw failure("invalid_body", "the arguments must be one JSON object");
+  checkedMembers(args, fields, operation);
+  const request: Json = {};
+  for (const { name, wire, field } of rowsOf(fields)) {
+    const value = args[wire];
+    if (field.kind === "bytes") request[name] = bytesOf((value ?? "") as FrameBytes);
+    else if (field.kind === "strings" && typeof value === "string") {
+      request[name] = listOfText(value);
+    } else request[name] = field.of === undefined ? value : named(value, field.of, wire);
+  }
+  return withinLimits(fields, request);
+}
+
+function isBlank(value: unknown): boolean {
+  return typeof value !== "string" || value.trim() === "";
+}
+
+/** A flag in its header; undefined without one. @throws invalid_body */
+export function headerFlag(exchange: Exchange, { orHeader = "" }: Field<unknown>) {
+  const text = exchange.header(orHeader.toLowerCase())?.toLowerCase() ?? "";
+  if (text === "") return undefined;
+  if (text === "true" || text === "false") return text === "true";
+  throw failure("invalid_body", `the header ${orHeader} must be true or false`);
+}
+
+/** Converts the wire names in nested objects to the API's names. @throws invalid_body */
+function named(value: unknown, fields: AnyFields, within: string): unknown {
+  if (value === undefined) return undefined;
+  if (Array.isArray(value)) return value.map((item) => named(item, fields, within));
+  const members = rowsOf(fields).map((row) => [row.name, nested(value as Json, row, within)]);
+  return Object.fromEntries(members);
+}
+
+/** The engine checks what a request lacks, but takes the objects in it to be whole. */
+function nested(object: Json, { wire, field }: Row, within: string): unknown {
+  const { kind, must, optional, absent, words, of } = field;
+  const value = object[wire];
+  const name = `${within}.${wire}`;
+  if (value === undefined) {
+    if (kind === "list") return [];
+    if (!must && (of === undefined || optional)) return absent;
+    throw failure("invalid_body", `field "${name}" is missing`);
+  }
+  if (kind === "string" && words?.includes(value as string) === false) {
+    throw failure("invalid_body", `field "${name}" must be ${words.join(" or ")}`);
+  }
+  return of === undefined ? value : named(value, of, name);
+}
+
+/** About 4 MB for each call that has them. */
+const answersMax = 10_000;
+
+/**
+ * Caches the responses to ack, nack and extend for a retry with the same idempotency key. The
+ * message itself cannot show that the first attempt succeeded: another consumer may have deleted it
+ * or leased it again. The cache is in memory, so after a restart a retry fails like any stale call.
+ */
+class AnsweredOnce<Answer> {
+  readonly #answers = new Map<string, Promise<Answer>>();
+
+  /** Calls `run` unless the same request with this key has succeeded, or is about to. */
+  answer(key: string | undefined, request: unknown, run: () => Promise<Answer>): Promise<Answer> {
+    if (!key) return run();
+    const id = hash("sha256", printJson([key, request]), "base64");
+    const answer = this.#answers.get(id)?.catch(run) ?? run();
+    this.#answers.set(id, answer);
+    answer.catch(() => this.#answers.get(id) === answer && this.#answers.delete(id));
+    if (this.#answers.size > answersMax)
+      this.#answers.delete(this.#answers.keys().next().value ?? "");
+    return answer;
+  }
+}

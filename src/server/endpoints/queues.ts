@@ -1,0 +1,200 @@
+/** The queue endpoints that stream; the others are derived from the operation table. */
+import { setImmediate } from "node:timers/promises";
+import { failure } from "../../api/errors.ts";
+import { printJson } from "../../api/json-text.ts";
+import type { BodyIn } from "../../api/lockd.ts";
+import { writeFields } from "../../api/operations/fields.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
+import { MultipartDecoder } from "../../platform/multipart/multipart-decoder.ts";
+import { MultipartReader } from "../../platform/multipart/multipart-reader.ts";
+import { MalformedMultipart, parseHeaderValue } from "../../platform/multipart/part-headers.ts";
+import { isPlainCoding, unsupportedEncoding } from "../http/content-coding.ts";
+import { ClientGone, type Exchange, StreamBroken } from "../http/exchange.ts";
+import { bodyChunks, bodyText } from "../http/request-body.ts";
+import { discardBody } from "../http/request-chunks.ts";
+import { eventStream } from "../http/response-streams.ts";
+import { bodyBytesMaxDefault, collectedBodyBytesMax } from "../limits.ts";
+import { DeliveryWriter, dequeue, subscribe } from "./deliveries.ts";
+import { bodyReader, jsonOf, plainRoute, requestReader, routesOf } from "./from-table.ts";
+
+/** Interval of keepalive comments on an event stream. */
+const eventKeepAliveMs = 20_000;
+
+const readMeta = bodyReader(queueCalls.enqueue, { ignoresUnknown: true });
+
+async function enqueue(exchange: Exchange): Promise<void> {
+  const boundary = boundaryOf(exchange.header("content-type"));
+  const body = bodyChunks(exchange);
+  try {
+    const form = await readEnqueueForm(body, boundary);
+    const request = readMeta(form.meta ?? "{}", exchange);
+    const { queues } = exchange.lockdFor(queueCalls.enqueue, request);
+    const result = await queues.enqueue(request, form.payload, exchange);
+    const json = writeFields(queueCalls.enqueue.answer, result);
+    // `duplicate` is sent only to clients that gave a dedupe key; older clients do not know it.
+    if (request.dedupeKey === undefined) json.duplicate = undefined;
+    exchange.answeredId = result.correlationId;
+    exchange.json(200, `${JSON.stringify(json)}\n`, []);
+  } finally {
+    await body.return?.();
+  }
+  // Drain whatever follows the payload, so that the connection can be reused.
+  discardBody(exchange.request);
+}
+
+const readWatch = requestReader(queueCalls.watch);
+
+async function watch(exchange: Exchange): Promise<void> {
+  const request = await readWatch(exchange);
+  const { queues } = exchange.lockdFor(queueCalls.watch, request);
+  const changes = await queues.watch(request, exchange.endless);
+  if (exchange.response.destroyed) return;
+  const events = eventStream(exchange, eventKeepAliveMs, ["Connection", "keep-alive"]);
+  let count = 0;
+  try {
+    for await (const change of changes) {
+      count += 1;
+      await events.send(count, "queue_watch", jsonOf(queueCalls.watch, change));
+    }
+  } catch (error) {
+    // After the headers no error can be sent; the stream just ends.
+    throw error instanceof ClientGone ? error : new StreamBroken(error);
+  } finally {
+    events.end();
+  }
+}
+
+const readShow = requestReader(queueCalls.deadLetter);
+
+/** One letter with its payload, framed as a delivery is. */
+async function showDeadLetter(exchange: Exchange): Promise<void> {
+  const request = await readShow(exchange);
+  const { queues } = exchange.lockdFor(queueCalls.deadLetter, request);
+  const { letter, payload } = await queues.deadLetter(request, exchange);
+  exchange.answeredId = letter.correlationId;
+  const writer = new DeliveryWriter(exchange);
+  const json = { letter: writeFields(queueCalls.deadLetter.answer, letter) };
+  const { payloadBytes, payloadContentType } = letter;
+  const meta = `${printJson(json)}\n`;
+  await writer.write({ meta, payload, payloadBytes, payloadContentType });
+  writer.end();
+}
+
+/** Limit of parts before the payload; only `meta` is used, but other clients may add a few. */
+const enqueuePartsMax = 100;
+
+/** Limit of the bytes of those that are skipped; they are read before rights can be checked. */
+const skippedBytesMax = 4 * 1024 * 1024;
+
+/** Characters of a boundary (RFC 2046). */
+const boundaryLengthMax = 70;
+
+/** The body of an enqueue, read up to the start of its payload. */
+interface EnqueueForm {
+  /** JSON text of the part `meta`; undefined when there was none before the payload. */
+  readonly meta: string | undefined;
+  /** A stream that fails with `multipart_error` when the body breaks off. */
+  readonly payload: BodyIn;
+}
+
+/**
+ * The boundary of a `multipart/*` content type.
+ * @throws invalid_content_type, multipart_error
+ */
+function boundaryOf(contentType: string | undefined): string {
+  const type = parseHeaderValue(contentType ?? "");
+  if (type === undefined || !/^multipart\/[^\s/]+$/.test(type.main)) {
+    const shown = JSON.stringify((contentType ?? "").slice(0, 100));
+    throw failure("invalid_content_type", `content type ${shown} is not multipart/related`);
+  }
+  const boundary = type.parameters.get("boundary") ?? "";
+  if (/^[\x20-\x7e]*[\x21-\x7e]$/.test(boundary) && boundary.length <= boundaryLengthMax) {
+    return boundary;
+  }
+  throw failure(
+    "multipart_error",
+    `the content type needs a boundary of 1 to ${boundaryLengthMax} printable characters`,
+  );
+}
+
+/**
+ * Reads up to the payload; anything after the payload is ignored.
+ * @throws multipart_error, invalid_body
+ */
+async function readEnqueueForm(
+  source: AsyncIterator<Uint8Array>,
+  boundary: string,
+): Promise<EnqueueForm> {
+  const reader = new MultipartReader(source, new MultipartDecoder(boundary));
+  try {
+    return await readParts(reader);
+  } catch (error) {
+    throw asRefusal(error);
+  }
+}
+
+async function readParts(reader: MultipartReader): Promise<EnqueueForm> {
+  let meta: string | undefined;
+  let skippedBytes = 0;
+  for (let parts = 0; parts < enqueuePartsMax; parts += 1) {
+    const event = await reader.next();
+    if (event.kind === "end") return { meta, payload: new Uint8Array(0) };
+    const name = event.kind === "part" ? event.headers.name : undefined;
+    const coding = event.kind === "part" ? event.headers.contentEncoding : "";
+    if (!isPlainCoding(coding)) throw unsupportedEncoding("a part's Content-Encoding", coding);
+    if (name === "payload") return { meta, payload: await payloadOf(reader) };
+    if (name === "meta" && meta === undefined) meta = await metaOf(reader);
+    else {
+      for await (const { length } of reader.rest()) {
+        skippedBytes += length;
+        if (skippedBytes <= skippedBytesMax) continue;
+        throw new MalformedMultipart(`the unknown parts have more than ${skippedBytesMax} bytes`);
+      }
+    }
+  }
+  throw new MalformedMultipart(`more than ${enqueuePartsMax} parts come before the payload`);
+}
+
+async function metaOf(reader: MultipartReader): Promise<string> {
+  const { whole, bytes } = await reader.collect(bodyBytesMaxDefault);
+  if (whole) return bodyText(bytes, "invalid_body", true);
+  throw failure("invalid_body", `the meta part is larger than ${bodyBytesMaxDefault} bytes`);
+}
+
+/** Reads a small payload whole, so that it is known to be complete; streams a larger one. */
+async function payloadOf(reader: MultipartReader): Promise<BodyIn> {
+  const { whole, bytes } = await reader.collect(collectedBodyBytesMax);
+  return whole ? bytes : following(bytes, reader);
+}
+
+async function* following(first: Uint8Array, reader: MultipartReader): AsyncGenerator<Uint8Array> {
+  yield first;
+  try {
+    yield* reader.rest();
+  } catch (error) {
+    throw asRefusal(error);
+  }
+}
+
+function asRefusal(error: unknown): unknown {
+  return error instanceof MalformedMultipart ? failure("multipart_error", error.message) : error;
+}
+
+export const queueRoutes = routesOf(queueCalls, [
+  // A client closes its subscription and then nacks the unread messages. Let the close be handled
+  // first, or the dead subscription would lease the message again.
+  plainRoute(queueCalls.nack, { before: setImmediate, once: true }),
+  plainRoute(queueCalls.ack, { once: true }),
+  plainRoute(queueCalls.extend, { once: true }),
+  { operation: queueCalls.enqueue, run: enqueue },
+  ...[queueCalls.dequeue, queueCalls.dequeueWithState].map((operation) => ({
+    operation,
+    run: (exchange: Exchange) => dequeue(exchange, operation),
+  })),
+  ...[queueCalls.subscribe, queueCalls.subscribeWithState].map((operation) => ({
+    operation,
+    run: (exchange: Exchange) => subscribe(exchange, operation),
+  })),
+  { operation: queueCalls.watch, run: watch },
+  { operation: queueCalls.deadLetter, run: showDeadLetter },
+]);

@@ -1,0 +1,62 @@
+import { failure } from "../../api/errors.ts";
+import type { AnyOperation } from "../../api/operations/operation.ts";
+import type { Exchange } from "../http/exchange.ts";
+import { errorAnswer } from "../http/exchange.ts";
+
+/** The handler of one call of the operation table. */
+export interface Route {
+  readonly operation: AnyOperation;
+  /** Gets the engine from {@link Exchange.lockdFor}, which checks the call's access rule. */
+  readonly run: (exchange: Exchange) => Promise<void>;
+}
+
+/** A path of the server: exact, no prefix, no trailing slash. */
+export interface Endpoint extends Pick<AnyOperation, "standby" | "routine"> {
+  /** The name in logs, metrics and traces; the calls of one path share it. */
+  readonly name: string;
+  readonly run: Route["run"];
+  /** Whether a request with this method can change something. */
+  readonly changes: (method: string) => boolean;
+}
+
+/** The endpoints of these routes by their paths; several of one path are told apart by method. */
+export function endpointsOf(routes: readonly Route[]): ReadonlyMap<string, Endpoint> {
+  const paths = Map.groupBy(routes, ({ operation }) => operation.path);
+  return new Map([...paths].map(([path, own]) => [path, endpointOf(own)]));
+}
+
+function endpointOf(routes: readonly Route[]): Endpoint {
+  const [{ operation, run } = noRoute()] = routes;
+  const { name, standby, routine = false } = operation;
+  const facts = { name, routine, ...(standby && { standby }) };
+  if (routes.some((route) => route.operation.access === undefined)) {
+    throw new RangeError(`${operation.path} has no access rule`);
+  }
+  if (operation.methods === undefined) return { ...facts, run, changes: () => operation.changes };
+  const byMethod = new Map(
+    routes.flatMap((route) => (route.operation.methods ?? []).map((method) => [method, route])),
+  );
+  const allow = [...byMethod.keys()].join(", ");
+  return {
+    ...facts,
+    changes: (method) => byMethod.get(method)?.operation.changes === true,
+    run: async (exchange) => {
+      const route = byMethod.get(exchange.request.method ?? "");
+      if (route === undefined) methodNotAllowed(exchange, allow);
+      else await route.run(exchange);
+    },
+  };
+}
+
+function noRoute(): never {
+  throw new RangeError("a path without routes");
+}
+
+/** Refuses a method that the path does not know; `allow` lists those it does. */
+export function methodNotAllowed(exchange: Exchange, allow: string): void {
+  exchange.request.resume();
+  const method = exchange.request.method ?? "";
+  const detail = `${method.slice(0, 20)} is not allowed here; use ${allow}`;
+  const { status, body } = errorAnswer(failure("method_not_allowed", detail));
+  exchange.json(status, JSON.stringify(body), ["Allow", allow]);
+}

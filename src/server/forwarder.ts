@@ -1,0 +1,244 @@
+/** Hands the requests of a passive server on to the owner, streaming in both directions. */
+import { once } from "node:events";
+import * as http from "node:http";
+import * as https from "node:https";
+import type { Socket } from "node:net";
+import { buffer, json } from "node:stream/consumers";
+import { failure, LockdApiError } from "../api/errors.ts";
+import { ownerPath, renewalPath } from "../api/owner-path.ts";
+import { type Clock, pause } from "../engine/ports/clock.ts";
+import { type ClientBundle, tlsOptionsOf } from "../security/bundle.ts";
+import type { Forwarded, KnownOwner } from "./gate.ts";
+import { callerChainHeader, callerHeader, forwardedHeader } from "./gate.ts";
+import { ClientGone, type Exchange } from "./http/exchange.ts";
+import { type HttpRequest, isHttp2 } from "./http/messages.ts";
+import { headerBytesMax } from "./limits.ts";
+import type { Peer } from "./tls/client-trust.ts";
+
+const connectMsMax = 2_000;
+
+/** Time limit for finding out whether an owner serves this server's store. */
+const confirmMsMax = 5_000;
+
+/** A "not found" up to this size is read whole, to see whether it is about the owner's path. */
+const refusalBytesMax = 4_096;
+
+/** Well below the time after which the owner closes an idle connection. */
+const idleMsMax = 30_000;
+
+/** An owner that has been replaced gets this long to finish its answers; it may be frozen. */
+const lastAnswerMs = 3_000;
+
+/** Headers that belong to one connection, and those that only this server may set. */
+const notPassedOn: ReadonlySet<string> = new Set([
+  ...["connection", "keep-alive", "proxy-connection", "transfer-encoding", "te", "upgrade"],
+  ...["http2-settings", "expect", "date", forwardedHeader, callerHeader, callerChainHeader],
+]);
+
+export interface ForwarderParts {
+  readonly clock: Clock;
+  /** Undefined for a server without TLS. */
+  readonly bundle: ClientBundle | undefined;
+  /** Undefined for a connection without TLS. */
+  readonly peerOn: (socket: Socket) => Peer | undefined;
+}
+
+export class Forwarder {
+  readonly #parts: ForwarderParts;
+  #agent: http.Agent;
+  /** For each owner: true if it serves this store, false if the store is a copy of its own. */
+  readonly #confirmed = new WeakMap<KnownOwner, Promise<boolean>>();
+
+  constructor(parts: ForwarderParts) {
+    this.#parts = parts;
+    this.#agent = agentFor(parts.bundle);
+  }
+
+  /** New requests present this bundle; those under way keep their connections. */
+  use(bundle: ClientBundle): void {
+    const old = this.#agent;
+    this.#agent = agentFor(bundle);
+    old.maxFreeSockets = 0;
+    for (const socket of Object.values(old.freeSockets).flat()) socket?.destroy();
+  }
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  /**
+   * An answer that breaks off cuts the client's connection, as if it had called the owner itself.
+   * @throws ClientGone, node_passive, request_timeout
+   */
+  async forward(exchange: Exchange, owner: KnownOwner): Promise<Forwarded> {
+    // Without TLS the owner would not check the caller's rights.
+    const scheme = this.#parts.bundle === undefined ? /^(http|unix):/ : /^https:/;
+    const endpoint = owner.endpoints.find((one) => scheme.test(one));
+    if (endpoint === undefined || !(await this.#servesThisStore(endpoint, owner))) return "unsent";
+    if (exchange.response.destroyed) clientGone();
+    const sent = this.#open(exchange, endpoint, owner);
+    const over = new AbortController();
+    const cut = (): void => void sent.destroy();
+    const cutSoon = (): void => void pause(this.#parts.clock, lastAnswerMs, over.signal).then(cut);
+    const answer = new Promise<http.IncomingMessage | undefined>((resolve, reject) => {
+      sent.once("response", resolve).on("error", () => resolve(undefined));
+      // The body has stalled, and its client is still there to be told.
+      exchange.request.once("error", (error) => error instanceof LockdApiError && reject(error));
+    });
+    if (owner.replaced.aborted) cutSoon();
+    owner.replaced.addEventListener("abort", cutSoon, { signal: over.signal });
+    exchange.response.once("close", cut);
+    try {
+      if (!(await this.#connected(sent))) return "unsent";
+      sendBody(exchange.request, sent, over.signal);
+      const begun = await answer;
+      if (begun === undefined) return "unanswered";
+      await relay(begun, exchange, owner);
+      return "answered";
+    } finally {
+      exchange.response.off("close", cut);
+      over.abort();
+      // Leaves a connection alone that has gone back to the agent.
+      cut();
+    }
+  }
+
+  /** An owner is asked once, unless it gives no answer. */
+  async #servesThisStore(endpoint: string, owner: KnownOwner): Promise<boolean> {
+    const confirming = this.#confirmed.get(owner) ?? this.#confirm(endpoint, owner);
+    this.#confirmed.set(owner, confirming);
+    return await confirming.catch(() => {
+      this.#confirmed.delete(owner);
+      return false;
+    });
+  }
+
+  async #confirm(endpoint: string, owner: KnownOwner): Promise<boolean> {
+    const late = new AbortController();
+    const timer = this.#parts.clock.schedule(confirmMsMax, () => late.abort());
+    const signal = AbortSignal.any([late.signal, owner.replaced]);
+    try {
+      const sent = this.#request(endpoint, ownerPath(owner.writer) + renewalPath, { signal });
+      const [answer] = await once(sent.on("error", () => {}).end(), "response");
+      const { frame } = (await json(answer)) as { readonly frame?: unknown };
+      if (typeof frame !== "number") throw new Error("the owner did not name its last frame");
+      return await owner.hasFrame(frame, signal);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  #open(
+    { request, correlationId }: Exchange,
+    endpoint: string,
+    owner: KnownOwner,
+  ): http.ClientRequest {
+    const headers: http.OutgoingHttpHeaders = {};
+    for (const [name, value] of Object.entries(request.headers)) {
+      if (!name.startsWith(":") && !notPassedOn.has(name)) headers[name] = value;
+    }
+    const mayHaveBody = isHttp2(request) || "transfer-encoding" in request.headers;
+    if (mayHaveBody && !("content-length" in headers)) headers["transfer-encoding"] = "chunked";
+    headers["x-correlation-id"] ??= correlationId;
+    headers[forwardedHeader] = "1";
+    const peer = this.#parts.peerOn(request.socket);
+    if (peer !== undefined) {
+      headers[callerHeader] = peer.leaf.raw.toString("base64");
+      const issuers = peer.chainError === undefined ? peer.issuers : [];
+      headers[callerChainHeader] = issuers.map(({ raw }) => raw.toString("base64")).join();
+    }
+    const { method } = request;
+    // The address may lead to the server of another store by now, which must do nothing.
+    return this.#request(endpoint, ownerPath(owner.writer) + request.url, { method, headers });
+  }
+
+  #request(endpoint: string, target: string, given: http.RequestOptions): http.ClientRequest {
+    const options = { ...given, agent: this.#agent, maxHeaderSize: headerBytesMax };
+    const url = new URL(endpoint);
+    if (url.protocol === "unix:") {
+      return http.request({ ...options, socketPath: url.pathname, path: target });
+    }
+    const path = url.pathname.replace(/\/$/, "") + target;
+    return (url.protocol === "https:" ? https : http).request(url, { ...options, path });
+  }
+
+  /** Node sends nothing of a request before its first write, so a failure here is harmless. */
+  async #connected(sent: http.ClientRequest): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const timer = this.#parts.clock.schedule(connectMsMax, () => resolve(false));
+    sent.once("error", () => resolve(false));
+    sent.once("socket", (socket) => {
+      if (sent.reusedSocket) resolve(true);
+      else socket.once("encrypted" in socket ? "secureConnect" : "connect", () => resolve(true));
+    });
+    return await promise.finally(() => timer.cancel());
+  }
+}
+
+function agentFor(bundle: ClientBundle | undefined): http.Agent {
+  const options = { keepAlive: true, noDelay: true, timeout: idleMsMax };
+  if (bundle === undefined) return new http.Agent(options);
+  // As for clients, the CA vouches for its servers under any name.
+  const checks = { rejectUnauthorized: true, checkServerIdentity: () => undefined };
+  return new https.Agent({ ...options, ...tlsOptionsOf(bundle), ...checks });
+}
+
+function sendBody(request: HttpRequest, sent: http.ClientRequest, over: AbortSignal): void {
+  // A body that breaks off must not look complete to the owner.
+  request.once("error", () => sent.destroy()).pipe(sent);
+  // The owner may refuse a request before its body has begun.
+  if (!request.complete) sent.flushHeaders();
+  over.addEventListener("abort", () => request.unpipe(sent).resume());
+  if (isHttp2(request)) return;
+  // A client that stops sending ends its waits, and only the owner can tell what waits.
+  const { socket } = request;
+  const hangUp = (): void => {
+    if (sent.writableFinished) sent.socket?.end();
+    else sent.once("finish", hangUp);
+  };
+  if (socket.readableEnded) hangUp();
+  else socket.once("end", hangUp);
+  over.addEventListener("abort", () => socket.off("end", hangUp));
+}
+
+async function relay(
+  answer: http.IncomingMessage,
+  exchange: Exchange,
+  { writer }: KnownOwner,
+): Promise<void> {
+  const { request, response } = exchange;
+  if (response.destroyed) clientGone();
+  let left = Number(answer.headers["content-length"]);
+  const isShortRefusal = answer.statusCode === 404 && left <= refusalBytesMax;
+  const whole = isShortRefusal ? await buffer(answer).catch(clientGone) : undefined;
+  if (whole?.includes(ownerPath(writer))) {
+    throw failure("node_passive", "another server answers at the address of the store's owner");
+  }
+  const hasTrailers = request.httpVersion !== "1.0";
+  const headers = pairsOf(answer.rawHeaders).filter(([name]) => {
+    const lower = name.toLowerCase();
+    return !notPassedOn.has(lower) && (hasTrailers || lower !== "trailer");
+  });
+  response.writeHead(answer.statusCode ?? 500, headers.flat());
+  if (Number.isNaN(left)) response.flushHeaders();
+  try {
+    for await (const chunk of whole === undefined ? (answer as AsyncIterable<Buffer>) : [whole]) {
+      left -= chunk.length;
+      await (left === 0 ? exchange.end(chunk) : exchange.write(chunk));
+    }
+  } catch {
+    clientGone();
+  }
+  if (hasTrailers && answer.rawTrailers.length > 0)
+    response.addTrailers(pairsOf(answer.rawTrailers));
+  response.end();
+}
+
+/** Makes the router cut the client's connection. */
+function clientGone(): never {
+  throw new ClientGone();
+}
+
+function pairsOf(flat: readonly string[]): [name: string, value: string][] {
+  return flat.flatMap((name, at) => (at % 2 === 0 ? [[name, flat[at + 1] ?? ""]] : []));
+}

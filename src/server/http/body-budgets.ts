@@ -1,0 +1,73 @@
+/** Each body is within its limit, but a thousand may come at once: these limits count them all. */
+import { failure } from "../../api/errors.ts";
+import { ClientGone, type Exchange } from "./exchange.ts";
+
+/** Limit of the memory that the long bodies of one certificate take at once. */
+const heldBytesMax = 384 * 1024 * 1024;
+
+/** By certificate, for the whole process; undefined stands for all callers without one. */
+const held = new Map<string | undefined, number>();
+
+/** Counts the memory of one long body. */
+export class HeldBytes {
+  readonly #identity: string | undefined;
+  #bytes = 0;
+  #isFreed: boolean;
+
+  /** Frees itself when the answer is over. */
+  constructor({ caller, response }: Exchange) {
+    this.#identity = caller?.identity;
+    this.#isFreed = response.destroyed;
+    response.once("close", () => this.#free());
+  }
+
+  /** @throws overloaded, ClientGone */
+  growTo(bytes: number): this {
+    if (this.#isFreed) throw new ClientGone();
+    const total = (held.get(this.#identity) ?? 0) + bytes - this.#bytes;
+    if (total > heldBytesMax) {
+      this.#free();
+      const detail = `the long bodies of this caller take more than ${heldBytesMax} bytes at once`;
+      throw failure("overloaded", detail, { retryAfterMs: 1_000 });
+    }
+    held.set(this.#identity, total);
+    this.#bytes = bytes;
+    return this;
+  }
+
+  #free(): void {
+    const rest = (held.get(this.#identity) ?? 0) - this.#bytes;
+    if (rest === 0) held.delete(this.#identity);
+    else held.set(this.#identity, rest);
+    this.#bytes = 0;
+    this.#isFreed = true;
+  }
+}
+
+/** Brotli bodies of one certificate that are unpacked at once; each may fill 16 MiB. */
+const decodersMax = 8;
+
+/** By certificate: how many decoders run, and the bodies that wait for one. */
+const decoders = new Map<string | undefined, { running: number; waiting: (() => void)[] }>();
+
+/** Waits for a turn to unpack. It ends with the returned function, or with the answer. */
+export async function decoderTurn({ caller, response }: Exchange): Promise<() => void> {
+  const line = decoders.get(caller?.identity) ?? { running: 0, waiting: [] };
+  decoders.set(caller?.identity, line);
+  if (line.running < decodersMax) line.running += 1;
+  else await new Promise<void>((resolve) => line.waiting.push(resolve));
+  let isOver = false;
+  const end = (): void => {
+    if (isOver) return;
+    isOver = true;
+    const next = line.waiting.shift();
+    if (next !== undefined) next();
+    else if (--line.running === 0) decoders.delete(caller?.identity);
+  };
+  if (!response.destroyed) response.once("close", end);
+  else {
+    end();
+    throw new ClientGone();
+  }
+  return end;
+}

@@ -1,0 +1,91 @@
+/** Request bodies that come compressed. */
+import { pipeline } from "node:stream";
+import { failure } from "../../api/errors.ts";
+import { decoderTurn } from "./body-budgets.ts";
+import type { Exchange } from "./exchange.ts";
+import { type HttpRequest, hasNoBody } from "./messages.ts";
+import { RequestChunks } from "./request-chunks.ts";
+
+const unpackers = {
+  gzip: "createGunzip",
+  "x-gzip": "createGunzip",
+  deflate: "createInflate",
+  br: "createBrotliDecompress",
+} as const;
+
+/**
+ * Attachments and payloads have no limit, and a proxy's counts packed bytes: a kilobyte of Brotli
+ * could fill the store. Beyond `freeBytes`, a body may only swell by `factorMax`.
+ */
+const swelling = { freeBytes: 128 * 1024 * 1024, factorMax: 100 };
+
+/** Each unpacked chunk is a trip through the thread pool. */
+const chunkSize = 128 * 1024;
+
+type Coding = keyof typeof unpackers;
+
+/** Undefined for a body that is not compressed. @throws unsupported_encoding */
+export function codingOf(request: HttpRequest): Coding | undefined {
+  const { "content-encoding": content, "transfer-encoding": transfer } = request.headers;
+  // Node takes the chunks apart, and would hand on the rest of `gzip, chunked` as it is.
+  if (transfer?.includes(",")) throw unsupportedEncoding("Transfer-Encoding", transfer);
+  if (content === undefined || isPlainCoding(content) || hasNoBody(request)) return undefined;
+  const coding = content.trim().toLowerCase();
+  if (Object.hasOwn(unpackers, coding)) return coding as Coding;
+  throw unsupportedEncoding("Content-Encoding", content);
+}
+
+/** Many clients put the character set into `Content-Encoding`, or say that there is none. */
+export function isPlainCoding(coding: string): boolean {
+  return /^(identity|none|binary|[78]bit|utf-?8|(us-)?ascii|iso-8859-1|)$/i.test(coding.trim());
+}
+
+export function unsupportedEncoding(header: string, value: string): Error {
+  return failure("unsupported_encoding", `${header} "${value.slice(0, 60)}" is not supported`);
+}
+
+/**
+ * Unpacks only as far as the reader has come, so that its limit stops a body that swells.
+ * @throws invalid_body; what `RequestChunks` throws
+ */
+export async function* unpacked(exchange: Exchange, coding: Coding): AsyncGenerator<Uint8Array> {
+  const endTurn = coding === "br" ? await decoderTurn(exchange) : undefined;
+  const source = new RequestChunks(exchange.request);
+  const unpacker = process.getBuiltinModule("node:zlib")[unpackers[coding]]({ chunkSize });
+  let broken: unknown;
+  let packedBytes = 0;
+  let bytes = 0;
+  async function* copies(): AsyncGenerator<Buffer> {
+    try {
+      for await (const chunk of source) {
+        packedBytes += chunk.length;
+        yield Buffer.from(chunk);
+      }
+    } catch (error) {
+      if (!unpacker.destroyed) broken = error;
+      throw error;
+    }
+  }
+  pipeline(copies(), unpacker, () => {});
+  // The checksum comes last, and a reader may stop before the end: the last chunk waits for it.
+  let last: Buffer | undefined;
+  try {
+    for await (const chunk of unpacker) {
+      bytes += chunk.length;
+      if (bytes > swelling.freeBytes && bytes > packedBytes * swelling.factorMax) {
+        const detail = `the body unpacks to over ${swelling.factorMax} times its size`;
+        broken = failure("invalid_body", `${detail}; send it uncompressed`);
+        throw broken;
+      }
+      if (last !== undefined) yield last;
+      last = chunk;
+    }
+  } catch (error) {
+    const detail = `the body is not valid ${coding}: ${(error as Error).message}`;
+    throw broken ?? failure("invalid_body", detail);
+  } finally {
+    endTurn?.();
+    await source.return();
+  }
+  if (last !== undefined) yield last;
+}

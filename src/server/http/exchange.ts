@@ -1,0 +1,333 @@
+import { AssertionError } from "node:assert";
+import { type Caller, type Permission, permissionsFor, type Ruled } from "../../api/access.ts";
+import type { Cluster } from "../../api/cluster.ts";
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import { printJson } from "../../api/json-text.ts";
+import type { AnswerReader, LockdCall, ServedLockd } from "../../api/lockd.ts";
+import type { HaStatus } from "../../api/observation.ts";
+import { webSocketHeader, webSocketProtocol } from "../../api/websocket/protocol.ts";
+import type { Gate } from "../gate.ts";
+import { type HttpRequest, type HttpResponse, isHttp2 } from "./messages.ts";
+import { Query } from "./query-string.ts";
+
+/** Retry hint for a wait that ended because its client half-closed the connection. */
+const hangUpRetryMs = 1_000;
+
+/** How long a call may run without starting its response after the client half-closed. */
+const halfClosedMsMax = 10_000;
+
+/** A body up to this length is cheaper to copy into a string than to send apart from the head. */
+const joinedBodyBytesMax = 4 * 1024;
+
+/** The client went away before it was answered. */
+export class ClientGone extends Error {
+  override readonly name = "ClientGone";
+
+  constructor() {
+    super("the client closed the connection");
+  }
+}
+
+/** A stream that ended cleanly for its client although something failed here. */
+export class StreamBroken extends Error {
+  override readonly name = "StreamBroken";
+
+  constructor(cause: unknown) {
+    super("a stream was ended by a failure", { cause });
+  }
+}
+
+/** The server as an exchange sees it: drain state, engine and callers. */
+interface Serving {
+  /** True while the server announces its shutdown. */
+  readonly draining: boolean;
+  readonly lockd: ServedLockd;
+  readonly cluster: Cluster;
+  readonly gate?: Gate | undefined;
+  readonly hasWire?: boolean;
+  /** Undefined on a listener without TLS, where everything is allowed. */
+  callerOf(request: HttpRequest): Caller | undefined;
+  endOfTurn(): Promise<void>;
+}
+
+/**
+ * One request and its response; also the call context that the engine gets. The signals are created
+ * lazily, because most requests finish without waiting.
+ */
+export class Exchange implements LockdCall, AnswerReader {
+  readonly request: HttpRequest;
+  readonly response: HttpResponse;
+  readonly correlationId: string;
+  readonly query: Query;
+  readonly timeoutMs = undefined;
+  readonly caller: Caller | undefined;
+  /** The correlation id of the response: the request's, or that of the message concerned. */
+  answeredId: string;
+  readonly #server: Serving;
+  /** True once the call's access rule has been checked, whatever the result. */
+  #asked = false;
+  /** Only clients that ask hear of the wire; the answers for all others have no header more. */
+  readonly #announcesWire: boolean;
+  #abort: AbortController | undefined;
+  #waitAbort: AbortController | undefined;
+  /** When the write began that the client has not taken yet. */
+  #writingSince: number | undefined;
+
+  constructor(parts: {
+    readonly request: HttpRequest;
+    readonly response: HttpResponse;
+    readonly correlationId: string;
+    readonly search: string;
+    readonly server: Serving;
+  }) {
+    this.request = parts.request;
+    this.response = parts.response;
+    this.correlationId = parts.correlationId;
+    this.answeredId = parts.correlationId;
+    this.query = new Query(parts.search);
+    this.#server = parts.server;
+    this.caller = parts.server.callerOf(parts.request);
+    this.#announcesWire = parts.server.hasWire === true && webSocketHeader in parts.request.headers;
+  }
+
+  /** A request that was read to its end is destroyed too, and its client is still there. */
+  get isAbandoned(): boolean {
+    return this.response.destroyed || (this.request.destroyed && !this.request.complete);
+  }
+
+  get title(): string {
+    const { method, url = "" } = this.request;
+    return `${method} ${url.split("?", 1)[0]?.slice(0, 200)}`;
+  }
+
+  /**
+   * Aborts if the connection closes before the response is complete. A half-closed client may still
+   * be reading, so its call may finish; but it may also be gone, so the call is aborted if no
+   * response has begun within `halfClosedMsMax`.
+   */
+  get signal(): AbortSignal {
+    this.#abort ??= this.#abortWhenGone((abort) => {
+      const { response } = this;
+      const limit = setTimeout(() => {
+        // Once the response has begun, a failed write reveals a client that is gone.
+        if (!response.headersSent) abort.abort(hungUp());
+      }, halfClosedMsMax);
+      response.once("close", () => clearTimeout(limit));
+    });
+    return this.#abort.signal;
+  }
+
+  /**
+   * Also aborts when the client half-closes: only a write could show whether it is still there, and
+   * the server must not wait on behalf of a client that is gone. The connection closes after the
+   * response, so that requests pipelined behind the wait do not run either.
+   */
+  get waitSignal(): AbortSignal {
+    this.#waitAbort ??= this.#abortWhenGone((abort) => {
+      this.response.shouldKeepAlive = false;
+      abort.abort(hungUp());
+    });
+    return this.#waitAbort.signal;
+  }
+
+  /** `onHangUp` is called when the client stops sending. */
+  #abortWhenGone(onHangUp: (abort: AbortController) => void): AbortController {
+    const abort = new AbortController();
+    const { response } = this;
+    const socket = isHttp2(this.request) ? undefined : this.request.socket;
+    const hangUp = (): void => onHangUp(abort);
+    if (response.destroyed && !response.writableFinished) abort.abort(new ClientGone());
+    else if (socket?.readableEnded) hangUp();
+    else socket?.once("end", hangUp);
+    response.once("close", () => {
+      socket?.off("end", hangUp);
+      if (!response.writableFinished) abort.abort(new ClientGone());
+    });
+    return abort;
+  }
+
+  /** The call context of an endless stream, which a half-close aborts entirely. */
+  get endless(): LockdCall {
+    const { waitSignal, correlationId, caller, reader } = this;
+    return { signal: waitSignal, waitSignal, correlationId, caller, reader };
+  }
+
+  get reader(): AnswerReader {
+    return this;
+  }
+
+  stalledMs(): number {
+    return this.#writingSince === undefined ? 0 : performance.now() - this.#writingSince;
+  }
+
+  /** The only way to the engine; throws if the caller may not make this request. */
+  lockdFor<Request>(operation: Ruled<Request>, request: Request): ServedLockd {
+    this.#asked = true;
+    this.caller?.require(permissionsFor(operation, request));
+    return this.#server.lockd;
+  }
+
+  /** Like `lockdFor`, for the calls that a server answers without an engine too. */
+  clusterFor<Request>(operation: Ruled<Request>, request: Request): Cluster {
+    this.permit(permissionsFor(operation, request));
+    return this.#server.cluster;
+  }
+
+  /** For an answer that needs no engine; throws if the caller lacks a permission. */
+  permit(needed: readonly Permission[]): void {
+    this.#asked = true;
+    this.caller?.require(needed);
+  }
+
+  /** Undefined for a server that shares its store with nobody. */
+  haStatus(): HaStatus | undefined {
+    return this.#server.gate?.status();
+  }
+
+  /** Waits for the other requests that arrive in this turn of the event loop. */
+  endOfTurn(): Promise<void> {
+    return this.#server.endOfTurn();
+  }
+
+  /** A request header as one trimmed text; undefined when absent. */
+  header(name: string): string | undefined {
+    const value = this.request.headers[name];
+    return typeof value === "string" ? value : value?.[0];
+  }
+
+  /**
+   * Writes a chunk of a streamed response. Resolves when the next one may be written and this
+   * chunk's memory may be reused.
+   * @throws ClientGone
+   */
+  write(chunk: Uint8Array): Promise<void> {
+    return this.#through((done) => this.response.write(chunk, done));
+  }
+
+  /**
+   * Like `write`, for the last chunk of a body of known length. It ends the response too, because
+   * the client may send its next request as soon as it has the last byte.
+   */
+  end(chunk: Uint8Array): Promise<void> {
+    return this.#through((done) => this.response.end(chunk, done));
+  }
+
+  #through(send: (done: (error?: Error | null) => void) => void): Promise<void> {
+    const { response } = this;
+    return new Promise((resolve, reject) => {
+      const gone = (): void => reject(new ClientGone());
+      if (response.destroyed) return gone();
+      response.once("close", gone);
+      this.#writingSince = performance.now();
+      send((error) => {
+        this.#writingSince = undefined;
+        response.off("close", gone);
+        if (error) gone();
+        else resolve();
+      });
+    });
+  }
+
+  /**
+   * Cuts the connection. An answer of HTTP/1.0, which proxies speak, may end with the connection,
+   * so only a reset shows that it is incomplete.
+   */
+  breakOff(): void {
+    const { request, response } = this;
+    const { socket } = request;
+    const isOpenEnded =
+      request.httpVersion === "1.0" && response.headersSent && !response.destroyed;
+    if (isOpenEnded && socket.remotePort && !("encrypted" in socket)) socket.resetAndDestroy();
+    response.destroy();
+  }
+
+  /** Drops the request's headers to save memory during a long wait. */
+  forgetHeaders(): void {
+    this.request.headers = {};
+    this.request.rawHeaders = [];
+  }
+
+  /** Answers JSON in one write. `headers` is a flat list of names and values. */
+  json(status: number, body: string, headers: readonly string[]): void {
+    const { response } = this;
+    if (response.destroyed) return;
+    const length = Buffer.byteLength(body);
+    const all = ["Content-Type", "application/json", ...headers];
+    response.writeHead(status, this.head(all, length, status));
+    // Node sends a string in one write with the headers, a buffer in a second. Most JSON is ASCII.
+    response.end(body, length === body.length ? "latin1" : "utf8");
+  }
+
+  /** Answers with bytes, or with a Latin-1 string, which is sent in one write with the headers. */
+  send(status: number, body: Uint8Array | string, headers: readonly string[]): void {
+    const { response } = this;
+    if (response.destroyed) return;
+    response.writeHead(status, this.head(headers, body.length));
+    const isShort = body.length <= joinedBodyBytesMax && Buffer.isBuffer(body);
+    response.end(isShort ? body.toString("latin1") : body, "latin1");
+  }
+
+  /** Answers without a body; a 204 has no Content-Length either. */
+  empty(status: 200 | 204): void {
+    const { response } = this;
+    if (response.destroyed) return;
+    response.writeHead(status, this.head([], status === 200 ? 0 : undefined));
+    response.end();
+  }
+
+  /** The headers every answer carries, and the given ones. */
+  head(headers: readonly string[], length: number | undefined, status = 200): string[] {
+    if (!this.#asked && status < 400) {
+      throw new AssertionError({ message: "answered without asking the call's access rule" });
+    }
+    const all = ["X-Correlation-Id", this.answeredId, ...headers];
+    if (length !== undefined) all.push("Content-Length", String(length));
+    // No cache keeps the answer to another method.
+    const isKept = this.request.method === "GET" || this.request.method === "HEAD";
+    if (isKept && !headers.includes("Cache-Control")) all.push("Cache-Control", "no-store");
+    // Checked only now: the request may have been waiting since before the drain began.
+    if (this.#server.draining) all.push("Shutdown-Imminent", "true");
+    if (this.#announcesWire) all.push(webSocketHeader, webSocketProtocol);
+    return all;
+  }
+}
+
+/** The error that ends a wait when its client half-closes. */
+function hungUp(): Error {
+  const detail = "the client stopped sending on this connection, which ends its waits";
+  return failure("waiting", detail, { retryAfterMs: hangUpRetryMs });
+}
+
+/** The response for a failure. Only API errors give details; others must not leak internals. */
+export function errorAnswer(error: unknown) {
+  const body: Record<string, string | number> = {};
+  const headers: string[] = [];
+  if (!(error instanceof LockdApiError)) {
+    Object.assign(body, { error: "internal_error", detail: "internal server error" });
+    return { status: 500, body, headers };
+  }
+  body.error = error.code;
+  // Fields that are zero or empty are omitted.
+  if (error.detail) body.detail = error.detail;
+  if (error.leaderEndpoint) body.leader_endpoint = error.leaderEndpoint;
+  if (error.currentVersion) body.current_version = error.currentVersion;
+  if (error.currentEtag) body.current_etag = error.currentEtag;
+  if (error.retryAfterMs || error.code === "node_passive") {
+    const seconds = Math.max(1, Math.ceil((error.retryAfterMs ?? 0) / 1000));
+    body.retry_after_seconds = seconds;
+    headers.push("Retry-After", String(seconds));
+  }
+  if (error.qrfState) headers.push("X-Lockd-QRF-State", error.qrfState);
+  return { status: error.status, body, headers };
+}
+
+/** Answers a failure; a stream that has begun is cut instead. */
+export function sendError(exchange: Exchange, error: unknown): void {
+  const answer = errorAnswer(error);
+  // A failure that concerns a message carries that message's correlation id.
+  if (error instanceof LockdError && error.correlationId !== undefined) {
+    exchange.answeredId = error.correlationId;
+  }
+  if (exchange.response.headersSent) exchange.breakOff();
+  else exchange.json(answer.status, printJson(answer.body), answer.headers);
+}

@@ -1,0 +1,92 @@
+/**
+ * Rejects cross-site and unsafe requests before they reach an endpoint. Any web page in a local
+ * browser can send requests to a loopback server; it cannot read the responses, but the requests
+ * would take effect. And links, previews and preflights use methods that must change nothing.
+ */
+
+import { isIP } from "node:net";
+import { failure } from "../../api/errors.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
+import { type Endpoint, methodNotAllowed } from "../endpoints/route.ts";
+import { isLoopbackAddress } from "../listener.ts";
+import { codingOf } from "./content-coding.ts";
+import type { Exchange } from "./exchange.ts";
+import type { HttpRequest } from "./messages.ts";
+
+/** Paths that change a queue. They accept URL parameters, so a mere link could take a message. */
+const changingQueues = new Set(
+  Object.values(queueCalls).flatMap(({ path, changes }) => (changes ? [path] : [])),
+);
+
+/** False when the request has been answered here. @throws origin_forbidden, unsupported_encoding */
+export function mayPass(exchange: Exchange, path: string, endpoint?: Endpoint): boolean {
+  const { request } = exchange;
+  const { method = "" } = request;
+  const changes = endpoint?.changes(method) === true;
+  const reason = foreignOrigin(request) ?? (changes ? unprovenOrigin(request) : undefined);
+  if (reason !== undefined) throw failure("origin_forbidden", reason);
+  // Here, so that every path refuses an unknown one alike.
+  codingOf(request);
+  // Other changes need a body or a lease's headers, which a link does not have.
+  const isSafe = method === "GET" ? changingQueues.has(path) : /^(HEAD|OPTIONS)$/.test(method);
+  if (!changes || !isSafe) return true;
+  methodNotAllowed(exchange, "POST");
+  return false;
+}
+
+/**
+ * Over plain HTTP browsers send no `Sec-Fetch-Site`, and a proxy's `Host` says nothing about the
+ * page. But what a form cannot send needs a preflight, which no foreign page passes.
+ */
+function unprovenOrigin({ headers }: HttpRequest): string | undefined {
+  const { origin, "content-type": type = "" } = headers;
+  if (isOwnOrigin(headers) || "sec-fetch-site" in headers || "x-fencing-token" in headers) return;
+  if (/^(application\/json|multipart\/related)\s*(;[^,]*)?$/i.test(type)) return;
+  const how = "send Content-Type: application/json, or let the proxy set X-Forwarded-Host";
+  return `the page's origin "${shown(origin)}" may be foreign; ${how}`;
+}
+
+/** Why the request counts as that of a foreign web page; undefined if it does not. */
+export function foreignOrigin(request: HttpRequest): string | undefined {
+  return isFromBrowser(request) ? foreignness(request) : undefined;
+}
+
+/** Browsers send the first two headers with all that can change something; reads may lack them. */
+function isFromBrowser({ headers }: HttpRequest): boolean {
+  const { origin, "sec-fetch-site": site, "user-agent": agent } = headers;
+  return origin !== undefined || site !== undefined || agent?.startsWith("Mozilla/") === true;
+}
+
+function foreignness({ headers, httpVersion, socket }: HttpRequest): string | undefined {
+  const { origin, host = "", "sec-fetch-site": site } = headers;
+  if (site !== undefined && site !== "same-origin" && site !== "none") {
+    return `the browser sent this for a page of another origin (Sec-Fetch-Site: ${shown(site)})`;
+  }
+  // HTTP/1.0 comes from a proxy, not a browser, so Host may not be the one the browser used.
+  if (httpVersion === "1.0") return undefined;
+  if (site === undefined && !isOwnOrigin(headers)) {
+    return `the page's origin "${shown(origin)}" is not this server, "${shown(host)}"`;
+  }
+  // DNS rebinding: a page whose name resolves to the loopback address counts as same-origin.
+  if (isLoopbackAddress(socket.localAddress ?? "") && isDomain(host)) {
+    return `"${shown(host)}" is not a name of this machine's loopback address`;
+  }
+  return undefined;
+}
+
+/** Only a proxy can set `X-Forwarded-Host` for a foreign page. */
+function isOwnOrigin({ origin, host, "x-forwarded-host": forwarded }: HttpRequest["headers"]) {
+  const name = origin?.replace(/^https?:\/\//, "");
+  return name === undefined || name === host || name === forwarded;
+}
+
+/** True for a name that anybody could register; `localhost` and proxy upstreams have no dot. */
+function isDomain(host: string): boolean {
+  const name = host.toLowerCase().replace(/\.?(:\d*)?$/, "");
+  const isAddress = name.startsWith("[") || isIP(name) !== 0;
+  return name.includes(".") && !isAddress && !name.endsWith(".localhost");
+}
+
+function shown(value: string | readonly string[] = ""): string {
+  return String(value).slice(0, 100);
+}

@@ -1,0 +1,218 @@
+import { type Access, somewhere } from "../../api/access.ts";
+import type { ErrorCode } from "../../api/error-registry.ts";
+import { failure } from "../../api/errors.ts";
+import type { BodyIn } from "../../api/lockd.ts";
+import { freeBytes } from "../../platform/bytes/free-bytes.ts";
+import { checkedUtf8, NotText, toUtf8, toUtf8Chunks } from "../../platform/bytes/text-encoding.ts";
+import { utf8Text } from "../../platform/bytes/utf8-text.ts";
+import { checkOutline, JsonOutline, type OutlineRules } from "../json-outline.ts";
+import { bodyBytesMaxDefault, bodyValuesMax, collectedBodyBytesMax } from "../limits.ts";
+import { HeldBytes } from "./body-budgets.ts";
+import { codingOf, unpacked } from "./content-coding.ts";
+import { ClientGone, type Exchange } from "./exchange.ts";
+import { type HttpRequest, hasNoBody } from "./messages.ts";
+import { nonBlank } from "./query-string.ts";
+import { RequestChunks } from "./request-chunks.ts";
+
+/** The announced length; undefined for a body that ends when the client says so. */
+function announcedLength(request: HttpRequest): number | undefined {
+  const header = request.headers["content-length"];
+  return header === undefined ? undefined : Number(header);
+}
+
+/**
+ * The whole body.
+ * @throws `code` beyond `bytesMax`; rejects when the client breaks off
+ */
+function collect(exchange: Exchange, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
+  const { request } = exchange;
+  if (hasNoBody(request)) return Promise.resolve(new Uint8Array(0));
+  const coding = codingOf(request);
+  if (coding !== undefined) return collectAll(unpacked(exchange, coding), bytesMax, code);
+  const length = announcedLength(request);
+  if (length === undefined) return gather(request, bytesMax, code);
+  if (length > bytesMax) return Promise.reject(tooLarge(bytesMax, code));
+  return exchange.endOfTurn().then(() => {
+    if (request.destroyed) throw request.errored ?? new ClientGone();
+    // Most bodies have arrived by now, and need no listeners.
+    if (!request.complete || request.readableLength !== length) {
+      return gather(request, bytesMax, code);
+    }
+    const body: Buffer = request.read(length);
+    // Finds the end, and so lets the request emit it.
+    request.read();
+    return body;
+  });
+}
+
+async function collectAll(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
+  return Buffer.concat(await Array.fromAsync(limited(chunks, bytesMax, code)));
+}
+
+async function* limited(chunks: AsyncIterable<Uint8Array>, bytesMax: number, code: ErrorCode) {
+  let size = 0;
+  for await (const chunk of chunks) {
+    size += chunk.length;
+    if (size > bytesMax) throw tooLarge(bytesMax, code);
+    yield chunk;
+  }
+}
+
+function tooLarge(bytesMax: number, code: ErrorCode): Error {
+  return failure(code, `the body is larger than ${bytesMax} bytes`);
+}
+
+/** Collects a body that is still arriving. */
+function gather(request: HttpRequest, bytesMax: number, code: ErrorCode): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    const parts: Buffer[] = [];
+    let size = 0;
+    // Remove the listeners when done: the request may wait for hours and would retain the chunks.
+    const stopListening = (): void => {
+      request.off("data", take);
+      request.off("end", end);
+      request.off("error", reject);
+    };
+    const take = (chunk: Buffer): void => {
+      size += chunk.length;
+      if (size > bytesMax) {
+        stopListening();
+        request.resume();
+        reject(tooLarge(bytesMax, code));
+        return;
+      }
+      parts.push(chunk);
+    };
+    const end = (): void => {
+      stopListening();
+      const [only] = parts;
+      resolve(parts.length === 1 && only !== undefined ? only : join(parts));
+    };
+    request.on("data", take);
+    request.on("end", end);
+    request.on("error", reject);
+  });
+}
+
+function join(parts: readonly Buffer[]): Buffer {
+  const whole = Buffer.concat(parts);
+  for (const part of parts) freeBytes(part);
+  return whole;
+}
+
+/**
+ * A JSON body as text. A release or a nack must not fail for a garbled byte in a remark, so bytes
+ * that are not UTF-8 become U+FFFD.
+ */
+export async function collectText(
+  exchange: Exchange,
+  bytesMax: number,
+  code: ErrorCode,
+): Promise<string> {
+  return bodyText(await collect(exchange, bytesMax, code), code, false);
+}
+
+/** `isExact` refuses what is not Unicode, for text that is stored. @throws `code` */
+export function bodyText(bytes: Uint8Array, code: ErrorCode, isExact: boolean): string {
+  try {
+    const utf8 = toUtf8(bytes, "the body");
+    checkOutline(utf8, { code, valuesMax: bodyValuesMax });
+    return utf8Text(isExact ? checkedUtf8(utf8, "the body") : utf8);
+  } catch (error) {
+    throw asRefusal(error, code);
+  }
+}
+
+function asRefusal(error: unknown, code: ErrorCode): unknown {
+  return error instanceof NotText ? failure(code, error.message) : error;
+}
+
+interface LongBodyRules extends Pick<OutlineRules, "valuesMax"> {
+  readonly bytesMax: number;
+  /** The code for a body beyond `bytesMax`. */
+  readonly tooLargeCode: ErrorCode;
+  /** What the call needs in its namespace. */
+  readonly access: Access;
+  /** Throws if URL or headers rule the call out. Not called for 1 MiB or less, which is cheap. */
+  readonly checkHead?: () => void;
+}
+
+/**
+ * The exact text of a JSON body that may be long, in a call whose URL overrides the body's
+ * `namespace`. Rights, depth and count are checked as early as the bytes allow.
+ * @throws invalid_body, overloaded, `tooLargeCode`, and what a missing right throws
+ */
+export async function collectLongText(exchange: Exchange, rules: LongBodyRules): Promise<string> {
+  const { request, query } = exchange;
+  const { bytesMax, tooLargeCode, valuesMax, access } = rules;
+  let isPermitted = false;
+  const permit = (namespace: string | undefined): void => {
+    exchange.permit([{ access, namespace }]);
+    isPermitted = true;
+  };
+  const inUrl = nonBlank(query.get("namespace"));
+  if (inUrl !== undefined) permit(inUrl);
+  const [length = 0, coding] = [announcedLength(request), codingOf(request)];
+  if (length > bytesMax && coding === undefined) throw tooLarge(bytesMax, tooLargeCode);
+  const isShort = length > 0 && length <= collectedBodyBytesMax && coding === undefined;
+  if (isShort || hasNoBody(request)) {
+    return bodyText(await collect(exchange, bytesMax, tooLargeCode), "invalid_body", true);
+  }
+  if (!isPermitted) exchange.permit([{ access, namespace: somewhere }]);
+  // A missing right comes first, and may show only in the first bytes.
+  if (length > bodyBytesMaxDefault && (isPermitted || !exchange.caller)) rules.checkHead?.();
+  const code = "invalid_body";
+  const outline = new JsonOutline({
+    code,
+    valuesMax,
+    ...(!isPermitted && { onNamespace: permit }),
+  });
+  const source = coding === undefined ? new RequestChunks(request) : unpacked(exchange, coding);
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  let held: HeldBytes | undefined;
+  try {
+    for await (const chunk of toUtf8Chunks(limited(source, bytesMax, tooLargeCode), "the body")) {
+      outline.add(chunk);
+      size += chunk.length;
+      if (Math.max(length, size) > bodyBytesMaxDefault) rules.checkHead?.();
+      if (size > collectedBodyBytesMax) held = (held ?? new HeldBytes(exchange)).growTo(size);
+      parts.push(coding === undefined ? Buffer.from(chunk) : chunk);
+    }
+    if (!isPermitted) permit(undefined);
+    return utf8Text(checkedUtf8(Buffer.concat(parts), "the body"));
+  } catch (error) {
+    throw asRefusal(error, code);
+  }
+}
+
+/**
+ * The body of a state or an attachment: small ones whole, others as a stream whose chunks are
+ * valid until the next one is asked for.
+ */
+export async function stateBody(exchange: Exchange): Promise<BodyIn> {
+  const { request } = exchange;
+  const length = announcedLength(request);
+  if (hasNoBody(request)) return new Uint8Array(0);
+  const coding = codingOf(request);
+  if (coding !== undefined) return unpacked(exchange, coding);
+  if (length !== undefined && length <= collectedBodyBytesMax) {
+    return collect(exchange, collectedBodyBytesMax, "invalid_body");
+  }
+  return new RequestChunks(request);
+}
+
+/** The body as it comes, however long; fails when the client breaks off. */
+export function bodyChunks(exchange: Exchange): AsyncIterator<Uint8Array> {
+  const { request } = exchange;
+  const length = announcedLength(request);
+  const coding = codingOf(request);
+  if (coding !== undefined) return unpacked(exchange, coding);
+  if (length !== undefined && length <= collectedBodyBytesMax) return wholeBody(exchange);
+  return new RequestChunks(request);
+}
+
+/** A short body in one piece: cheaper than a stream of its own. */
+async function* wholeBody(exchange: Exchange): AsyncGenerator<Uint8Array> {
+  yield await collect(exchange, collectedBodyBytesMax, "invalid_body");
+}

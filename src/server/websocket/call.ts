@@ -1,0 +1,232 @@
+/** One call that came in a frame; also the call context that the engine gets. */
+import type { IncomingMessage } from "node:http";
+import { type Caller, permissionsFor } from "../../api/access.ts";
+import { failure, LockdApiError, LockdError } from "../../api/errors.ts";
+import { joinExact } from "../../api/exact-seconds.ts";
+import { printJson } from "../../api/json-text.ts";
+import type { AnswerReader } from "../../api/lockd.ts";
+import type { HaStatus } from "../../api/observation.ts";
+import { type AnyFields, type Json, writeFields } from "../../api/operations/fields.ts";
+import {
+  frameBodyBytesMax,
+  type MessageContext,
+  windowDefault,
+} from "../../api/websocket/protocol.ts";
+import { requestOfFrame } from "../endpoints/from-table.ts";
+import { ClientGone, errorAnswer } from "../http/exchange.ts";
+import type { ObservedRequest } from "../observe/request-observer.ts";
+import type { OpenCall, Router } from "../router.ts";
+import type { FrameRoute, RoutedCall } from "./routes.ts";
+
+/** What a call uses of its connection. Packets are JSON text. */
+export interface CallSession {
+  /** True once the connection accepts no new calls. */
+  readonly isRetired: boolean;
+  /** True while the client does not read what it is sent. */
+  readonly isClogged: boolean;
+  send(packet: string): void;
+  /** Sends the last packet of the call with this id. */
+  end(id: number, packet: string): void;
+  retire(): void;
+}
+
+interface CallParts {
+  readonly id: number;
+  /** As it came: any member may be of any type. */
+  readonly context: { readonly [Name in keyof MessageContext]?: unknown };
+  readonly request: IncomingMessage;
+  readonly router: Router;
+  readonly session: CallSession;
+}
+
+export class FrameCall implements RoutedCall, AnswerReader, OpenCall {
+  readonly id: number;
+  readonly correlationId: string;
+  readonly caller: Caller | undefined;
+  readonly timeoutMs = undefined;
+  readonly payloadBytesMax = frameBodyBytesMax;
+  readonly #parts: CallParts;
+  #name = "";
+  #abort: AbortController | undefined;
+  #isCancelled = false;
+  /** Items of a stream that the client still has room for. */
+  #window: number;
+  #onRoom: (() => void) | undefined;
+  /** Since when the stream has waited for room. */
+  #stalledSince: number | undefined;
+  #isCut = false;
+  /** What HTTP would have answered, for metrics and traces. */
+  #status = 200;
+
+  constructor(parts: CallParts) {
+    const { id, context, router, request } = parts;
+    this.#parts = parts;
+    this.id = id;
+    this.correlationId = router.correlationIdFor(context.correlation_id);
+    // Asked for each call: the rights of a connection change with the server's certificates.
+    this.caller = router.callerOf(request);
+    this.#window = Number.isSafeInteger(context.window) ? Number(context.window) : windowDefault;
+  }
+
+  /** Made when it is first asked for, because most calls finish without waiting. */
+  get signal(): AbortSignal {
+    this.#abort ??= new AbortController();
+    if (this.#isCancelled) this.#abort.abort(new ClientGone());
+    return this.#abort.signal;
+  }
+
+  get isAbandoned(): boolean {
+    return this.#isCancelled;
+  }
+
+  get title(): string {
+    return `frame ${this.#name}`;
+  }
+
+  /** The client has given the call up, or is gone. */
+  cancel(): void {
+    this.#isCancelled = true;
+    this.#abort?.abort(new ClientGone());
+    this.#onRoom?.();
+  }
+
+  /** The client has room for `count` more items. A stream that waits looks again, also for 0. */
+  widen(count: number): void {
+    this.#window += count;
+    this.#onRoom?.();
+  }
+
+  get reader(): AnswerReader {
+    return this;
+  }
+
+  stalledMs(): number {
+    return this.#stalledSince === undefined ? 0 : performance.now() - this.#stalledSince;
+  }
+
+  breakOff(): void {
+    this.#isCut = true;
+    this.#onRoom?.();
+  }
+
+  haStatus(): HaStatus | undefined {
+    return this.#parts.router.gate?.status();
+  }
+
+  /** Answers the call in the way of `Router.handle`; never rejects. */
+  run(route: FrameRoute, args: unknown): Promise<void> {
+    const { router } = this.#parts;
+    router.lastActivityAt = performance.now();
+    if (router.observer === undefined) return this.#answer(route, args, undefined);
+    const observed = this.#observed(route);
+    return router.observer.request(observed, () => this.#answer(route, args, observed));
+  }
+
+  async #answer(route: FrameRoute, args: unknown, observed: ObservedRequest | undefined) {
+    const { router, session } = this.#parts;
+    const { operation } = route.form;
+    const startedAt = router.lastActivityAt;
+    this.#name = route.form.name;
+    const slot = router.enter(this);
+    try {
+      const waiting = router.gate?.admit();
+      if (waiting !== undefined && (await waiting) !== undefined) {
+        // Over HTTP the call is handed on to the owner, or refused with the time of the takeover.
+        session.retire();
+        throw failure("use_http", "this server does not own its store");
+      }
+      if (this.#isCancelled) throw new ClientGone();
+      await router.runAsOwner(observed, () => this.#carryOut(route, args));
+      router.log.completed(operation, this, this.#status, startedAt);
+    } catch (error) {
+      this.fail(error);
+      router.log.failed(operation, this, this.#isCancelled ? new ClientGone() : error);
+    } finally {
+      router.leave(slot);
+    }
+  }
+
+  async #carryOut({ form, run }: FrameRoute, args: unknown): Promise<void> {
+    const { router, session, context } = this.#parts;
+    const whole = requestOfFrame(form, args);
+    const request = joinExact(form.request, whole, context.exact_seconds) as never;
+    this.caller?.require(permissionsFor(form.operation, request));
+    const result = await run(router.lockd, request, this);
+    if (form.streams) await this.#relay(form.answer, result as AsyncIterable<Json>);
+    const last = form.streams ? "" : `,${printJson(writeFields(form.answer, result as Json))}`;
+    session.end(this.id, `[${this.id}${last}]`);
+  }
+
+  /** The next item is asked for only when the client has room for it. */
+  async #relay(fields: AnyFields, items: AsyncIterable<Json> & Partial<Closable>): Promise<void> {
+    const { session } = this.#parts;
+    session.send(`[${this.id},null]`);
+    try {
+      if (!(await this.#goesOn())) return;
+      for await (const item of items) {
+        session.send(`[${this.id},${printJson(writeFields(fields, item))}]`);
+        this.#window -= 1;
+        if (!(await this.#goesOn())) return;
+      }
+    } finally {
+      await items.close?.();
+      // A stream that was never read, and has no `close`, learns of its end only by the signal.
+      this.#abort?.abort(new ClientGone());
+    }
+  }
+
+  /** Waits for room; false if the stream is to end. A slow reader must not hold up a shutdown. */
+  async #goesOn(): Promise<boolean> {
+    const { session } = this.#parts;
+    while (!this.#isCancelled && (this.#window <= 0 || session.isClogged)) {
+      if (session.isRetired) return false;
+      this.#stalledSince ??= performance.now();
+      await new Promise<void>((resolve) => (this.#onRoom = resolve));
+      if (this.#isCut) {
+        const detail = "the stream was not read, and another call needed its place";
+        throw failure("overloaded", detail, { retryAfterMs: 1_000 });
+      }
+    }
+    this.#stalledSince = undefined;
+    return !this.#isCancelled;
+  }
+
+  /** Ends the call with HTTP's error body, and with what HTTP says in status and headers. */
+  fail(error: unknown): void {
+    const { session } = this.#parts;
+    if (this.#isCancelled) {
+      session.end(this.id, `[${this.id}]`);
+      return;
+    }
+    const { status, body } = errorAnswer(error);
+    this.#status = status;
+    // A failure that concerns a message carries that message's correlation id.
+    const cid = (error instanceof LockdError && error.correlationId) || this.correlationId;
+    const state = (error instanceof LockdApiError && error.qrfState) || undefined;
+    const json = printJson({ ...body, status, correlation_id: cid, qrf_state: state });
+    session.end(this.id, `[${this.id},null,${json}]`);
+  }
+
+  #observed({ form: { operation } }: FrameRoute): ObservedRequest {
+    const { traceparent, tracestate, baggage } = this.#parts.context;
+    const text = (value: unknown) => (typeof value === "string" ? value : undefined);
+    return {
+      operation: operation.name,
+      method: operation.method ?? "POST",
+      path: operation.path,
+      routine: false,
+      headers: {
+        traceparent: text(traceparent),
+        tracestate: text(tracestate),
+        baggage: text(baggage),
+      },
+      correlationId: this.correlationId,
+      hasIdentity: this.caller !== undefined,
+      status: () => this.#status,
+    };
+  }
+}
+
+interface Closable {
+  close(): Promise<void>;
+}

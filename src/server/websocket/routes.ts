@@ -1,0 +1,173 @@
+/** What answers each frame: the table's own `run`, or one of those written here. */
+import { setImmediate } from "node:timers/promises";
+import type { LockdCall } from "../../api/call.ts";
+import { failure } from "../../api/errors.ts";
+import type { BodyOut, BodyOutStream, ServedLockd } from "../../api/lockd.ts";
+import type { HaStatus } from "../../api/observation.ts";
+import { attachmentCalls } from "../../api/operations/attachments.ts";
+import { keyCalls } from "../../api/operations/keys.ts";
+import { observationCalls } from "../../api/operations/observation.ts";
+import type { AnyPlainOperation, Operation } from "../../api/operations/operation.ts";
+import { queueCalls } from "../../api/operations/queues.ts";
+import type { Delivery, DeliveryStream, DequeueRequest, ServedQueues } from "../../api/queues.ts";
+import { type FrameForm, framedCalls, frameFormOf } from "../../api/websocket/frame-forms.ts";
+import { frameBodyBytesMax } from "../../api/websocket/protocol.ts";
+import { ClientGone } from "../http/exchange.ts";
+
+/** What a route may use of its call. */
+export interface RoutedCall extends LockdCall {
+  readonly signal: AbortSignal;
+  haStatus(): HaStatus | undefined;
+}
+
+/** Resolves with the result, or with the items of a stream. */
+type Run<Request> = (lockd: ServedLockd, request: Request, call: RoutedCall) => Promise<unknown>;
+
+export interface FrameRoute {
+  readonly form: FrameForm;
+  readonly run: Run<never>;
+}
+
+/** `body` is there if the call sends one. */
+function by<Request, Answer>(
+  operation: Operation<Request, Answer>,
+  run: Run<Request & { readonly body: Uint8Array }>,
+): [object, Run<never>] {
+  return [operation, run];
+}
+
+const byHand = new Map([
+  by(keyCalls.acquire, async (lockd, request, call) => {
+    const grant = await lockd.acquire(request, call);
+    const { state } = grant;
+    // The client reads a long state with a call of its own.
+    const isLong = state !== undefined && !(state.body instanceof Uint8Array);
+    return isLong ? { ...grant, state: undefined } : grant;
+  }),
+  by(keyCalls.get, async (lockd, request, call) => {
+    const state = await lockd.get(request, call);
+    return { ...state, body: await shortBody(state.body, state.size) };
+  }),
+  by(keyCalls.update, (lockd, request, call) => lockd.update(request, request.body, call)),
+  by(keyCalls.mutate, (lockd, request, call) =>
+    lockd.mutate({ ...request, mutations: request.mutations ?? [] }, call),
+  ),
+  by(attachmentCalls.attach, ({ attachments }, request, call) =>
+    attachments.attach(request, request.body, call),
+  ),
+  by(attachmentCalls.retrieve, async ({ attachments }, request, call) => {
+    const { attachment, body } = await attachments.retrieve(request, call);
+    return { attachment, body: await shortBody(body, attachment.size) };
+  }),
+  by(queueCalls.enqueue, ({ queues }, request, call) =>
+    queues.enqueue(request, request.body, call),
+  ),
+  by(queueCalls.dequeue, ({ queues }, request, call) => dequeue(queues, request, call)),
+  by(queueCalls.dequeueWithState, ({ queues }, request, call) =>
+    dequeue(queues, { ...request, withState: true }, call),
+  ),
+  by(queueCalls.subscribe, ({ queues }, request, call) => subscribe(queues, request, call)),
+  by(queueCalls.subscribeWithState, ({ queues }, request, call) =>
+    subscribe(queues, { ...request, withState: true }, call),
+  ),
+  by(queueCalls.nack, async ({ queues }, request, call) => {
+    // The subscription that the client has just closed must not lease the message again.
+    await setImmediate();
+    return await queues.nack(request, call);
+  }),
+  by(queueCalls.watch, ({ queues }, request, call) => queues.watch(request, call)),
+  by(observationCalls.overview, async ({ observation }, request, call) => ({
+    ...(await observation.overview(request, call)),
+    mode: "server",
+    ha: call.haStatus(),
+  })),
+  by(observationCalls.changes, ({ observation }, request, call) =>
+    observation.changes(request, call),
+  ),
+]);
+
+/** By the names that frames give them. */
+export const frameRoutes: ReadonlyMap<string, FrameRoute> = new Map(
+  [...framedCalls].map((operation) => {
+    const form = frameFormOf(operation);
+    const run = byHand.get(operation) ?? (operation as Partial<AnyPlainOperation>).run;
+    if (!form || !run) throw new RangeError(`nothing answers the frame ${operation.name}`);
+    return [form.name, { form, run }];
+  }),
+);
+
+/** The bytes of a body that was only read. @throws use_http if a frame cannot hold them */
+async function shortBody(body: BodyOut, size: number): Promise<Uint8Array> {
+  try {
+    if (size > frameBodyBytesMax) throw failure("use_http", `the body has ${size} bytes`);
+    return body instanceof Uint8Array ? body : Buffer.concat(await Array.fromAsync(body));
+  } finally {
+    if (!(body instanceof Uint8Array)) await body.close();
+  }
+}
+
+// The engine leases no message that is too large for a packet. A message that was leased for a
+// client that has left is given back here; once it is sent, only the client can give it back.
+
+async function dequeue(
+  queues: ServedQueues,
+  request: DequeueRequest,
+  call: RoutedCall,
+): Promise<{ readonly deliveries: readonly Delivery[] }> {
+  return { deliveries: await sendable(queues, await queues.dequeue(checked(request), call), call) };
+}
+
+async function subscribe(
+  queues: ServedQueues,
+  request: DequeueRequest,
+  call: RoutedCall,
+): Promise<DeliveryStream> {
+  const stream = await queues.subscribe(checked(request), call);
+  return {
+    async *[Symbol.asyncIterator]() {
+      for await (const delivery of stream) {
+        if (delivery.payload instanceof Uint8Array && !call.signal.aborted) yield delivery;
+        else yield* await sendable(queues, [delivery], call);
+      }
+    },
+    close: () => stream.close(),
+  };
+}
+
+/** Frames let text pass where HTTP has a header, but the engine would read it as false. */
+function checked(request: DequeueRequest): DequeueRequest {
+  if (typeof request.txnBound !== "string" && typeof request.txnLocal !== "string") return request;
+  throw failure("invalid_body", "txn_bound and txn_local must be true or false");
+}
+
+/** With their payloads in memory. @throws ClientGone, or what reading a payload throws */
+async function sendable(
+  queues: ServedQueues,
+  page: readonly Delivery[],
+  call: RoutedCall,
+): Promise<readonly Delivery[]> {
+  const read: Delivery[] = [];
+  try {
+    for (const delivery of page) {
+      const { payload } = delivery;
+      read.push(payload instanceof Uint8Array ? delivery : await withBytes(delivery, payload));
+    }
+    if (call.signal.aborted) throw new ClientGone();
+    return read;
+  } catch (error) {
+    // One that cannot be read stays leased, or it would come again at once and use up its attempts.
+    const unsent = page.filter((_delivery, at) => at !== read.length);
+    await Promise.allSettled(unsent.map((delivery) => queues.giveBack(delivery)));
+    throw error;
+  }
+}
+
+async function withBytes(delivery: Delivery, stream: BodyOutStream): Promise<Delivery> {
+  try {
+    const payload = Buffer.concat(await Array.fromAsync(stream));
+    if (payload.length === delivery.payloadBytes) return { ...delivery, payload };
+    throw new Error("a payload is not as long as its record says");
+  } finally {
+    await stream.close();
+  }
+}

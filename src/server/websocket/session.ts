@@ -1,0 +1,234 @@
+/** One client's connection of the wire, and the calls that are open on it. */
+import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+import { type ServerOptions, type WebSocket, WebSocketServer } from "ws";
+import { failure } from "../../api/errors.ts";
+import { isJsonObject } from "../../api/json-text.ts";
+import { orUndefined } from "../../api/or-undefined.ts";
+import {
+  closedInOrder,
+  messageBytesMax,
+  messagesIn,
+  type Notice,
+  Outbox,
+  type WebSocketMessage,
+  webSocketProtocol,
+} from "../../api/websocket/protocol.ts";
+import { BusyMap } from "../../platform/bytes/busy-map.ts";
+import { checkOutline } from "../json-outline.ts";
+import { idleConnectionMs, lingerMs } from "../limits.ts";
+import type { Router } from "../router.ts";
+import { type CallSession, FrameCall } from "./call.ts";
+import { frameRoutes } from "./routes.ts";
+
+/** With this many bytes unsent, calls and streams stand still until the client has taken them. */
+const unsentBytesMax = 4 * 1024 * 1024;
+
+/** Limit of values and member names in a message; the library's longest has about 75,000. */
+export const messageValuesMax = 100_000;
+
+/** Limit of calls in a message, unless more may be open: each one beyond gets a refusal. */
+export const messageCallsMax = 4_096;
+
+/** With this many bytes received in one turn of the event loop, other connections go first. */
+const turnBytesMax = 64 * 1024;
+
+/** WebSocket's close code for a message that breaks the rules. */
+const protocolError = 1002;
+
+interface SessionParts {
+  readonly webSocket: WebSocket;
+  /** The request of the upgrade; its connection and headers say who calls. */
+  readonly request: IncomingMessage;
+  readonly router: Router;
+  readonly callsMax: number;
+}
+
+class WebSocketSession implements CallSession {
+  isRetired = false;
+  isClogged = false;
+  readonly #parts: SessionParts;
+  readonly #calls = new BusyMap<number, FrameCall>();
+  readonly #outbox = new Outbox((message) => this.#write(message));
+  /** Messages of this turn of the event loop. */
+  #unread: Buffer[] = [];
+  #unreadBytes = 0;
+  #isOver = false;
+  #saidDraining = false;
+
+  constructor(parts: SessionParts) {
+    this.#parts = parts;
+    const { webSocket, request, callsMax } = parts;
+    webSocket.on("message", (data: Buffer) => this.#arrived(data));
+    // Each ping is answered, and so adds to what is unsent.
+    webSocket.on("ping", () => this.#holdIfClogged());
+    const gone = (): void => {
+      this.#readAll();
+      this.#abandon();
+    };
+    webSocket.on("error", gone).on("close", gone);
+    request.socket.setTimeout(idleConnectionMs).on("timeout", () => {
+      if (this.#calls.size === 0) this.retire();
+    });
+    this.#notify({ calls_max: callsMax });
+  }
+
+  send(frame: string): void {
+    if (this.#parts.router.draining && !this.#saidDraining) {
+      this.#saidDraining = true;
+      this.#notify({ draining: true });
+    }
+    this.#outbox.add(frame);
+  }
+
+  /** Begins no more calls, and closes once the open ones are over. */
+  retire(): void {
+    if (this.isRetired) return;
+    this.isRetired = true;
+    this.#notify({ closing: true });
+    this.#wakeStreams();
+    this.#closeIfDone();
+  }
+
+  #notify(notice: Notice): void {
+    this.#outbox.add(JSON.stringify([0, notice]));
+  }
+
+  #arrived(message: Buffer): void {
+    if (this.#unread.push(message) === 1) void this.#parts.router.endOfTurn().then(this.#readAll);
+    this.#unreadBytes += message.length;
+    if (this.#unreadBytes >= turnBytesMax) this.#parts.webSocket.pause();
+  }
+
+  readonly #readAll = (): void => {
+    for (const message of this.#unread.splice(0)) if (!this.#isOver) this.#read(message);
+    if (this.#unreadBytes >= turnBytesMax && !this.isClogged) this.#parts.webSocket.resume();
+    this.#unreadBytes = 0;
+  };
+
+  /** Undefined for a message that is no array of frames, or exceeds a limit. */
+  #framesOf(message: Buffer): readonly WebSocketMessage[] | undefined {
+    const frames = orUndefined(() => {
+      checkOutline(message, { code: "invalid_body", valuesMax: messageValuesMax });
+      return messagesIn(message.toString());
+    });
+    const calls = frames?.filter(([, what]) => typeof what === "string").length ?? 0;
+    return calls <= Math.max(messageCallsMax, this.#parts.callsMax) ? frames : undefined;
+  }
+
+  #read(message: Buffer): void {
+    const frames = this.#framesOf(message);
+    const isValid = frames?.every((frame) => this.#isOver || this.#take(frame));
+    if (isValid) return;
+    this.#outbox.flush();
+    this.#abandon();
+    this.#parts.webSocket.close(
+      protocolError,
+      "a message is an array of frames (docs/reference/websocket.md) within the limits " +
+        "(docs/reference/limits.md)",
+    );
+  }
+
+  /** False for a frame that cannot be understood. */
+  #take([id, what, args, context = {}]: WebSocketMessage): boolean {
+    const open = this.#calls.get(id);
+    if (what === undefined) open?.cancel();
+    else if (Number.isSafeInteger(what)) open?.widen(what as number);
+    else {
+      const isCall = id > 0 && typeof what === "string" && isJsonObject(context);
+      if (!isCall || open !== undefined) return false;
+      const { router, request } = this.#parts;
+      const call = new FrameCall({ id, context, request, router, session: this });
+      this.#begin(call, what, args);
+    }
+    return true;
+  }
+
+  #begin(call: FrameCall, name: string, args: unknown): void {
+    const route = frameRoutes.get(name);
+    const { callsMax } = this.#parts;
+    if (route === undefined) {
+      call.fail(failure("use_http", `no frame is named "${name.slice(0, 60)}"`));
+    } else if (this.isRetired) call.fail(failure("use_http", "this connection is closing"));
+    else if (this.#calls.size >= callsMax) {
+      call.fail(failure("use_http", `${callsMax} calls are open on this connection`));
+    } else {
+      this.#calls.set(call.id, call);
+      void call.run(route, args);
+    }
+  }
+
+  end(id: number, frame: string): void {
+    this.send(frame);
+    this.#calls.delete(id);
+    if (this.isRetired) this.#closeIfDone();
+  }
+
+  #closeIfDone(): void {
+    if (this.#calls.size > 0 || this.#isOver) return;
+    this.#outbox.flush();
+    this.#isOver = true;
+    this.#parts.webSocket.close(closedInOrder);
+  }
+
+  #abandon(): void {
+    this.#isOver = true;
+    for (const call of this.#calls.values()) call.cancel();
+  }
+
+  #write(message: string): void {
+    if (this.#isOver) return;
+    this.#parts.webSocket.send(message);
+    this.#holdIfClogged();
+  }
+
+  #holdIfClogged(): void {
+    const { webSocket, request } = this.#parts;
+    if (this.isClogged || webSocket.bufferedAmount < unsentBytesMax) return;
+    this.isClogged = true;
+    webSocket.pause();
+    request.socket.once("drain", () => {
+      this.isClogged = false;
+      webSocket.resume();
+      this.#wakeStreams();
+    });
+  }
+
+  #wakeStreams(): void {
+    for (const call of this.#calls.values()) call.widen(0);
+  }
+}
+
+export class WebSocketEndpoint {
+  readonly #router: Router;
+  readonly #callsMax: number;
+  readonly #sessions = new Set<WebSocketSession>();
+  readonly #server = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    perMessageDeflate: false,
+    maxPayload: messageBytesMax,
+    closeTimeout: lingerMs,
+    handleProtocols: () => webSocketProtocol,
+  } as ServerOptions);
+
+  constructor(router: Router, callsMax: number) {
+    this.#router = router;
+    this.#callsMax = callsMax;
+  }
+
+  /** Takes over a connection whose request the router has agreed to upgrade. */
+  accept(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
+      const parts = { webSocket, request, router: this.#router, callsMax: this.#callsMax };
+      const session = new WebSocketSession(parts);
+      this.#sessions.add(session);
+      webSocket.once("close", () => this.#sessions.delete(session));
+    });
+  }
+
+  /** Each connection closes once its open calls are over. */
+  retire(): void {
+    for (const session of this.#sessions) session.retire();
+  }
+}
