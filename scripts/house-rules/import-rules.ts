@@ -7,7 +7,7 @@ const allowed: Readonly<Record<string, readonly string[]>> = {
   api: [],
   platform: ["api", "engine/ports"],
   lql: ["api", "platform/bytes"],
-  security: ["api", "platform/bytes"],
+  security: ["api", "platform"],
   engine: ["api", "platform/bytes", "lql"],
   storage: ["api", "platform", "lql", "security", "engine"],
   client: ["api", "platform", "lql", "security", "engine/ports", "~engine", "~storage"],
